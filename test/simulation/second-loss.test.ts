@@ -1,4 +1,7 @@
-/** A partition that has started over loses all its copies again. Which snapshots may it continue from? */
+/**
+ * Tests which snapshots a partition may be restored from when it loses all its copies a second time, after it has
+ * already started over once.
+ */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { NodeOptions } from '../../src/control/node-options.ts'
@@ -10,7 +13,9 @@ const KEYS = Array.from({ length: 60 }, (_, i) => `k${i}`)
 const all = (value: number | undefined) => KEYS.map(() => value)
 const snapshots = { intervalMs: 3000, onStop: false, keepFulls: 2, bytesPerSecond: 0 }
 
-/** Three nodes whose snapshots have the value 1 for each key. After the first crash they write no more snapshots. */
+/**
+ * Starts three nodes whose snapshots have the value 1 for each key. After the first crash they write no more snapshots.
+ */
 async function saved(options: Partial<NodeOptions>) {
   const settings = { partitionCount: 12, snapshots, ...options }
   const cluster = await createTestCluster({ nodes: 3, node: settings, eachNode: () => settings })
@@ -23,7 +28,7 @@ async function saved(options: Partial<NodeOptions>) {
     await cluster.time.advance(2 * snapshots.intervalMs)
     for (const node of nodes) Object.assign(node.snapshotDisk ?? {}, { full: false })
   }
-  /** Kills all nodes, and starts these. */
+  /** Kills all nodes, and restarts the nodes in `returning`. */
   const crash = async (returning: readonly TestNode[]): Promise<void> => {
     for (const node of nodes) if (node.core !== undefined) cluster.killNode(node)
     settings.snapshots = { ...snapshots, intervalMs: 86_400_000 }
@@ -41,7 +46,7 @@ async function saved(options: Partial<NodeOptions>) {
 
 describe('after a second loss of all copies', () => {
   it.each(['serve', 'block'] as const)(
-    'no deleted entry returns from a snapshot that the first start-over went without (%s)',
+    'no deleted entry reappears from a snapshot that was unavailable in the first recovery (%s)',
     async (onMajorityLoss) => {
       const { cluster, cache, nodes, crash, read } = await saved({ replicationFactor: 1, onMajorityLoss })
       await crash(nodes.slice(1))
@@ -54,7 +59,7 @@ describe('after a second loss of all copies', () => {
     },
   )
 
-  it('the snapshot of the first start-over wins over a newer one that came too late for it', async () => {
+  it('the snapshot used in the first recovery is preferred to a newer snapshot that was unavailable then', async () => {
     const { nodes, save, crash, read } = await saved({ replicationFactor: 3 })
     await save(2, [nodes[0]])
     await crash(nodes.slice(1))
@@ -63,17 +68,17 @@ describe('after a second loss of all copies', () => {
     expect(await read()).toEqual(all(1))
   })
 
-  it('a node whose newest snapshot came too late offers the one before it', async () => {
+  it('a node whose newest snapshot missed the first recovery offers its previous snapshot', async () => {
     const { nodes, save, crash, read } = await saved({ replicationFactor: 2 })
     await save(2, [nodes[0]])
     await crash(nodes.slice(1))
     await crash(nodes)
-    // Some partitions now have snapshots only on the first node and on the absent one.
+    // Restart without the third node. Some partitions have snapshots only on that node and on the first node.
     await crash(nodes.slice(0, 2))
     expect(await read()).toEqual(all(1))
   })
 
-  it.each([8, 9])('the same snapshots serve again and again (feature level %i)', async (max) => {
+  it.each([8, 9])('the same snapshots are restored after every further crash (feature level %i)', async (max) => {
     const { nodes, crash, read } = await saved({ replicationFactor: 1, featureLevels: { min: 1, max } })
     for (let i = 0; i < 5; i++) {
       await crash(nodes)
@@ -81,7 +86,7 @@ describe('after a second loss of all copies', () => {
     }
   })
 
-  it('an older snapshot stands in for that of the first start-over', async () => {
+  it('an older snapshot is used if the snapshot of the first recovery is unavailable', async () => {
     const { nodes, save, crash, read } = await saved({ replicationFactor: 3 })
     await save(2, [nodes[0]])
     await crash(nodes)

@@ -1,13 +1,17 @@
 /**
- * Nodes pass client sessions to each other when they reconnect and when they copy a partition. That must not shorten a session's
- * life, because its client may still retry. It must not extend it either, or an unsteady network would fill the table of sessions.
+ * Tests the lifetime of client sessions, which nodes pass to each other when they reconnect and when they copy a
+ * partition. Passing a session on must not shorten its lifetime, because its client may still retry. It must not extend
+ * the lifetime either, or an unstable network would fill the session table.
  */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { ClusterBench, text } from '../support/cluster-bench.ts'
 
 const IDLE_MS = 60_000
-/** The idle time, the grace of the followers and one sweep, with a second for the frames. */
+/**
+ * The longest lifetime of an idle session: the idle timeout, the followers' grace period and one sweep interval, plus a
+ * second for network delays.
+ */
 const LIFETIME_MS_MAX = 96_000
 
 const DISTURBANCES = {
@@ -19,7 +23,7 @@ const DISTURBANCES = {
   },
 }
 
-describe.each(Object.entries(DISTURBANCES))('with %s again and again', (_name, disturb) => {
+describe.each(Object.entries(DISTURBANCES))('when %s recurs', (_name, disturb) => {
   async function start(everyMs: number, level = 9) {
     const bench = await ClusterBench.start({ node: { featureLevels: { min: 1, max: level } } })
     const { cluster } = bench
@@ -28,7 +32,7 @@ describe.each(Object.entries(DISTURBANCES))('with %s again and again', (_name, d
     client.firstIncomplete = 1
     await bench.run(client.set(bench.keyOf(0), text('v'), { counter: 1 }))
     let elapsedMs = 0
-    /** @returns how many sessions each node has at that time after the write */
+    /** @returns the number of sessions on each node, `atMs` after the write */
     return async (atMs: number) => {
       while (elapsedMs < atMs) {
         await cluster.time.advance(1000)
@@ -39,13 +43,13 @@ describe.each(Object.entries(DISTURBANCES))('with %s again and again', (_name, d
     }
   }
 
-  it.each([17_000, 41_000, 70_000])('every %i ms, a session ends neither early nor late', async (everyMs) => {
+  it.each([17_000, 41_000, 70_000])('every %i ms, a session expires neither early nor late', async (everyMs) => {
     const sessionsAt = await start(everyMs)
     expect(await sessionsAt(IDLE_MS - 1000)).toEqual([1, 1, 1])
     expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([0, 0, 0])
   })
 
-  it('nodes send no idle times below feature level 9', async () => {
+  it('below feature level 9, sessions do not expire because nodes do not send their idle times', async () => {
     const sessionsAt = await start(17_000, 8)
     expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([1, 1, 1])
   })

@@ -1,4 +1,4 @@
-/** Mistakes of an application cause a warning or an error, if they keep the cache from working as intended. */
+/** Tests that an application's mistakes cause a warning or an error if they keep the cache from working as intended. */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
@@ -34,7 +34,7 @@ it('warns once for each reason why a loaded value cannot be stored', async () =>
 })
 
 it.each(['msgpack', 'json'] as const)(
-  'warns once for each class that loses its methods with %s',
+  'warns once for each class whose instances lose their methods when serialized with %s',
   async (serializer) => {
     const { warnings, load } = await start({ serializer })
     class Admin extends User {}
@@ -47,7 +47,7 @@ it.each(['msgpack', 'json'] as const)(
   },
 )
 
-it('does not warn of a class that a custom serializer restores', async () => {
+it('does not warn about a class whose instances a custom serializer restores', async () => {
   const { warnings, load } = await start({
     serializer: { encode: () => new Uint8Array(1), decode: () => new User() },
   })
@@ -56,7 +56,7 @@ it('does not warn of a class that a custom serializer restores', async () => {
 })
 
 it.each<ConnectOptions>([{}, { nearCache: true }])(
-  'refuses getOrSet on a rate limit, and keeps the limit, with %j',
+  'refuses getOrSet on the key of a rate limit, and leaves the limit intact, with %j',
   async (options) => {
     const { cluster, cache, load } = await start(options)
     const limit = (window: number) => cluster.run(cache.rateLimit('k', { limit: 5, window }))
@@ -71,7 +71,7 @@ it.each<ConnectOptions>([{}, { nearCache: true }])(
   },
 )
 
-it('names cluster.run if the process runs out of work while a call waits', async () => {
+it('suggests cluster.run in a warning if the process is about to exit while a call is pending', async () => {
   const { cluster, cache, warnings } = await start()
   const [runOutOfWork] = process.listeners('beforeExit')
   await cluster.run(cache.get('k'))

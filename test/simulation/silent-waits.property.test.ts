@@ -1,9 +1,11 @@
 /**
- * No wait is silent (R164). Each run draws a cluster, a piece of work, and a fault that may hold it up:
+ * Tests that a stalled admin operation always reports why it is waiting (R164). Each run chooses a cluster, an
+ * operation to wait for, and a fault that may block the operation:
  *
- * - After ten seconds without progress, `cluster check` and the wait both name the node and the cause.
- * - A wait that begins although only an operator can end it fails before it reports progress. No other wait does.
- * - Once the fault is gone, the work ends, and no cause is named any more.
+ * - After ten seconds without progress, both `cluster check` and the waiting call name the node and the cause.
+ * - If the operation is blocked from the start by something that only an operator can fix, the call fails before it
+ *   reports progress. No other call fails this way.
+ * - Once the fault is gone, the operation finishes, and no cause is reported any more.
  */
 
 import { expect, it } from 'vitest'
@@ -19,16 +21,16 @@ import { keysOf, ScriptedCluster } from './harness/scripted-cluster.ts'
 interface Scene {
   readonly cluster: ScriptedCluster
   readonly admin: Admin
-  /** The node that the work is about. */
+  /** The node that is drained, decommissioned or restarted. */
   readonly subject: TestNode
-  /** Another one, which the fault strikes. */
+  /** A different node, which suffers the fault. */
   readonly victim: TestNode
 }
 
 interface Fault {
-  /** What a message about it says. */
+  /** A pattern that messages about this fault must match. */
   readonly cause: RegExp
-  /** Whether the cluster can tell that it lasts until an operator acts. */
+  /** Whether the cluster can recognize that the fault will last until an operator acts. */
   readonly isLasting?: boolean
   /** Called once a second. */
   tick?(second: number): void
@@ -38,9 +40,12 @@ interface Fault {
 type Listener = (progress: unknown, causes?: readonly string[]) => void
 
 const SILENT_SECONDS = 10
-/** Longer than the cluster waits for a failed node. */
+/** How long a fault lasts. This is longer than the cluster waits for a failed node. */
 const FAULT_SECONDS = 50
-/** Covers R69, and the time for which a stream waits before it connects again. */
+/**
+ * The time allowed for healing. It covers the delay before an often unresponsive node may be primary again (R69), and
+ * the reconnect backoff of streams.
+ */
 const HEALED_MS = 40_000
 const CAUSE_CODES = /^(moves|links|disks|node)-|unwritable/
 
@@ -98,13 +103,14 @@ const FAULTS: Readonly<Record<string, (scene: Scene) => Promise<Fault>>> = {
   },
 }
 
-/** Only the node that is asked keeps its disk. */
+/** Makes the disks of all nodes faulty, except on the first node, which receives the admin calls. */
 function diskFault({ cluster, subject }: Scene, kind: 'full' | 'hangs'): Fault {
   const set = (isFaulty: boolean): void => {
     for (const { disk } of cluster.nodes.slice(1)) disk[kind] = isFaulty
   }
   set(true)
-  // The subject may be restarting, and says nothing then.
+  // Expect the report to name a voter other than `subject`, because `subject` may be restarting and then reports
+  // nothing.
   const others = [cluster.node(0).nodeId, subject.nodeId]
   const voter = cluster.record.voters.find(({ nodeId }) => !others.includes(nodeId))
   return { cause: new RegExp(`${voter?.nodeId}[^;:]* cannot write to disk`), heal: () => set(false) }
@@ -122,7 +128,7 @@ async function sceneOf(random: SeededRandom, nodes: number, replicationFactor: n
   return { cluster, admin: adminOf(cluster, [cluster.node(0)], true), subject: take(), victim: take() }
 }
 
-/** Changes with each step of the work. */
+/** Returns a string that changes whenever the operation makes progress. */
 function progressMark({ record }: ScriptedCluster): string {
   return `${stepsLeft(progressOf(record))} ${record.nodes.map(({ state }) => state)} ${record.voters.length} ${record.ring.nodes.length}`
 }
@@ -164,12 +170,12 @@ async function checkWait(scene: Scene, work: string, faultName: string, leadMs: 
   const error = wait.end?.error
   if (error !== undefined) expect(error, 'the error').toMatch(fault.cause)
   if (error?.includes('cannot finish by itself')) expect(isDone(cluster), error).toBe(false)
-  // `checkSafe` is there to wait for nodes that return.
+  // Restarts are exempt from failing at once, because the purpose of `checkSafe` is to wait for nodes to return.
   if (fault.isLasting && early !== undefined && work !== 'restart' && !isDone(cluster))
     expect(wait, 'a wait that cannot end').toEqual({ end: { error: expect.any(String) } })
 
   fault.heal()
-  // A process that could not open its disk has ended with that error.
+  // Restart the processes that have exited because they could not open their disks.
   for (const node of cluster.nodes.filter(({ core }) => core?.failure !== undefined)) {
     cluster.killNode(node)
     cluster.startNode(node)
@@ -184,16 +190,19 @@ async function checkWait(scene: Scene, work: string, faultName: string, leadMs: 
 }
 
 const [WORK_NAMES, FAULT_NAMES] = [Object.keys(WORKS), Object.keys(FAULTS)]
-/** The two counts have no common factor, so the full size has each pair eight times. */
+/**
+ * The runs cycle through the operations and the faults. The two list lengths are coprime, so a full test run has each
+ * combination eight times.
+ */
 const RUNS = Array.from({ length: FAULT_NAMES.length * (isFull ? 8 * WORK_NAMES.length : 1) }, (_, at) => ({
   work: WORK_NAMES[at % WORK_NAMES.length] as string,
   fault: FAULT_NAMES[at % FAULT_NAMES.length] as string,
   seed: at + 1,
 }))
 
-it.each(RUNS)('a $work beside $fault is not silent (seed $seed)', async ({ work, fault, seed }) => {
+it.each(RUNS)('a $work that is blocked by $fault reports the cause (seed $seed)', async ({ work, fault, seed }) => {
   const random = new SeededRandom(seed)
-  // A wait for safety ends only with two copies or more.
+  // A restart gets at least two copies, because `checkSafe` never finishes waiting with a single copy.
   const factor = integerBetween(random, work === 'restart' ? 2 : 1, 3)
   const scene = await sceneOf(random, integerBetween(random, 3, 6), factor)
   await checkWait(scene, work, fault, 12_000 * integerBetween(random, 0, 1))
@@ -206,6 +215,6 @@ it.each([
   ['restart', 'a cut link', 3, 3],
   ['restart', 'a cut link', 5, 3],
   ['drain', 'a node that keeps pausing', 4, 3],
-])('a %s after %s is not silent, with %i nodes and %i copies', async (work, fault, nodes, factor) => {
+])('a %s that is blocked by %s reports the cause, with %i nodes and %i copies', async (work, fault, nodes, factor) => {
   await checkWait(await sceneOf(new SeededRandom(1), nodes, factor), work, fault, 3000)
 })

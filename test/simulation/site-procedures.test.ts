@@ -1,4 +1,4 @@
-/** `addSite`, `removeSite` and `promoteSite` on test clusters, without synchronizers. */
+/** Tests `addSite`, `removeSite` and `promoteSite` on test clusters, without synchronizers. */
 
 import { expect, it, onTestFinished } from 'vitest'
 import { addSite } from '../../src/admin/sites/add-site.ts'
@@ -16,14 +16,14 @@ import { adminOf } from '../support/sites.ts'
 type TestSite = Omit<Site, 'cache'> & { readonly cache: Cache; readonly cluster: TestCluster }
 
 const WITH_CARTS = [{}, { name: 'carts', ttlMs: 600_000, sites: {} }]
-/** Here the number of `carts` in the other sites belongs to another region. */
+/** A list of regions in which `pages` has the region id that `carts` has in the other sites. */
 const OTHER_ORDER = [{}, { name: 'pages' }, { name: 'carts' }]
 
-/** Sites of one node each. */
+/** A set of test sites on a shared virtual clock, by default with one node each. */
 class World {
   #first: TestCluster | undefined
   #count = 0
-  /** The change of a cluster that fails, counted from now. */
+  /** Counts down the admin calls that change a cluster. The call that brings it to 0 fails. */
   failing = Number.POSITIVE_INFINITY
 
   async site(
@@ -57,7 +57,7 @@ class World {
     for (const { cache } of sites) await this.run(cache.region('carts').set('cart', 1))
   }
 
-  /** The names of those that still hold what `fill` wrote. */
+  /** Returns the names of the sites that still hold the entry written by `fill`. */
   async filled(...sites: TestSite[]): Promise<string[]> {
     const held = await this.run(Promise.all(sites.map(({ cache }) => cache.region('carts').has('cart'))))
     return sites.filter((_, i) => held[i]).map(({ name }) => name)
@@ -72,7 +72,7 @@ class World {
 
 const emptiedIn = ({ emptied }: SiteOutcome): string[] => emptied.map(({ site }) => site)
 
-it('a new site gets the missing regions with their numbers and settings, and a second run does nothing', async () => {
+it('addSite creates missing regions with the same ids and settings, and does nothing when repeated', async () => {
   const world = new World()
   const eu = await world.site('eu', [{}, { name: 'pages' }, ...WITH_CARTS.slice(1)])
   const us = await world.site('us')
@@ -92,14 +92,14 @@ it('a new site gets the missing regions with their numbers and settings, and a s
   await expect(world.run(eu.admin.regions.drop('carts'))).rejects.toThrow('ringcache site remove eu')
 })
 
-it('a site is added only once every primary has its list', async () => {
+it('addSite finishes only once every primary of the new site has the list of sites', async () => {
   const world = new World()
   const eu = await world.site('eu', WITH_CARTS, 12)
   const us = await world.site('us', WITH_CARTS, 12, 3)
   const [, , slow] = us.cluster.nodes
   if (slow === undefined) throw new Error('three nodes are needed')
   const knows = () => slow.core?.dataPlane?.topology.regions.at(-1)?.sites?.members.length === 2
-  // The region is cleared just before the list is stored.
+  // Cut off the slow node from within `clear`, which `addSite` calls just before it stores the list of sites.
   const clear = async () => {
     for (const { nodeId } of us.cluster.nodes) us.cluster.network.cut(nodeId, slow.nodeId)
   }
@@ -111,7 +111,7 @@ it('a site is added only once every primary has its list', async () => {
   expect({ knows: knows(), leads }).toEqual({ knows: false, leads: false })
 })
 
-it('what a site stores while it is being added does not stay there alone', async () => {
+it('an entry that a site writes while it is being added, before it is linked, is removed', async () => {
   const world = new World()
   const [eu, us] = [await world.site('eu', WITH_CARTS), await world.site('us', WITH_CARTS)]
   const carts = us.cache.region('carts')
@@ -124,7 +124,7 @@ it('what a site stores while it is being added does not stay there alone', async
   expect(await world.filled(us)).toEqual([])
 })
 
-it('nothing is emptied until the caller agrees, and then only the newcomer', async () => {
+it('addSite empties nothing until the caller confirms, and then empties only the new site', async () => {
   const world = new World()
   const [eu, us] = [await world.site('eu', WITH_CARTS), await world.site('us', WITH_CARTS)]
   await world.fill(eu, us)
@@ -136,7 +136,7 @@ it('nothing is emptied until the caller agrees, and then only the newcomer', asy
   expect(await world.filled(eu, us)).toEqual(['eu'])
 })
 
-it('regions that cannot be linked are refused with the remedy', async () => {
+it('regions that cannot be linked are refused with an error that explains the fix', async () => {
   const world = new World()
   const eu = await world.site('eu', [...WITH_CARTS, { name: 'orders', write: 'through' }])
   const us = await world.site('us', WITH_CARTS, 4)
@@ -162,7 +162,7 @@ it.each([
   ['keeps its number', WITH_CARTS, ['eu', 'us']],
   ['needs a new number everywhere', OTHER_ORDER, []],
 ])(
-  'an addition that fails at any step is finished by a second run, if the region %s',
+  'an addSite that fails at any step is completed by a second run, if the region %s',
   async (_, regions, kept) => {
     for (let step = 1, isDone = false; !isDone; step++) {
       const world = new World()
@@ -181,7 +181,7 @@ it.each([
   },
 )
 
-it('a lost site is removed without it, and the others are emptied unless they are to keep their entries', async () => {
+it('an unreachable site can be removed, which empties the other sites unless keep is set', async () => {
   const world = new World()
   const [eu, us, ap] = [await world.site('eu', WITH_CARTS), await world.site('us'), await world.site('ap')]
   await world.run(addSite(us, [eu]))
@@ -197,7 +197,7 @@ it('a lost site is removed without it, and the others are emptied unless they ar
   await expect(world.run(removeSite('ap', [eu, us]))).rejects.toThrow('there is no site ap; there are eu, us')
 })
 
-it('a rebuilt site replaces the old one, whose last deletes the others may lack', async () => {
+it('adding a rebuilt site replaces the old site and empties the others, which may lack its last deletes', async () => {
   const world = new World()
   const [eu, us] = [await world.site('eu', WITH_CARTS), await world.site('us')]
   await world.run(addSite(us, [eu]))
@@ -210,7 +210,7 @@ it('a rebuilt site replaces the old one, whose last deletes the others may lack'
   expect(await world.filled(eu)).toEqual([])
 })
 
-it('a standby is promoted without its source, which returns as an empty follower', async () => {
+it('a passive site can be promoted while its source is down, and the source rejoins empty and passive', async () => {
   const world = new World()
   const [eu, us] = [await world.site('eu', WITH_CARTS), await world.site('us')]
   await world.run(addSite(us, [eu], { source: 'eu' }))

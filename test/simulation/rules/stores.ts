@@ -1,4 +1,7 @@
-/** Regions with a database behind them: cache and rows agree, and no acknowledged write is lost or replaced by an older one. */
+/**
+ * Schedules for regions that are backed by a database. The cache and the rows must agree, and no acknowledged write may
+ * be lost or replaced by an older write.
+ */
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Row } from '../../../src/client/stores/local-times.ts'
@@ -21,7 +24,10 @@ async function benchOf(cluster: RuleCluster) {
   }
   const [first, second] = [await open('first'), await open('second')]
   const run = <T>(promise: Promise<T>) => cluster.run(promise)
-  /** Starts a call and lets it get as far as it can. @returns what waits for its end */
+  /**
+   * Lets a started call run until it ends or blocks.
+   * @returns a function that waits for the call to end
+   */
   const begin = async (call: Promise<unknown>) => {
     const end = call.then(
       () => 'done',
@@ -30,7 +36,7 @@ async function benchOf(cluster: RuleCluster) {
     await cluster.time.advance(100)
     return () => run(end)
   }
-  /** @returns harm: a read differs from this */
+  /** @returns a description of the failure if a read of `k` does not return `expected` */
   const reads = async (expected: string | undefined) => {
     const found = await run(second.get('k'))
     return found === expected ? undefined : `${found} is read instead of ${expected}`
@@ -66,7 +72,7 @@ function storeSchedule(
   )
 }
 
-/** Two clients write to the row `k` of a table, and the second flushes. */
+/** Builds a schedule in which two clients write to the row `k` of a table, and the second client flushes. */
 function tableSchedule(what: string, rule: Rule, first: Row | undefined, expected: Row): Schedule {
   return clusterSchedule(
     what,
@@ -120,7 +126,8 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     async (bench) => {
       const { cluster, store, first, second, run, begin, primary, pass } = bench
       await run(first.set('other', 'makes the partition worth a visit'))
-      // The flusher has found the partition, and waits for its generation before it lists the records.
+      // Block the flusher after it has found the partition, while it asks the store for its generation number and
+      // before it lists the pending records.
       const list = store.hold('beforeGeneration')
       await begin(second.flush())
       for (const { nodeId } of cluster.nodes)
@@ -156,7 +163,7 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     'behind',
     async (bench) => {
       const { cluster, store, first, run } = bench
-      // Those of a cluster that has lived longer.
+      // Store a row with a high stamp, like the stamps of a cluster that has run for longer.
       await store.write([{ key: 'k', value: 'of an earlier life', stamp: 1000n << 48n }])
       await recreateRegion(cluster, 'rows')
       await run(first.set('k', 'new'))
@@ -185,7 +192,8 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     'through',
     async (bench) => {
       const { store, first, second, begin, reads } = bench
-      // A large value gets no entry, whose write would end the load, too.
+      // Use a large value, for which write-through creates no cache entry. Writing an entry would also end the load,
+      // and so hide the rule under test.
       const large = Array.from({ length: 30_000 }, (_, i) => ((i * 2_654_435_761) >>> 0).toString(36)).join(
         '',
       )

@@ -1,4 +1,4 @@
-/** Invalidated tags: what they hide stays hidden, at each replica and each later primary. */
+/** Schedules for tag invalidation. Invalidated entries must stay hidden on every replica and on every later primary. */
 
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { shown, text } from '../../support/cluster-bench.ts'
@@ -7,10 +7,10 @@ import { fill, getWithTags, invalidate } from '../../support/raw-loading.ts'
 import { clusterSchedule } from './cluster-schedule.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
 
-/** The cluster knows invalidated tags and grace periods. */
+/** Options for a feature level that supports tag invalidation and grace periods. */
 const LEVEL = { featureLevel: SUPPORTED_LEVELS.max }
 
-/** So many that their removal takes a while. */
+/** Enough entries that removing them after an invalidation takes a while. */
 const ENTRIES = 600
 
 async function store(bench: RuleBench, client: RawClient, tag: string): Promise<string[]> {
@@ -19,7 +19,7 @@ async function store(bench: RuleBench, client: RawClient, tag: string): Promise<
   return keys
 }
 
-/** @returns harm: one of the entries can be read */
+/** @returns a description of the failure if any of the entries can be read */
 async function seen(
   bench: RuleBench,
   client: RawClient,

@@ -1,9 +1,14 @@
-/** Takeovers: whoever serves holds everything that was acknowledged, and its predecessor can acknowledge nothing more. */
+/**
+ * Schedules for takeovers. A new primary must hold every acknowledged write, and the previous primary must be unable to
+ * acknowledge any further write.
+ */
 
 import { text, written } from '../../support/cluster-bench.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
-/** Machines 0 and 2 hold a write that machine 1 lacks; machine 0 is gone, machine 1 is to lead. */
+/**
+ * Makes a write that machines 0 and 2 hold but machine 1 lacks. Then kills machine 0 and names machine 1 the primary.
+ */
 async function successorLacksWrite(bench: RuleBench): Promise<void> {
   const client = await bench.client(0)
   bench.network.cut('n0', 'n1')
@@ -50,7 +55,8 @@ export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
     const client = await bench.client(0)
     await bench.write(client, 'k', 'v', { durability: 3 })
     await bench.time.advance(300)
-    // What machine 0 sends to 2 arrives when 1 has taken over and 2 follows it.
+    // Delay the records from machine 0 to machine 2, so that they arrive after machine 1 has taken over and machine 2
+    // has become its follower.
     bench.cut(0, 1)
     bench.network.delay('n0', 'n2', 2500)
     for (const value of ['x', 'y', 'z']) void client.set('k', text(value), { timeoutMs: 5000 })
@@ -78,7 +84,7 @@ export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
     bench.network.healAll()
     const outcome = written(await bench.run(waiting))
     await bench.waitFor(() => bench.serves(1))
-    // It was the longest log: refused or not, it lasts.
+    // The old primary had the longest log, so the write survives the takeover even if it was reported as refused.
     const found = await bench.read(1, 'k')
     return outcome === 'OUTCOME_UNKNOWN' ? undefined : `the write ended ${outcome}, and a read shows ${found}`
   }),

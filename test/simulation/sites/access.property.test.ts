@@ -1,6 +1,7 @@
 /**
- * The property of ../access.property.test.ts for the paths between sites: streams, conflicts, copies and imports. No value or key
- * that a synchronizer may not read reaches its machine, and its imports replace no entry that is reserved for others.
+ * Checks the access control property of ../access.property.test.ts for the data paths between sites: streams,
+ * conflicts, copies and imports. No value or key that a synchronizer may not read reaches its machine, and its imports
+ * replace no entry that is reserved for other roles.
  */
 
 import fc from 'fast-check'
@@ -12,7 +13,7 @@ import { link } from '../../support/sites.ts'
 import { isFull } from '../../support/test-size.ts'
 
 const FOR_PAY = { accessControl: { roles: ['pay'] }, grace: '1h' } as const
-/** Only `pay` ever learns the last one. */
+/** The keys that the test writes. Only the role `pay` may ever learn the name of the last key. */
 const KEYS = ['a', 'b', 'SECRET-KEY'] as const
 const LARGE = 'x'.repeat(70_000)
 
@@ -21,7 +22,7 @@ const CALLS: Readonly<Record<string, (cache: Cache, key: string) => Promise<unkn
   'large set': (cache, key) => cache.set(key, `SECRET${LARGE}`, FOR_PAY),
   load: (cache, key) => cache.getOrSet(key, () => 'SECRET', FOR_PAY),
   'open set': async (cache, key) => key === 'SECRET-KEY' || cache.set(key, 'OPEN'),
-  // The key of a delete that finds nothing is reserved for nobody.
+  // Set the key before deleting it, because a delete that finds no reserved entry does not keep its key secret.
   delete: (cache, key) => cache.set(key, 'SECRET', FOR_PAY).then(() => cache.delete(key)),
   stale: (cache, key) => cache.set(key, 'SECRET', FOR_PAY).then(() => cache.delete(key, { mode: 'stale' })),
   expire: (cache, key) => cache.set(key, 'SECRET', FOR_PAY).then(() => cache.expire(key, '1h')),
@@ -29,7 +30,7 @@ const CALLS: Readonly<Record<string, (cache: Cache, key: string) => Promise<unkn
     cache.atomic().set(key, 'SECRET', { accessControl: FOR_PAY.accessControl }).execute(),
 }
 
-/** Two sites whose synchronizers have the role `web`. */
+/** Starts two linked sites whose synchronizers have the role `web`. */
 async function guardedSites(mode: 'copy' | 'invalidate' = 'copy') {
   const eu = await GuardedCluster.open({ nodes: 1, site: 'eu' })
   const us = await GuardedCluster.open({ nodes: 1, site: 'us', beside: eu.cluster })
@@ -62,11 +63,11 @@ const step = fc.record({
   site: fc.constantFrom(0 as const, 1 as const),
   key: fc.constantFrom(...KEYS),
   call: fc.constantFrom('copy', 'open set', 'open set', 'open set', ...Object.keys(CALLS)),
-  // Without a pause, the changes of the two sites cross.
+  // Most steps have no pause, so that the two sites make concurrent changes.
   pauseMs: fc.constantFrom(0, 0, 0, 100),
 })
 
-it('a synchronizer gets neither the value nor the key of an entry that is reserved for others', async () => {
+it('a synchronizer receives neither the value nor the key of an entry that is reserved for other roles', async () => {
   let open = 0
   const modes = fc.constantFrom('copy' as const, 'copy' as const, 'invalidate' as const)
   const property = fc.asyncProperty(
@@ -75,7 +76,8 @@ it('a synchronizer gets neither the value nor the key of an entry that is reserv
     async (mode, steps) => {
       const { syncs, pay, seen, run, time, settle, close } = await guardedSites(mode)
       try {
-        // An import may remove the entry between a step's set and its delete. That delete names its key, once.
+        // Count the deletes that may each reveal the secret key once. This happens if an import removes the entry
+        // between a step's set and its delete.
         let named = 0
         for (const { site, key, call, pauseMs } of steps) {
           if (call !== 'copy') {
@@ -88,7 +90,8 @@ it('a synchronizer gets neither the value nor the key of an entry that is reserv
         expect(seen.bytes.match(/SECRET[-A-Z]*/g) ?? []).toEqual(Array(named).fill('SECRET-KEY'))
         if (seen.bytes.includes('OPEN')) open++
         const [here, there] = [await run(pay[0].mget(KEYS)), await run(pay[1].mget(KEYS))]
-        // Reserved values stay in their site, so two of them are different writes.
+        // If both sites have a value, both must be the unreserved one. Reserved values never leave their site, so two
+        // of them would be different writes.
         if (mode === 'copy')
           for (const [i, value] of here.entries())
             if (value !== undefined && there[i] !== undefined)
@@ -106,7 +109,7 @@ it('a synchronizer gets neither the value nor the key of an entry that is reserv
   expect(open).toBeGreaterThan(0)
 })
 
-it('a set that crosses a reserved one raises no conflict, and does not replace it', async () => {
+it("a set that is concurrent with another site's reserved entry raises no conflict and does not replace it", async () => {
   const { pay, seen, run, time, settle, close } = await guardedSites()
   await run(pay[1].mset({ b: 'old', other: 'stays' }))
   await settle()
@@ -121,7 +124,7 @@ it('a set that crosses a reserved one raises no conflict, and does not replace i
   close()
 })
 
-it('a stream that waits gets nothing once a rule forbids it', async () => {
+it("a synchronizer's open stream receives no more changes once an access rule forbids them", async () => {
   const { eu, pay, seen, run, settle, close } = await guardedSites()
   await eu.allow({ pattern: '*', permissions: ['read', 'write', 'delete'], roles: ['pay'] })
   await run(pay[0].mset(Array.from({ length: 20 }, (_, i) => [`k${i}`, 'SECRET'] as const)))

@@ -1,4 +1,7 @@
-/** The application of one site. It changes and reads a few keys with every kind of call, and tells the witness. */
+/**
+ * Simulates the application of one site. It changes and reads a few keys with every kind of call, and reports each call
+ * to the witness that checks the results.
+ */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -11,7 +14,10 @@ import { REGION_TTL_MS, type SiteEvent, type World } from './world.ts'
 const TAGS = ['red', 'blue', 'rare']
 const LARGE_BYTES = 70_000
 const STALENESS_MS = 500
-/** More than a call takes in a sound cluster, and less than a cut lasts. */
+/**
+ * The time limit for a write within one site. It is longer than a call takes in a healthy cluster, and shorter than any
+ * cut between sites.
+ */
 const LOCAL_CALL_MS_MAX = 400
 const EXPECTED = new Set(['OUTCOME_UNKNOWN', 'ABORTED', 'WRONG_CLUSTER'])
 
@@ -23,10 +29,13 @@ export class Application {
   readonly #host: SimulatedHost
   readonly #isCutOff: () => boolean
   readonly #hasLargeValues: boolean
-  /** Runs that clear often end with little to compare. */
+  /**
+   * The probability that a chosen clear or pattern invalidation is really made. It varies by run, because frequent
+   * clears leave little data to compare.
+   */
   readonly #wideShare: number
 
-  /** @param isCutOff whether its site is cut off from another */
+  /** @param isCutOff returns whether the application's site is currently cut off from another site */
   constructor(world: World, site: Site, isCutOff: () => boolean) {
     this.#isCutOff = isCutOff
     this.#world = world
@@ -40,7 +49,7 @@ export class Application {
       this.near = site.connect(site.host('near'), { nearCache: { maxStaleness: STALENESS_MS } })
   }
 
-  /** Resolves once `isBusy` has ended, and with it the last call. */
+  /** Makes random calls while `isBusy` returns true, and resolves once the last call has ended. */
   async run(isBusy: () => boolean): Promise<void> {
     const world = this.#world
     const repeat = async (pauseMsMax: number, step: () => Promise<unknown>): Promise<void> => {
@@ -72,7 +81,8 @@ export class Application {
     const sinceMs = world.nowMs() - STALENESS_MS
     if (this.near?.peek(key) !== undefined) world.tally('near hits')
     const value = await this.near?.get(key)
-    // A primary that was replaced while it was paused may answer once more.
+    // Skip the check while the site has node faults, because a primary that was replaced while it was paused may answer
+    // once more.
     if (!this.#site.isTroubled) world.witness.check('a near cache', this.#site.name, key, value, sinceMs)
     return value
   }
@@ -188,7 +198,8 @@ export class Application {
     const begunMs = world.nowMs()
     world.count(event, `${site.name} ${what}`)
     await call()
-    // What a site removes while it does not send, another may send again.
+    // Do not record a removal that the site did not send to the other sites, because they may send the removed value
+    // again.
     if (!site.hasSentSince(begunMs)) return
     const isOrdered = event !== 'tag invalidations'
     world.witness.removed({ site: site.name, what, isOrdered }, begunMs, covers)
@@ -203,7 +214,7 @@ export class Application {
   }
 }
 
-/** Counts an error that faults explain. Any other is a violation. */
+/** Counts an error that the injected faults can explain, and reports any other error as a violation. */
 export function noteError(world: World, error: unknown): void {
   if (error instanceof CacheError && (error.retryable || EXPECTED.has(error.code))) {
     world.tally(error.code)

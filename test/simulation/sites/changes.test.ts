@@ -8,7 +8,7 @@ import { linkedSites } from '../../support/linked-sites.ts'
 const KEYS = Array.from({ length: 24 }, (_, i) => `k${i}`)
 
 describe('two active sites', () => {
-  test('sets, deletes, expiry times, tags and atomic groups travel both ways, and nothing comes back', async () => {
+  test('replicate sets, deletes, expiry times, tags and atomic groups both ways, without echoing them back', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { cluster: { nodes: 3 } })
     await run(eu.cache.set('a', { n: 1 }, { ttl: '1m', tags: ['t'] }))
     await run(us.cache.mset({ b: 2, c: 3, '{g}2': 0 }))
@@ -30,7 +30,7 @@ describe('two active sites', () => {
     expect([...eu.errors, ...us.errors]).toEqual([])
   })
 
-  test('an idle link logs nothing, and its lag grows once it is cut', async () => {
+  test('write no log records while their link is idle, and report a growing lag once it is cut', async () => {
     const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'], { sites: { source: 'eu' } })
     await run(eu.cache.set('a', 1))
     await run(us.sync.close())
@@ -45,7 +45,7 @@ describe('two active sites', () => {
     expect((await us.from(eu))?.lagMs).toBeGreaterThanOrEqual(5000)
   })
 
-  test('clears and patterns reach keys that only the other site holds', async () => {
+  test('apply clears and pattern invalidations to keys that only the other site holds', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       sites: { mode: 'invalidate' },
       cluster: { node: { partitionCount: 32 } },
@@ -64,7 +64,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.keys())).toEqual([])
   })
 
-  test('a tag is invalidated where only the other site has entries, also for reads that name it, with few records', async () => {
+  test('replicate a tag invalidation with few log records, even if only the other site has affected entries', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       sites: { mode: 'invalidate' },
       cluster: { nodes: 3, node: { partitionCount: 64 } },
@@ -83,7 +83,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.get('plain', { tags: ['t'] }))).toBeUndefined()
   })
 
-  test('a value that follows the invalidation of its tag arrives, whichever site has invalidated it', async () => {
+  test('replicate a value that was written after its tag was invalidated, whichever site invalidated it', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { cluster: { nodes: 3 } })
     await run(eu.cache.invalidateTags('t'))
     await run(
@@ -99,7 +99,7 @@ describe('two active sites', () => {
     expect(await run(eu.cache.get('b'))).toBe(2)
   })
 
-  test('a stale-mode delete leaves the grace period in the other site', async () => {
+  test('both keep an entry for its grace period after a delete in stale mode', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
     await run(eu.cache.set('a', 1, { ttl: '1m', grace: '1m' }))
     await run(eu.cache.delete('a', { mode: 'stale' }))
@@ -108,7 +108,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.get('a', { allowStale: true }))).toBe(1)
   })
 
-  test('near caches and watches of a coherent region hear of imports, and encrypted values stay readable', async () => {
+  test('notify near caches and watches of imported changes, and keep encrypted values readable', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       cluster: { regions: [{ coherent: true }] },
       client: { nearCache: true, encryption: { keys: keysText('one') } },
@@ -123,7 +123,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.get('a'))).toBe(2)
   })
 
-  test('the later of two concurrent sets wins, and a resolver merges them unless the entry has changed', async () => {
+  test('keep the later of two concurrent sets, and let a resolver merge them unless the entry has changed', async () => {
     const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'])
     const raised = new Map<string, ConflictVersions>()
     eu.sync.on('conflict', (key, versions) => raised.set(key, versions))
@@ -148,7 +148,7 @@ describe('two active sites', () => {
     expect(await us.from(eu)).toMatchObject({ conflicts: 2 })
   })
 
-  test('a large set travels as a delete, and syncAcrossRegions sends it whole', async () => {
+  test('replicate a large set as a delete, and send the full value with syncAcrossRegions', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { client: { compression: false } })
     const large = Buffer.alloc(500_000, 'ringcache')
     await run(eu.cache.mset({ 'x:large': 0, 'x:small': 1 }))
@@ -166,11 +166,11 @@ describe('two active sites', () => {
     })
   })
 
-  test('copies go to the sites that are named, while another is away', async () => {
+  test('copy entries only to the sites named in syncAcrossRegions, even while a third site is unreachable', async () => {
     const { eu, us, jp, run, settle } = await linkedSites(['eu', 'us', 'jp'], {
       client: { compression: false },
     })
-    // It travels as a delete.
+    // The value is too large to replicate, so the other sites receive a delete instead.
     await run(eu.cache.set('a', Buffer.alloc(70_000)))
     eu.cut.add('jp')
     expect(await run(eu.sync.syncAcrossRegions('a', { regions: ['eu', 'us'] }))).toMatchObject({ sent: 1 })
@@ -181,14 +181,14 @@ describe('two active sites', () => {
       await expect(run(eu.sync.syncAcrossRegions('a', { regions }))).rejects.toThrow('which are us, jp')
   })
 
-  test('a copy that a site does not hold afterwards is not counted as sent', async () => {
+  test('count a copied entry as dropped, not as sent, if the other site does not hold it afterwards', async () => {
     const { eu, run } = await linkedSites(['eu', 'us'])
     eu.losing.add('us')
     await run(eu.cache.set('a', 1))
     expect(await run(eu.sync.syncAcrossRegions('a'))).toEqual({ sent: 0, dropped: 1, skipped: 0, bytes: 0 })
   })
 
-  test('copies that cross leave the entry in both sites', async () => {
+  test('both keep an entry that they copy to each other at the same time', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
     await run(eu.cache.set('a', 1))
     await settle()
@@ -196,7 +196,7 @@ describe('two active sites', () => {
     expect([await run(eu.cache.get('a')), await run(us.cache.get('a'))]).toEqual([1, 1])
   })
 
-  test('over a slow link no change waits for the answer to an earlier one', async () => {
+  test('send each change over a slow link without waiting for earlier changes to be acknowledged', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       cluster: { nodes: 3, network: { slowShare: 0 } },
     })
@@ -209,7 +209,7 @@ describe('two active sites', () => {
     }
     await run(synchronizer(eu.cache, { bus: direct({ us: far }) }))
     await settle()
-    // The first value waits for its stamp.
+    // Warm up with one write, because the first imported value has to wait until its write stamp is known.
     await run(eu.cache.set('first', 0))
     await settle()
     const lags: number[] = []
@@ -228,7 +228,7 @@ describe('two active sites', () => {
     expect(Math.max(...lags)).toBeLessThan(200)
   })
 
-  test('closing the client ends its synchronizer without a report', async () => {
+  test('stop a synchronizer without reporting an error when its client is closed', async () => {
     const { eu, run, settle } = await linkedSites(['eu', 'us'])
     await run(eu.cache.close())
     await settle()
@@ -236,7 +236,7 @@ describe('two active sites', () => {
     await expect(eu.sync.syncAcrossRegions('a')).rejects.toMatchObject({ code: 'CLOSED' })
   })
 
-  test('wrong options are refused', async () => {
+  test('refuse a wrong site name, an unknown region, and copying in invalidate mode', async () => {
     const { eu, run } = await linkedSites(['eu', 'us'], { sites: { mode: 'invalidate' } })
     await expect(run(synchronizer(eu.cache, { site: 'us' }))).rejects.toThrow('is the site eu, not us')
     await expect(run(synchronizer(eu.cache.region('none')))).rejects.toMatchObject({ code: 'UNKNOWN_REGION' })
@@ -244,8 +244,8 @@ describe('two active sites', () => {
   })
 })
 
-describe('faults', () => {
-  test('a takeover in each site and a new synchronizer leave no gap', async () => {
+describe('linked sites under faults', () => {
+  test('miss no change after a takeover in each site and a restart of the synchronizer', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { cluster: { nodes: 3 } })
     await run(eu.cache.mset(KEYS.map((key) => [key, 1] as const)))
     await run(eu.sync.close())
@@ -258,7 +258,7 @@ describe('faults', () => {
     expect(await us.from(eu)).toMatchObject({ gaps: 0, dropped: 0 })
   })
 
-  test('the writes of another region make no gap while no synchronizer runs', async () => {
+  test('miss no change if writes to another region fill the backlog while no synchronizer runs', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       cluster: { regions: [{}, { name: 'other' }], node: { backlogBytes: 8192 } },
     })
@@ -272,7 +272,7 @@ describe('faults', () => {
     expect([await run(us.cache.get('a')), await run(eu.cache.get('b'))]).toEqual([1, 2])
   })
 
-  test('the queue stays within its bound during a cut', async () => {
+  test('keep the send queue within queueBytes while the link is cut', async () => {
     const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'], { queueBytes: 16_384 })
     await run(eu.cache.mset({ kept: 1, k0: 'old' }))
     await settle()
@@ -289,7 +289,7 @@ describe('faults', () => {
     expect(await us.from(eu)).toMatchObject({ gaps: 0 })
   })
 
-  test('a site goes on sending right after it has lost all its data', async () => {
+  test('resume sending right after one site has lost all its data', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
     await run(eu.sync.close())
     const { cluster } = eu
@@ -304,7 +304,7 @@ describe('faults', () => {
     expect(await run(us.cache.get('a'))).toBe(1)
   })
 
-  test('a synchronizer without the role of a reserved entry sends a delete for it', async () => {
+  test("send a delete for a reserved entry if the synchronizer lacks the entry's role", async () => {
     const identify = ({ address }: { address: string }): Identity => ({
       name: address,
       roles: address.endsWith('operator') ? ['admin'] : ['web'],
@@ -322,7 +322,7 @@ describe('faults', () => {
     expect(await run(eu.sync.syncAcrossRegions('a'))).toMatchObject({ sent: 0, skipped: 1 })
   })
 
-  test('a cluster that is no member is refused', async () => {
+  test('refuse changes from a cluster that is not in the list of sites', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
     await run(us.sync.close())
     const { admin } = us.cluster.nodes[0]?.core ?? {}

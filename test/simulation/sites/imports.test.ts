@@ -1,4 +1,7 @@
-/** What a site makes of changes that arrive late, twice, after a gap, or against its own. */
+/**
+ * Tests how a site imports changes that arrive late, twice or after lost messages, or that conflict with its own
+ * changes.
+ */
 
 import { describe, expect, test } from 'vitest'
 import { addSite } from '../../../src/admin/sites/add-site.ts'
@@ -9,7 +12,7 @@ import { siteOf } from '../../support/sites.ts'
 
 type Message = () => Promise<void>
 
-/** Two sites of one partition. The messages of `eu` arrive only when the test delivers them. */
+/** Starts two sites with one partition each. The messages of `eu` arrive only when the test delivers them. */
 async function deliveredByHand() {
   const linked = await linkedSites(['eu', 'us'], { cluster: { node: { partitionCount: 1 } } })
   const { eu, us, run, settle } = linked
@@ -23,7 +26,7 @@ async function deliveredByHand() {
     return { messageBytesMax: 200_000, inFlightMax: 1, isBroadcast: false, send, close: () => inner.close() }
   }
   await run(synchronizer(eu.cache, { bus: { open } }))
-  /** Hands the messages over in one turn, and waits until they are imported. */
+  /** Delivers the messages in one event-loop turn, and waits until they are imported. */
   const deliver = (...messages: Message[]) => run(Promise.all(messages.map((message) => message())))
   await settle()
   await deliver(...waiting.splice(0))
@@ -36,15 +39,15 @@ async function deliveredByHand() {
   return { ...linked, deliver, messagesOf }
 }
 
-/** The values of each conflict that the site raises, the winner first. */
+/** Returns a list that collects the values of each conflict that the site raises, with the winning value first. */
 function conflictsOf({ sync }: LinkedSite): unknown[][] {
   const raised: unknown[][] = []
   sync.on('conflict', (_, versions) => raised.push(versions.map(({ value }) => value)))
   return raised
 }
 
-describe('messages', () => {
-  test('that arrive together are imported although there are gaps between them', async () => {
+describe('messages from another site', () => {
+  test('that arrive together are imported even if messages between them were lost', async () => {
     const { eu, us, run, deliver, messagesOf } = await deliveredByHand()
     const arriving: Message[] = []
     for (const value of [1, 2, 3, 4, 5]) {
@@ -56,16 +59,16 @@ describe('messages', () => {
     expect(await us.from(eu)).toMatchObject({ gaps: 2, imported: 3 })
   })
 
-  test('that repeat an invalidation beside a new one count it once', async () => {
+  test('that contain a duplicate invalidation and a new invalidation import each only once', async () => {
     const { eu, us, deliver, messagesOf } = await deliveredByHand()
     const first = await messagesOf(eu.cache.invalidateTags('a'))
     const second = await messagesOf(eu.cache.invalidateTags('b'))
-    // The repeat and the second one wait for the first, and are imported together.
+    // The duplicate and the second invalidation wait until the first is imported, and are then imported together.
     await deliver(...first, ...first, ...second)
     expect(await us.from(eu)).toMatchObject({ gaps: 0, imported: 2 })
   })
 
-  test('bring the first value after a gap in the invalidations', async () => {
+  test('deliver the first value that follows a lost tag invalidation', async () => {
     const { eu, us, run, deliver, messagesOf } = await deliveredByHand()
     await messagesOf(eu.cache.invalidateTags('lost'))
     const invalidation = await messagesOf(eu.cache.invalidateTags('t'))
@@ -76,7 +79,7 @@ describe('messages', () => {
 })
 
 describe('no conflict is raised', () => {
-  test('between two values that a third has replaced', async () => {
+  test('between two values that a third value has replaced', async () => {
     const { eu, us, ap, run, settle, cut } = await linkedSites(['eu', 'us', 'ap'])
     const raised = conflictsOf(eu)
     cut(true)
@@ -109,7 +112,7 @@ describe('no conflict is raised', () => {
   })
 })
 
-test('in the mode invalidate, another site shortens the life of an entry but does not extend it', async () => {
+test('in invalidate mode, another site can shorten the time to live of an entry but cannot extend it', async () => {
   const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { sites: { mode: 'invalidate' } })
   for (const { cache, name } of [eu, us]) await run(cache.getOrSet('k', () => name, { ttl: '1m' }))
   const leftAfter = async (ttl: '1h' | '30s'): Promise<unknown> => {
@@ -122,9 +125,10 @@ test('in the mode invalidate, another site shortens the life of an entry but doe
   expect(await us.from(eu)).toMatchObject({ imported: 2 })
 })
 
-test('a new site gets no value from before its addition', async () => {
+test('a new site receives no value that was written before the site was added', async () => {
   const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
-  // The next synchronizer of `eu` begins before this set, because `us` lacks it.
+  // Stop the synchronizer of `eu` before the set. `us` then lacks the set, so the next synchronizer starts reading the
+  // log before it.
   await run(eu.sync.close())
   await run(eu.cache.set('k', 'replaced'))
   await run(us.cache.set('k', 'new'))
@@ -142,7 +146,7 @@ test('a new site gets no value from before its addition', async () => {
   cluster.close()
 })
 
-test('a status call during which the cluster is created anew fails with UNAVAILABLE', async () => {
+test('a status call fails with UNAVAILABLE if the cluster is replaced by a new cluster during the call', async () => {
   const { eu, run } = await linkedSites(['eu', 'us'], { client: { timeout: '30s' } })
   const { cluster } = eu
   for (const node of cluster.nodes) cluster.killNode(node)

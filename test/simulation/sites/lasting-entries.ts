@@ -1,4 +1,6 @@
-/** The whole-data check of the linked region: entries that nobody changes are in every site after its orderly restarts. */
+/**
+ * Checks that entries of the linked region that are never changed still exist in every site after graceful restarts.
+ */
 
 import { sleep } from '../../../src/kernel/sleep.ts'
 import type { Member } from './rest.ts'
@@ -9,7 +11,7 @@ const COUNT = 200
 export class LastingEntries {
   readonly #world: World
   readonly #members: readonly Member[]
-  /** By key, the sites that must hold it. */
+  /** Maps each key to the id of its value and the sites that must hold it. */
   readonly #entries = new Map<string, { readonly id: number; readonly holders: readonly Member[] }>()
 
   constructor(world: World, members: readonly Member[]) {
@@ -17,13 +19,13 @@ export class LastingEntries {
     this.#members = members
   }
 
-  /** The last ones are still on their way when it resolves. */
+  /** Writes the entries in each sending site. The last entries are still being replicated when the promise resolves. */
   async write(): Promise<void> {
     const world = this.#world
     if (!world.keepsEntries) return
     const senders = this.#members.filter(({ site }) => site.sendsSinceMs !== undefined)
     for (const sender of senders) {
-      // A new site is emptied when it first hears from its source.
+      // Wait before writing, because a new site is emptied when it receives the first message from its source.
       await sleep(sender.site.cluster.time, 1500)
       const entries = Array.from(
         { length: COUNT },

@@ -1,4 +1,4 @@
-/** The network between sites: how slow it is, and where it is cut. Only synchronizers use it. */
+/** Simulates the delays and cuts of the network between sites, which only the synchronizers use. */
 
 import { sleep } from '../../../src/kernel/sleep.ts'
 import type { Site } from './site.ts'
@@ -29,7 +29,7 @@ export class Links {
     return this.#cutOff.includes(site)
   }
 
-  /** Cuts a site off from all others or from one, in both directions or in one. Resolves once that has healed. */
+  /** Cuts a site off from one or all other sites, in one or both directions. Resolves once the cut has healed. */
   async cut(site: Site): Promise<void> {
     if (this.#cutOff.length > 0) return
     const world = this.#world
@@ -46,7 +46,7 @@ export class Links {
     this.#cutOff = [site, ...peers]
     for (const route of cut) network.cut(...route)
     await sleep(time, world.between(500, 3500))
-    // What was in flight is lost if the connections have broken meanwhile.
+    // In half of the cases, also reset the connections, which drops the messages that were in flight.
     if (world.chance(0.5)) for (const route of cut) network.reset(...route)
     for (const route of cut) network.heal(...route)
     this.#cutOff = []

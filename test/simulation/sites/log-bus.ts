@@ -1,8 +1,9 @@
 /**
- * A broker like Kafka on virtual time. Each site appends to a log of its own, which the others read from the offsets that they
- * have committed. Acknowledgements get lost, readers go back, and retention removes messages that were not read yet.
+ * Simulates a Kafka-like broker on virtual time. Each site appends to its own log, and the other sites read that log
+ * from their committed offsets. Acknowledgements get lost, readers rewind, and retention removes messages that were not
+ * read yet.
  *
- * The log of `eu` is on the machine `eu-log`, so that cuts of the simulated network concern it, too.
+ * The log of the site `eu` is on the machine `eu-log`, so that cuts of the simulated network also affect the log.
  */
 
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -16,7 +17,7 @@ interface Log {
   readonly messages: Uint8Array[]
   /** The offset of the oldest message that is kept. */
   first: number
-  /** By reading site, the offset after the last message that it has imported. */
+  /** Maps each reading site to the offset after the last message that it has imported. */
   readonly committed: Map<string, number>
 }
 
@@ -25,7 +26,7 @@ export class LogBroker {
   readonly #network: SimulatedNetwork
   readonly #logs = new Map<string, Log>()
   readonly #messageBytesMax: number
-  /** Whether it loses acknowledgements and repeats messages. */
+  /** Whether the broker occasionally loses acknowledgements and repeats messages. */
   isMoody = false
 
   constructor(world: World, network: SimulatedNetwork) {
@@ -43,7 +44,7 @@ export class LogBroker {
   busOf(host: SimulatedHost): Bus {
     return {
       open: async (context) => {
-        // A reader ends by the signal of its context.
+        // Each reader runs until the context's signal aborts it, so its rejection is ignored.
         for (const { name } of context.peers) this.#read(host, context, name).catch(() => {})
         return {
           messageBytesMax: this.#messageBytesMax,

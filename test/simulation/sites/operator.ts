@@ -1,4 +1,7 @@
-/** Links the sites of a run with the procedures of `ringcache/admin`, and changes them while the applications work. */
+/**
+ * Simulates an operator who links the sites of a run with the procedures of `ringcache/admin`, and reconfigures the
+ * sites while the applications run.
+ */
 
 import { addSite } from '../../../src/admin/sites/add-site.ts'
 import { promoteSite, removeSite } from '../../../src/admin/sites/remove-site.ts'
@@ -15,7 +18,7 @@ export class Operator {
   readonly #world: World
   readonly #sites: readonly Site[]
   readonly #sleep: (ms: number) => Promise<void>
-  /** Undefined: all sites send. */
+  /** The only site that sends its changes, or undefined if all sites send. */
   #source: Site | undefined
 
   constructor(world: World, sites: readonly [Site, ...Site[]]) {
@@ -26,7 +29,7 @@ export class Operator {
     this.#admit(sites[0])
   }
 
-  /** Links all sites, except one that is added later. */
+  /** Links all sites, except for the last site in a run that adds it later. */
   async link(): Promise<void> {
     for (const site of this.#sites.slice(1, this.#world.upheaval === 'add' ? -1 : undefined))
       await this.#add(site)
@@ -60,7 +63,10 @@ export class Operator {
     }
   }
 
-  /** Another restart may follow, or a crash that finds the snapshots of the first. */
+  /**
+   * Restarts a site gracefully. Sometimes another restart follows, or a crash after which the site loads the snapshots
+   * of the first restart.
+   */
   async #restart(site: Site): Promise<void> {
     const world = this.#world
     while (site.isTroubled) await this.#sleep(50)
@@ -90,7 +96,7 @@ export class Operator {
     await this.#attempt(`adds ${site.name}`, (given) =>
       addSite(given(site), this.#members.map(given), { ...OPTIONS, ...settings }),
     )
-    // What it wrote on its own is gone, and has reached nobody.
+    // Record that the entries which the site wrote while unlinked are removed. They have reached no other site.
     const addition = { site: site.name, what: 'the addition', isOrdered: false }
     witness.removed(
       addition,
@@ -100,7 +106,7 @@ export class Operator {
     this.#admit(site)
   }
 
-  /** In half of the cases the site is not told, and goes on sending. */
+  /** Removes a site. In half of the cases, the removed site is not informed and keeps sending. */
   async #remove(site: Site): Promise<void> {
     const isTold = this.#world.chance(0.5)
     this.#world.count('sites removed', `${site.name}, told: ${isTold}`)
@@ -137,7 +143,7 @@ export class Operator {
     site.aloneSinceMs = this.#world.nowMs()
   }
 
-  /** Each procedure may be run again after a failure. */
+  /** Runs an admin procedure, and retries it after a failure. Every procedure is safe to repeat. */
   async #attempt(
     what: string,
     procedure: (given: (site: Site) => AdminSite) => Promise<unknown>,
