@@ -39,8 +39,8 @@ function expectId(
     ])
 }
 
-describe('an effect', () => {
-  it('that sets reads back as it was written, among others', () => {
+describe('an effect (the logged result of a write)', () => {
+  it('of a set is read back unchanged from the middle of a buffer', () => {
     fc.assert(
       fc.property(
         id,
@@ -61,7 +61,7 @@ describe('an effect', () => {
             createdAtMs,
             expiresAtMs,
             graceMs: 0,
-            // A copy of an entry with an older value.
+            // Odd codecs simulate a copied entry whose value is older than the entry's version.
             valueEpoch: codec & 1 ? codec : 0,
             valueSequence: codec & 1 ? createdAtMs : 0,
             tagCount: tags.length,
@@ -103,7 +103,7 @@ describe('an effect', () => {
     )
   })
 
-  it('that removes, changes an expiry or clears reads back as it was written', () => {
+  it('of a removal, an expiry change or a clear is read back unchanged', () => {
     fc.assert(
       fc.property(
         fc.constantFrom(2, 3, 4, 5, 6),
@@ -129,7 +129,7 @@ describe('an effect', () => {
     )
   })
 
-  it('that the memory could not hold is refused', () => {
+  it('is refused if its key, value or time exceeds the limits of the engine', () => {
     const read = (write: (w: ByteWriter) => void): string => {
       const w = new ByteWriter(16)
       write(w)
@@ -154,7 +154,7 @@ describe('an effect', () => {
     }
   })
 
-  it('made of hostile bytes is read or refused, and what is read lies within the bytes', () => {
+  it('with corrupted bytes is either refused or read without any offset beyond the bytes', () => {
     const random = new SeededRandom(3)
     const w = new ByteWriter(64)
     const fields = {

@@ -12,7 +12,7 @@ import { sized } from '../../support/test-size.ts'
 const MIB = 2 ** 20
 const MINUTE_MS = 60_000
 
-/** The engine and the samples of one primary. */
+/** One primary's engine, together with the `HitCurves` that sample its reads. */
 class SampledNode {
   nowMs = 0
   readonly regions: (RegionRecord | undefined)[] = []
@@ -45,7 +45,7 @@ class SampledNode {
     this.engine.setBudget(regionId, 0, maxEntries)
   }
 
-  /** A miss stores the key, unless it is negative. */
+  /** Reads the key `id`, and stores it after a miss. Negative ids are never stored. */
   read(id: number, regionId = 0, isSeen = true): void {
     const { engine } = this
     const curves = isSeen ? this.curves : undefined
@@ -62,7 +62,7 @@ class SampledNode {
     engine.remove(engine.victim(regionId))
   }
 
-  /** With equally likely keys, the hit ratio is the share of them that fits. */
+  /** Reads uniformly random keys. The expected hit ratio is then the share of the keys that fits in the region. */
   readUniformly(keys: number, reads: number, stepMs = 1): void {
     for (let left = reads; left > 0; left--) {
       this.read(Math.floor(keys * uniform(this.random)))
@@ -88,8 +88,8 @@ class SampledNode {
   }
 }
 
-describe('the sample of a region', () => {
-  it('stays below 1 MB, and is right with a part of the keys', () => {
+describe('the key sample for the hit curve of a region', () => {
+  it('stays below 1 MB, and predicts the hit ratios from only some of the keys', () => {
     const node = new SampledNode(5000)
     node.readUniformly(25_000, 150_000, 20)
     expect(node.curves.curve(0)?.rate).toBeLessThan(0.5)
@@ -116,7 +116,7 @@ describe('the sample of a region', () => {
     node.expectCurve(0.25, 0.5, 1, 1)
   })
 
-  it('forgets its counts when the region gets another size', () => {
+  it('resets its counts when the region is resized', () => {
     const node = new SampledNode(100)
     node.readUniformly(1000, 10_000)
     node.setRegion(0, 200)
@@ -125,7 +125,7 @@ describe('the sample of a region', () => {
     node.expectCurve(0.1, 0.2, 0.4, 0.8)
   })
 
-  it('takes fewer keys under a high load, says if they are too few, and takes more again afterwards', () => {
+  it('shrinks under high load, reports when it has too few keys, and grows again afterwards', () => {
     const node = new SampledNode(100)
     node.readUniformly(1000, 70_000, 0.004)
     const before = node.curves.curve(0)?.sampledReads ?? 0
@@ -143,7 +143,7 @@ describe('the sample of a region', () => {
     expect(node.advice()?.sizes).toHaveLength(4)
   })
 
-  it('follows the eviction of a key that once had too large a value', () => {
+  it('tracks the eviction of a key whose value was once too large to store', () => {
     const node = new SampledNode(100)
     const region = node.regions[0] as RegionRecord
     node.regions[0] = { ...region, maxEntryBytes: 1 }
@@ -156,7 +156,7 @@ describe('the sample of a region', () => {
     expect(node.curves.curve(0)?.gains.map(Math.sign)).toEqual([0, 0, 1, 1])
   })
 
-  it('counts hits of entries that it has not seen as hits, and says so', () => {
+  it('counts reads of entries that it has not seen before as hits, and adds a note about takeovers', () => {
     const node = new SampledNode(2000)
     for (let id = 0; id < 1500; id++) node.read(id, 0, false)
     node.readUniformly(1500, 3000)
@@ -169,7 +169,7 @@ describe('the sample of a region', () => {
     expect(node.advice()?.notes).toEqual([expect.stringContaining('takeover')])
   })
 
-  it('says that it assumes lru where the region has a policy that it does not simulate', () => {
+  it("adds a note that it assumes lru if it cannot simulate the region's policy", () => {
     const node = new SampledNode(100)
     node.readUniformly(200, 5000)
     expect(node.advice()?.notes).toEqual([])
@@ -179,8 +179,8 @@ describe('the sample of a region', () => {
   })
 })
 
-describe('the samples of a node', () => {
-  it('take 16 MiB at most, and give it back when regions are dropped or idle', () => {
+describe('the key samples of a node', () => {
+  it('use at most 16 MiB, and free the memory when regions are dropped or idle', () => {
     const node = new SampledNode(1)
     for (let regionId = 0; regionId < 300; regionId++) {
       node.setRegion(regionId, 0)

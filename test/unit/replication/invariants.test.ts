@@ -1,4 +1,4 @@
-/** Each test calls a part of replication as only a bug would. */
+/** Tests the run-time invariant checks of replication. Each test misuses a component in a way that only a bug would. */
 
 import { describe, expect, it } from 'vitest'
 import { LogFollower, type LogFollowerParts } from '../../../src/replication/log/log-follower.ts'
@@ -11,12 +11,12 @@ import { Takeover } from '../../../src/replication/state/replicas/takeover.ts'
 const NODES = [0, 1, 2]
 const EFFECT = new Uint8Array(10)
 
-/** Replicas of partition 7 in epoch 5, at node 0. */
+/** Helpers that create node 0's replica of partition 7 in epoch 5, as the primary or as a follower. */
 const primary = (): Replica => new Replica(7, 5, 0, 0, NODES)
 const follower = (): Replica => new Replica(7, 5, 0, 1, NODES)
 
 describe('a replica', () => {
-  it('enters no earlier epoch, unless it is dropped', () => {
+  it('refuses to enter an earlier epoch, unless it is being dropped', () => {
     const replica = follower()
     expect(() => replica.enter(4, BACKUP, 2, NODES)).toThrow('the epoch fell from 5 to 4 in partition 7')
     expect(replica.primary).toBe(1)
@@ -24,7 +24,7 @@ describe('a replica', () => {
     expect(replica.primary).toBe(NO_NODE)
   })
 
-  it('does not lead an epoch of another primary', () => {
+  it('refuses to become the primary in an epoch that has another primary', () => {
     expect(() => primary().enter(6, PRIMARY, 1, NODES)).toThrow('although node 1 is the primary')
   })
 
@@ -57,14 +57,14 @@ describe('a replica', () => {
   })
 })
 
-// These checks come before any use of the other parts, so the tests leave those out.
+// The checks below run before the log uses its dependencies, so the tests omit the dependencies.
 describe('the log', () => {
-  it('takes new records only at a primary', () => {
+  it('accepts new records only on a primary', () => {
     const log = new ReplicationLog({ backlogBytes: 1000, memory: {} } as ReplicationLogParts)
     expect(() => log.append(follower(), undefined, 0, undefined)).toThrow('ordered a record')
   })
 
-  it('of another node changes neither a primary nor a replica that was set aside', () => {
+  it('of another node cannot be applied to a primary, or to a retained replica outside the in-sync set', () => {
     const log = new LogFollower({} as LogFollowerParts)
     const kept = follower()
     kept.become(KEPT)
@@ -84,7 +84,7 @@ describe('the backlog', () => {
     expect(backlog.next(first)).toBe(second)
   })
 
-  it('notices bytes that are still counted when it is empty', () => {
+  it('throws if it still counts bytes when it is empty', () => {
     const backlog = new Backlog(1000, ignore, ignore)
     const pinned = { byteLength: 100, release: ignore }
     backlog.append(7, 5, 1, EFFECT, EFFECT.length, NO_RECORD, pinned)

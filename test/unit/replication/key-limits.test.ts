@@ -1,4 +1,4 @@
-/** The stored forms of the rate limits on one key. */
+/** Tests the storage formats for the rate limits on one key. */
 
 import { expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -6,9 +6,9 @@ import { KeyLimits } from '../../../src/replication/primary/key-limits.ts'
 
 const NOW_MS = 1024
 const HOURLY = { algorithm: 0, limit: 5, windowMs: 3_600_000, cost: 1, blockMs: 0 }
-/** Two calls of a fixed window at NOW_MS, as written below feature level 7. */
+/** The state of a fixed window after two calls at `NOW_MS`, in the format used below feature level 7. */
 const ONE = `01006c7200${'00'.repeat(17)}000000000000904002`
-/** The same with its window. */
+/** The same state in the format for several limits, which also stores the length of the window. */
 const SEVERAL = `01006c72ff80dddb011f${ONE}`
 
 function hexOf(limits: KeyLimits, hasSeveral: boolean): string {
@@ -17,13 +17,13 @@ function hexOf(limits: KeyLimits, hasSeveral: boolean): string {
   return Buffer.from(w.toBytes()).toString('hex')
 }
 
-it.each([ONE, SEVERAL])('%s goes on counting, and is written in the form of the feature level', (hex) => {
+it.each([ONE, SEVERAL])('the stored state %s keeps its count, and can be written in both formats', (hex) => {
   const limits = KeyLimits.read(Buffer.from(hex, 'hex'), HOURLY.windowMs)
   expect(limits.decide({ ...HOURLY, cost: 0 }, NOW_MS).remaining).toBe(3)
   expect([hexOf(limits, false), hexOf(limits, true)]).toEqual([ONE, SEVERAL])
 })
 
-it('a part of them is no limit', () => {
+it('a truncated state is refused with WRONG_TYPE', () => {
   const cut = Buffer.from(SEVERAL.slice(0, -2), 'hex')
   expect(() => KeyLimits.read(cut, 1)).toThrow(expect.objectContaining({ code: 'WRONG_TYPE' }))
 })

@@ -1,4 +1,4 @@
-/** The primary's end of replication to one peer, against a peer that is the test. */
+/** Tests `LogSender`, which sends a primary's log to one peer. The test plays the peer. */
 
 import { beforeEach, describe, expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
@@ -44,7 +44,7 @@ class Bench {
       () => {},
     )
     const { backlog, replicas, missing } = this
-    // Only what the sender uses of them.
+    // These fakes implement only the members that `LogSender` uses.
     const parts = {
       log: {
         backlog,
@@ -77,7 +77,7 @@ class Bench {
     this.log = new LogSender(1, parts as unknown as LogSenderParts, windowBytes)
   }
 
-  /** What a node does with an acknowledgement. */
+  /** Processes an acknowledgement as a real node does. */
   ack(ack: Ack): void {
     this.log.acked(ack)
     this.log.flushWaiting()
@@ -87,7 +87,10 @@ class Bench {
     return this.replicas[partition]?.member(1) as FollowerProgress
   }
 
-  /** Logs `count` operations of the partition. @returns the last record */
+  /**
+   * Appends `count` records to the partition's log.
+   * @returns the backlog index of the last record
+   */
   append(partition: number, count = 1, bytes = 10): number {
     const replica = this.replicas[partition] as Replica
     let record = -1
@@ -152,14 +155,14 @@ class Bench {
     })
   }
 
-  /** Sequences of a partition that were sent since last asked. */
+  /** Returns the sequence numbers of the partition's records that were sent since the frames were last read. */
   sent(partition: number): number[] {
     return this.frames().flatMap((frame) =>
       frame.records.filter((one) => one.partition === partition).map((one) => one.sequence),
     )
   }
 
-  /** The peer's answer to a question. */
+  /** Delivers the peer's log position, as the answer to an ASK frame. */
   position(
     partition: number,
     lastSequence: number,
@@ -206,13 +209,13 @@ class Bench {
   }
 }
 
-describe('the log to a peer', () => {
+describe('LogSender', () => {
   let bench: Bench
   beforeEach(() => {
     bench = new Bench()
   })
 
-  it('sends nothing before the peer said what it holds, then what it lacks', () => {
+  it('sends nothing until the peer has reported its log position, and then sends the missing records', () => {
     bench.append(0, 5)
     bench.append(1, 3)
     bench.log.flush()
@@ -226,7 +229,7 @@ describe('the log to a peer', () => {
   it.each([
     ['far', 2, [[2], [3]]],
     ['near', 0.2, []],
-  ])('with much under way, lets records wait only for a near peer: %s', (_, roundTripMs, sent) => {
+  ])('holds records back while many are unacknowledged, but only if the peer is near (%s peer)', (_, roundTripMs, sent) => {
     bench.start()
     bench.append(0)
     bench.log.flushUnlessBusy()
@@ -242,7 +245,7 @@ describe('the log to a peer', () => {
     expect(bench.frames().map(({ records }) => records.map((one) => one.sequence))).toEqual(sent)
   })
 
-  it('lets what is logged while an acknowledgement is overdue share the next frame', () => {
+  it('collects records in one frame while an acknowledgement is overdue', () => {
     bench.start()
     bench.log.probe()
     bench.ack({ frameNumber: bench.frames()[0]?.number ?? 0, rejected: [] })
@@ -257,13 +260,13 @@ describe('the log to a peer', () => {
     bench.ack({ frameNumber: first?.number ?? 0, rejected: [] })
     const [second] = bench.frames()
     expect(second?.records.map((one) => one.sequence)).toEqual([2, 3])
-    // Nobody waits for this one: an acknowledgement does not send it.
+    // No flush was requested for this record, so the acknowledgement does not cause it to be sent.
     bench.append(0)
     bench.ack({ frameNumber: second?.number ?? 0, rejected: [] })
     expect(bench.frames()).toEqual([])
   })
 
-  it('sends watermarks with records or a heartbeat, never alone upon an acknowledgement', () => {
+  it('sends session watermarks with records or a heartbeat, never alone after an acknowledgement', () => {
     bench.start()
     bench.append(0)
     bench.log.flushUnlessBusy()
@@ -279,7 +282,7 @@ describe('the log to a peer', () => {
     expect(bench.log.pendingWatermarks.size).toBe(0)
   })
 
-  it('sends each record once, in order, and takes as acknowledged what an ACK covers', () => {
+  it('sends each record once and in order, and treats an ACK as covering all earlier frames', () => {
     bench.start()
     for (let i = 0; i < 3; i++) {
       bench.append(0, 2)
@@ -298,7 +301,7 @@ describe('the log to a peer', () => {
     expect(bench.sent(0)).toEqual([])
   })
 
-  it('goes back to where a gap began, and sends everything from there', () => {
+  it('resends all records from the start of a gap that the peer reports', () => {
     bench.start()
     bench.append(0, 10)
     bench.log.flush()
@@ -309,7 +312,7 @@ describe('the log to a peer', () => {
     expect(bench.log.resentRecords).toBe(6)
   })
 
-  it('does not count what was refused as acknowledged, though the frame was answered', () => {
+  it('does not count rejected records as acknowledged, although their frame was acknowledged', () => {
     bench.start()
     bench.append(0, 3)
     bench.append(1, 3)
@@ -321,7 +324,7 @@ describe('the log to a peer', () => {
   it.each([
     ['has no role', Rejection.noRole, 0, undefined],
     ['is under an older epoch', Rejection.epoch, 2, 3],
-  ])('asks a peer that %s what it holds, and goes on from its answer', (_, reason, lastSequence, epoch) => {
+  ])('asks a peer that %s for its log position, and resumes from there', (_, reason, lastSequence, epoch) => {
     bench.start()
     bench.append(0, 5)
     bench.log.flush()
@@ -337,7 +340,7 @@ describe('the log to a peer', () => {
     expect(bench.member(0).acked).toBe(7)
   })
 
-  it('sends nothing to a peer that is under a later epoch, until it is asked again', () => {
+  it('sends no records to a peer in a later epoch, and asks for its position only after `askAgain`', () => {
     bench.start()
     bench.append(0, 5)
     bench.log.flush()
@@ -352,7 +355,7 @@ describe('the log to a peer', () => {
     expect([bench.sent(0), bench.member(0).state]).toEqual([[], 'probing'])
   })
 
-  it('counts no answer of a peer that has said, on whatever stream, that it left the epoch', () => {
+  it('ignores the answers of a peer that has reported a later epoch on any stream', () => {
     bench.start()
     const replica = bench.replicas[0] as Replica
     bench.append(0, 5)
@@ -362,7 +365,7 @@ describe('the log to a peer', () => {
     bench.reject(number, 0, Rejection.epoch, 5, 5)
     bench.position(0, 5)
     expect([bench.member(0).state, bench.member(0).acked, replica.commitSequence]).toEqual(['probing', 0, 0])
-    // The same of an answer that overtook an older one.
+    // An older answer is also ignored if an answer with a later epoch has overtaken it.
     const other = new Bench()
     other.start()
     other.append(0, 5)
@@ -372,7 +375,7 @@ describe('the log to a peer', () => {
     expect([other.member(0).state, other.member(0).acked]).toEqual(['probing', 0])
   })
 
-  it('withdraws the answer to a takeover when its stream is replaced, or the peer is in a later epoch', () => {
+  it("discards a peer's answer to a takeover when the stream is replaced or the peer is in a later epoch", () => {
     const replica = bench.replicas[0] as Replica
     const takeover = new Takeover({
       members: [1],
@@ -407,7 +410,7 @@ describe('the log to a peer', () => {
     expect(awaitedAfter(() => bench.log.onPositions([later]))).toEqual([1])
   })
 
-  it('says when a peer has no room', () => {
+  it('reports when the memory of a peer is full', () => {
     bench.start()
     bench.append(0, 5)
     bench.log.flush()
@@ -415,7 +418,7 @@ describe('the log to a peer', () => {
     expect([bench.full, bench.member(0).acked]).toEqual([[0], 2])
   })
 
-  it('counts nothing that was acknowledged under an older epoch', () => {
+  it('ignores acknowledgements of frames that were sent in an older epoch', () => {
     bench.start()
     const replica = bench.replicas[0] as Replica
     bench.append(0, 5)
@@ -429,12 +432,12 @@ describe('the log to a peer', () => {
     bench.frames()
     bench.position(0, 3)
     expect([bench.member(0).acked, bench.sent(0)]).toEqual([3, [4, 5]])
-    // What was refused of the older epoch is told behind the answer.
+    // The rejection of the older epoch's frame arrives after the peer's position, and the records are sent again.
     bench.reject(number, 0, Rejection.epoch, 3)
     expect(bench.sent(0)).toEqual([4, 5])
   })
 
-  it('leaves a peer out that holds more than the primary, and asks one of another epoch, or without a copy', () => {
+  it('reports a peer that is ahead of the primary, and asks a peer with another epoch or no copy for its position', () => {
     bench.append(0, 5)
     bench.start([6, 0])
     expect(bench.laggards).toEqual(['it holds more than its primary'])
@@ -446,7 +449,7 @@ describe('the log to a peer', () => {
     expect(other.asks.map((ask) => ask.partition)).toEqual([0, 1])
   })
 
-  it('leaves a peer out for which the backlog no longer has what it lacks', () => {
+  it('reports a peer as lagging if its missing records are no longer in the backlog', () => {
     bench = new Bench(200)
     bench.append(0, 100)
     bench.start([10, 0])
@@ -458,7 +461,7 @@ describe('the log to a peer', () => {
     expect(near.sent(0).length).toBe(near.backlog.end - near.backlog.first)
   })
 
-  it('leaves a peer out that the backlog overruns while it is sent what it lacks', () => {
+  it('reports a peer as lagging if the backlog drops its missing records while it catches up', () => {
     bench = new Bench(20_000, 1000)
     bench.append(0, 15, 1000)
     bench.start([0, 0])
@@ -472,7 +475,7 @@ describe('the log to a peer', () => {
     expect(bench.laggards).toEqual(['the records that it lacks have left the backlog'])
   })
 
-  it('keeps within its window, and goes on as acknowledgements come', () => {
+  it('stays within its send window, and continues as acknowledgements arrive', () => {
     bench = new Bench(10_000_000, 100_000)
     bench.start()
     bench.append(0, 3000, 100)
@@ -489,7 +492,7 @@ describe('the log to a peer', () => {
     expect(bench.replicas[0]?.commitSequence).toBe(3000)
   })
 
-  it('waits with a partition whose large value is not there yet, not with the others', () => {
+  it('holds back only the partition whose large value has not reached the peer yet', () => {
     bench.start()
     bench.append(0, 2)
     bench.missing.add(bench.append(0))
@@ -507,7 +510,7 @@ describe('the log to a peer', () => {
     expect(bench.member(0).state).toBe('replicating')
   })
 
-  it('starts anew with each stream: what was under way on the old one is forgotten', () => {
+  it('forgets the unacknowledged frames of the old stream when a new stream starts', () => {
     bench.start()
     bench.append(0, 5)
     bench.log.flush()
@@ -519,7 +522,7 @@ describe('the log to a peer', () => {
     expect(bench.sent(0)).toEqual([4, 5, 6, 7])
   })
 
-  it('tells a peer that comes back all watermarks', () => {
+  it('sends all session watermarks to a peer that reconnects', () => {
     for (let i = 1; i <= 7000; i++) bench.operations.session(i, 0).advance(i)
     bench.start()
     const frames = bench.frames()
@@ -538,7 +541,7 @@ describe('the log to a peer', () => {
     expect(upToRecord.flatMap(({ sessions }) => sessions).length).toBe(7000)
   })
 
-  it('counts a silent peer as gone, and as back when it answers', () => {
+  it('marks a silent peer as unavailable, and as available when it answers again', () => {
     bench.start()
     bench.nowMs = 900
     expect(bench.log.checkSilence(1000)).toBe(true)
@@ -551,7 +554,7 @@ describe('the log to a peer', () => {
   })
 
   it.each(sized([1, 2], [1, 2, 3, 4, 5, 6, 7, 8]))(
-    'seed %i: a peer that refuses at random holds a prefix at any time, and all in the end',
+    'commits only records that a randomly rejecting peer holds, and finally delivers all records (seed %i)',
     (seed) => {
       const random = new SeededRandom(seed)
       bench = new Bench(10_000_000, 5000)
@@ -615,7 +618,7 @@ describe('the log to a peer', () => {
   )
 })
 
-it('a record beyond the end of its log is not sent', () => {
+it('the sender throws instead of sending a record beyond the end of the log', () => {
   const bench = new Bench()
   bench.start()
   bench.append(0)
@@ -625,7 +628,7 @@ it('a record beyond the end of its log is not sent', () => {
 })
 
 it.each(Object.entries(Rejection))(
-  'a refusal (%s) that claims records beyond the log commits nothing',
+  'a rejection (%s) that reports a position beyond the end of the log commits nothing',
   (_, reason) => {
     const bench = new Bench()
     bench.start()

@@ -1,4 +1,4 @@
-/** When each peer is sent what the log has for it. */
+/** Tests when `LogShipping` sends pending log records to each peer. */
 
 import fc from 'fast-check'
 import { beforeEach, expect, it } from 'vitest'
@@ -8,7 +8,7 @@ import { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 
-/** A peer that notes what it is told to do. */
+/** A fake `LogSender` for one peer, which records the calls that it gets. */
 class Peer {
   readonly calls: string[] = []
   readonly moved = new Set()
@@ -54,7 +54,7 @@ let peers: Peer[]
 let shipping: LogShipping
 let replica: Replica
 
-/** Only what the shipping reads of a topology. */
+/** Builds a topology with only the fields that `LogShipping` reads. */
 function topologyOf(...incarnations: string[]): Topology {
   const nodes = incarnations.map((incarnation, i) => ({ nodeId: `node-${i}`, incarnation }))
   return { nodes } as unknown as Topology
@@ -65,20 +65,20 @@ const calls = (): string[][] => [1, 2].map((node) => peers[node]?.calls.splice(0
 beforeEach(() => {
   time = new VirtualTime()
   peers = []
-  // Of the log to a peer it needs the clock only.
+  // `LogShipping` needs only the clock and the scheduler from the dependencies of `LogSender`.
   const parts = { clock: time, scheduler: time } as unknown as LogSenderParts
   shipping = new LogShipping(parts, (node) => {
     const peer = new Peer(time)
     peer.node = node
     peers[node] = peer
-    // A class with private fields has no other instances; the shipping calls only what stands above.
+    // The cast is needed because `LogSender` has private fields. `LogShipping` uses only the members that `Peer` has.
     return peer as unknown as LogSender
   })
   shipping.adopt(undefined, topologyOf('a', 'b', 'c'), 0)
   replica = new Replica(0, 4, 0, 0, [0, 1, 2])
 })
 
-it('sends at the end of the turn to a quorum, and to the others within 4 ms', async () => {
+it('sends to a quorum at the end of the event-loop turn, and to the other followers within 4 ms', async () => {
   shipping.flushLater()
   shipping.flushFor(replica, 'quorum')
   await time.advance(1)
@@ -87,7 +87,7 @@ it('sends at the end of the turn to a quorum, and to the others within 4 ms', as
   expect(calls()).toEqual([[], ['flush']])
 })
 
-it('sends no further frames while writes reach each follower in time', async () => {
+it('sends no extra frames while frequent writes already reach each follower in time', async () => {
   for (let write = 0; write < 20; write++) {
     shipping.flushLater()
     shipping.flushFor(replica, 'quorum')
@@ -116,13 +116,13 @@ it('sends each record to every follower within 4 ms, whenever the writes arrive'
   )
 })
 
-it('sends to all at once when all are waited for', async () => {
+it('sends to all followers at once if the durability is "all"', async () => {
   shipping.flushFor(replica, 'all')
   await time.advance(1)
   expect(calls()).toEqual([['urgent'], ['urgent']])
 })
 
-it('passes over who is not there, and takes the next', async () => {
+it('skips an unavailable follower, and sends to the next follower instead', async () => {
   const [, first] = peers
   if (first !== undefined) first.available = false
   shipping.flushFor(replica, 'quorum')
@@ -131,20 +131,20 @@ it('passes over who is not there, and takes the next', async () => {
   expect(shipping.availableReplicaCount(replica)).toBe(2)
 })
 
-it('sends at once, too, to who was sent nothing for 4 ms', async () => {
+it('also sends at once to a follower that was sent nothing for 4 ms', async () => {
   await time.advance(5)
   shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(calls()).toEqual([['urgent'], ['urgent']])
 })
 
-it('sends one frame a turn however many writes wait', async () => {
+it('sends one frame per event-loop turn, however many writes wait', async () => {
   for (let i = 0; i < 10; i++) shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(calls()).toEqual([['urgent'], []])
 })
 
-it('sends the writes of all partitions to the same follower, and lets the followers take turns', async () => {
+it('sends concurrent writes of all partitions to the same follower, and alternates between followers', async () => {
   for (const expected of [
     [['urgent'], []],
     [[], ['urgent']],
@@ -165,7 +165,7 @@ it('does not make a write wait for a follower that is slow to answer', async () 
   expect(calls()).toEqual([[], ['urgent']])
 })
 
-it('has every member acknowledge a frame when it probes', async () => {
+it('sends a frame to every follower for a probe', async () => {
   shipping.probe(replica)
   await time.advance(1)
   expect(calls()).toEqual([
@@ -174,7 +174,7 @@ it('has every member acknowledge a frame when it probes', async () => {
   ])
 })
 
-it('gives another process in the place of one a log of its own', () => {
+it('creates a new sender when a peer restarts with a new incarnation', () => {
   const [, former, other] = peers
   shipping.adopt(topologyOf('a', 'b', 'c'), topologyOf('a', 'b2', 'c'), 0)
   expect(former?.calls).toEqual(['stop'])
@@ -182,14 +182,14 @@ it('gives another process in the place of one a log of its own', () => {
   expect(peers[2]).toBe(other)
 })
 
-it('has no peers without a role', () => {
+it('stops all senders when this node is no longer in the topology', () => {
   const before = topologyOf('a', 'b', 'c')
   shipping.adopt(before, before, -1)
   expect(calls()).toEqual([['stop'], ['stop']])
   expect(shipping.peer(1)).toBeUndefined()
 })
 
-it('sends nothing by itself once closed', async () => {
+it('sends no scheduled frames once it is closed', async () => {
   shipping.flushLater()
   shipping.flushFor(replica, 'all')
   shipping.close()

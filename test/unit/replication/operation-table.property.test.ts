@@ -9,8 +9,8 @@ import {
 import { codeOf } from '../../support/failures.ts'
 import { sized } from '../../support/test-size.ts'
 
-describe("a session's outcomes", () => {
-  it.each(sized([1], [1, 2, 3, 4, 5, 6]))('seed %i: are those of a map from the watermark up', (seed) => {
+describe('the stored write results of a session', () => {
+  it.each(sized([1], [1, 2, 3, 4, 5, 6]))('match a model that keeps all results at or above the watermark (seed %i)', (seed) => {
     const random = new SeededRandom(seed)
     const windowMax = [64, 100, 1000, 4096, 10_000, 131_072][seed - 1] as number
     const table = new OperationTable({ windowMax })
@@ -34,7 +34,7 @@ describe("a session's outcomes", () => {
         for (const counter of [...model.keys()]) if (counter < watermark) model.delete(counter)
         continue
       }
-      // Mostly the next one; also retries, and such as run far ahead.
+      // Usually uses the next counter, but sometimes retries an earlier counter or jumps far ahead.
       let counter = next
       if (dice < 0.5) counter = integerBetween(random, Math.max(0, watermark - 20), next + 5)
       else if (dice < 0.52) counter = next + integerBetween(random, 0, 2 * windowMax)
@@ -66,12 +66,12 @@ describe("a session's outcomes", () => {
     }
     expect(applied).toBeGreaterThan(1000)
     expect(outcomes.slots).toBeLessThanOrEqual(2 * windowMax)
-    // Payloads go with the watermark.
+    // Advancing the watermark frees the payloads.
     outcomes.advance(watermark + 10 * windowMax)
     expect(table.heldBytes).toBe(outcomes.slots * SLOT_BYTES)
   })
 
-  it('begin at any logged counter while no watermark is known, and keep their limit', () => {
+  it('can start at any logged counter while no watermark is known, but still have a limited window', () => {
     const outcomes = new OperationTable({ windowMax: 1000 }).session(1, 1)
     for (const counter of [50_004, 50_000]) {
       outcomes.reserve(counter)
@@ -82,7 +82,7 @@ describe("a session's outcomes", () => {
       expect(codeOf(() => outcomes.reserve(counter))).toBe('PROTOCOL_ERROR')
   })
 
-  it('grow for what a primary logged, up to what no primary would admit', () => {
+  it('grow beyond the window for logged writes, but refuse counters that no primary would admit', () => {
     const outcomes = new OperationTable({ windowMax: 1000 }).session(1, 1)
     outcomes.advance(1)
     outcomes.reserve(1500)
@@ -93,10 +93,10 @@ describe("a session's outcomes", () => {
   })
 })
 
-describe('the table of outcomes', () => {
-  it('admits so many sessions, and keeps those that peers logged besides', () => {
+describe('OperationTable', () => {
+  it('admits at most `sessionsMax` client sessions, but accepts more sessions from the logs of peers', () => {
     const table = new OperationTable({ sessionsMax: 10 })
-    // The halves of a session both count.
+    // Some of these session ids share their low half, but both halves identify a session.
     for (let i = 0; i < 10; i++) table.admit(i % 3, i)
     expect(codeOf(() => table.admit(7, 7))).toBe('OVERLOADED')
     expect(table.open(7, 7)).toBeUndefined()
@@ -106,7 +106,7 @@ describe('the table of outcomes', () => {
     expect(table.admit(7, 7)).toBe(table.session(7, 7))
   })
 
-  it('has sessions and bytes left for other addresses when one has taken all', () => {
+  it('keeps a reserve of sessions and bytes for other addresses when one address has used up the limit', () => {
     const table = new OperationTable({ sessionsMax: 32, bytesMax: 2200 * SLOT_BYTES })
     for (let i = 0; i < 32; i++) table.admit(i, 0, 'greedy')
     expect(codeOf(() => table.admit(99, 0, 'greedy'))).toBe('OVERLOADED')
@@ -120,13 +120,13 @@ describe('the table of outcomes', () => {
     for (let i = 0; i < 32; i++) table.admit(i, 0, 'greedy')
   })
 
-  it('refuses outcomes beyond its bytes, and takes them again when sessions are forgotten', () => {
+  it('refuses results beyond its byte limit, and frees the bytes when sessions expire', () => {
     const table = new OperationTable({ bytesMax: 64 * SLOT_BYTES * 20, idleMs: 1000 })
     const sessions: SessionOutcomes[] = []
     for (let i = 0; i < 10; i++) sessions.push(table.admit(i, i))
     for (const session of sessions) session.record(0, 0, 1, 1, 0, undefined)
     for (const session of sessions) session.admit(63)
-    // One client alone must not take what is left for all.
+    // A single client must not use up the remaining shared memory.
     expect(codeOf(() => sessions[0]?.admit(100_000))).toBe('OVERLOADED')
     expect(codeOf(() => sessions[0]?.admit(600))).toBe('OVERLOADED')
     expect(codeOf(() => sessions[0]?.admit(500))).toBe('ok')
@@ -141,7 +141,7 @@ describe('the table of outcomes', () => {
     expect(table.heldBytes).toBe(0)
   })
 
-  it('takes back the room of a burst, except for the outcomes that are not finished', () => {
+  it('shrinks after a burst, and keeps the results that the client may still retry', () => {
     const table = new OperationTable()
     const session = table.admit(1, 1)
     for (let counter = 1; counter <= 1000; counter++) {
@@ -155,7 +155,7 @@ describe('the table of outcomes', () => {
     expect(session.outcomesOf(0).map(({ sequence }) => sequence)).toEqual([998, 999, 1000])
   })
 
-  it('forgets the outcomes of one partition, and keeps those that it gets afterwards', () => {
+  it("forgets the results of one partition, and keeps that partition's later results", () => {
     const table = new OperationTable()
     const session = table.admit(1, 1)
     session.record(1, 5, 1, 10, 0, new Uint8Array(3))

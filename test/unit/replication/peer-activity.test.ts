@@ -1,4 +1,4 @@
-/** Whom a node hears, and who was silent too often to get primaries. */
+/** Tests how a node tracks which peers are silent, and which peers were silent too recently to become primaries. */
 
 import { describe, expect, it } from 'vitest'
 import type { Incarnation } from '../../../src/kernel/ids.ts'
@@ -8,7 +8,7 @@ import { makeTopology } from '../../support/topologies.ts'
 const TOPOLOGY = makeTopology({ nodes: 2 })
 const SILENT_AFTER_MS = 1100
 
-/** Node 1 as node 0 hears it. */
+/** Tracks the activity of node 1 as seen from node 0. */
 class Bench {
   nowMs = 0
   readonly activity = new PeerActivity({ monotonicMs: () => this.nowMs, wallMs: () => 0 }, SILENT_AFTER_MS)
@@ -17,7 +17,7 @@ class Bench {
     this.activity.adopt(undefined, TOPOLOGY)
   }
 
-  /** Time passes in which it is heard four times a second. */
+  /** Advances the time by `ms`, while node 1 sends a message four times a second. */
   hear(ms: number): void {
     for (const untilMs = this.nowMs + ms; this.nowMs < untilMs; this.nowMs += 250)
       this.activity.recordActivity(1, this.nowMs)
@@ -33,8 +33,8 @@ class Bench {
   }
 }
 
-describe('a process', () => {
-  it('is silent once it was not heard for 1.1 s, also if it never was', () => {
+describe('a peer process', () => {
+  it('counts as silent after 1.1 s without a message, even if it never sent any', () => {
     const bench = new Bench()
     bench.nowMs = 1100
     expect(bench.isSilent).toBe(false)
@@ -44,14 +44,14 @@ describe('a process', () => {
     expect(bench.isSilent).toBe(false)
   })
 
-  it('that was never silent may get primaries at once', () => {
+  it('that was never silent may become a primary at once', () => {
     const bench = new Bench()
     bench.nowMs = 1000
     bench.hear(0)
     expect(bench.isSteady).toBe(true)
   })
 
-  it('that was silent may get primaries after 5 s, then after 10 s, and after 20 s at most', () => {
+  it('that was silent may become a primary after 5 s, which doubles with each silence up to 20 s', () => {
     const bench = new Bench()
     for (const waitMs of [5_000, 10_000, 20_000, 20_000, 20_000]) {
       bench.nowMs += 1200
@@ -60,14 +60,14 @@ describe('a process', () => {
       bench.hear(250)
       expect(bench.isSteady).toBe(true)
     }
-    // What was steady for ten minutes starts over.
+    // Ten minutes without silence reset the wait to 5 s.
     bench.hear(600_000)
     bench.nowMs += 1200
     bench.hear(5_000)
     expect(bench.isSteady).toBe(true)
   })
 
-  it('that takes the place of another one has no past', () => {
+  it('does not inherit the history of the previous incarnation', () => {
     const bench = new Bench()
     bench.nowMs += 5000
     bench.hear(0)

@@ -1,4 +1,7 @@
-/** The large values of ranges on their way to one learner: whatever becomes of the ranges, each stage ends once, and none early. */
+/**
+ * Tests the transfers (stages) of large values that accompany the key ranges copied to a learner. Whatever happens to
+ * the ranges, each stage must end exactly once, and not before its range is done.
+ */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { Engine, type LargeValue } from '../../../src/engine/engine.ts'
@@ -32,7 +35,7 @@ afterEach(() => {
   expect(engine.stats.largeBytes).toBe(0)
 })
 
-/** Begins a range with so many large values. */
+/** Begins a range with `count` large values. */
 function begin(count: number, settled: () => void = () => {}): readonly LargeValue[] {
   const values = Array.from({ length: count }, () => {
     const value = engine.newLargeValue(VALUE_BYTES)
@@ -44,7 +47,7 @@ function begin(count: number, settled: () => void = () => {}): readonly LargeVal
   return values
 }
 
-/** The learner has what it was sent. */
+/** Simulates the learner's confirmation that it has received these values. */
 function arrive(values: readonly LargeValue[]): void {
   for (const value of values) {
     const stageId = stages.range?.stages.get(value)
@@ -52,8 +55,8 @@ function arrive(values: readonly LargeValue[]): void {
   }
 }
 
-describe('large values of ranges', () => {
-  it('are told of one by one, and the range waits for the last', () => {
+describe('the large values of a copied key range', () => {
+  it('are reported as each arrives, and the range waits for the last value', () => {
     let notified = 0
     const values = begin(3, () => notified++)
     expect([stages.waitingBytes / VALUE_BYTES, notified]).toEqual([3, 0])
@@ -63,7 +66,7 @@ describe('large values of ranges', () => {
     expect([stages.waitingBytes / VALUE_BYTES, stages.range?.failed, notified]).toEqual([0, false, 3])
   })
 
-  it('are kept until their range is applied, and not until another is', () => {
+  it('are released when their own range is applied, not when another range is', () => {
     arrive(begin(2))
     stages.onRangeSent(1)
     expect(stages.range).toBeUndefined()
@@ -73,13 +76,13 @@ describe('large values of ranges', () => {
     expect(outbox.stageCount).toBe(0)
   })
 
-  it('of a range given up for a later one end with it', () => {
+  it('are released when their range is abandoned for a later range', () => {
     begin(2)
     begin(1)
     expect([outbox.stageCount, stages.waitingBytes / VALUE_BYTES]).toEqual([1, 1])
   })
 
-  it('fail the range when the learner has no room for one', () => {
+  it('fail the range when the learner has no room for one of them', () => {
     let notified = 0
     const values = begin(2, () => notified++)
     const stageId = stages.range?.stages.get(values[0] as LargeValue)
@@ -87,18 +90,18 @@ describe('large values of ranges', () => {
     expect([stages.range?.failed, stages.waitingBytes / VALUE_BYTES, notified]).toEqual([true, 1, 1])
   })
 
-  it('fail the range when too much is under way already, and put no more of it there', () => {
+  it('fail the range when too many bytes are in flight, and its remaining values are not sent', () => {
     begin(6)
     expect([stages.range?.failed, stages.waitingBytes / VALUE_BYTES, outbox.stageCount]).toEqual([true, 4, 4])
   })
 
   it.each(Array.from({ length: sized(5, 20) }, (_, seed) => seed))(
-    'seed %i: none stays behind, none ends early',
+    'are neither leaked nor released early in a random run (seed %i)',
     (seed) => {
       const random = new SeededRandom(seed)
       let number = 0
       let waiting: readonly LargeValue[] = []
-      /** By number, the stages that go with a range. */
+      /** Maps the number of each sent range to its count of staged values. */
       const sent = new Map<number, number>()
       for (let step = 0; step < 600; step++) {
         const dice = uniform(random)

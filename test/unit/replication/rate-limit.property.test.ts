@@ -1,4 +1,4 @@
-/** Rate limits, compared with what passed in each period. */
+/** Tests the rate limit algorithms against a record of the calls that were allowed in each period. */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -13,7 +13,7 @@ interface Passed {
   readonly cost: number
 }
 
-/** A limit whose state goes through bytes between two calls, and ends as its entry does. */
+/** A rate limit whose state is serialized between calls, and expires as its cache entry would. */
 class Limit {
   readonly passed: Passed[] = []
   #bytes: Uint8Array | undefined
@@ -46,7 +46,7 @@ const blocks = fc.constantFrom(0, 0, 300, 2500)
 const algorithms = fc.constantFrom(...Object.values(LimitAlgorithm))
 
 describe('a rate limit', () => {
-  it('fixed: lets exactly its limit pass in each window', () => {
+  it('with a fixed window allows exactly its limit in each window', () => {
     fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
@@ -70,7 +70,7 @@ describe('a rate limit', () => {
     )
   })
 
-  it('sliding: lets no more than its limit pass in any period, and frees it at most a slot late', () => {
+  it('with a sliding window never exceeds its limit in any period, and frees capacity at most one slot late', () => {
     fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
@@ -88,7 +88,7 @@ describe('a rate limit', () => {
     )
   })
 
-  it('token-bucket: lets its limit pass at once, and as much again per window', () => {
+  it('with a token bucket allows a burst of its limit, and refills that amount per window', () => {
     fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
@@ -99,7 +99,7 @@ describe('a rate limit', () => {
           tokens = Math.min(limit, tokens + (afterMs * limit) / WINDOW_MS)
           const call = { algorithm: LimitAlgorithm.tokenBucket, limit, windowMs: WINDOW_MS, cost, blockMs: 0 }
           const { isAllowed, remaining } = one.call(call, nowMs)
-          // Both are right if no more than rounding decides.
+          // Either result is accepted if the difference is within the rounding error.
           if (Math.abs(tokens - cost) > 0.01) expect(isAllowed).toBe(tokens > cost)
           if (isAllowed) tokens -= cost
           expect(Math.abs(remaining - tokens)).toBeLessThan(1.01)
@@ -108,7 +108,7 @@ describe('a rate limit', () => {
     )
   })
 
-  it('of any kind: passes after the time that it says, counts refusals apart, and refuses while it blocks', () => {
+  it('of any kind allows a call at its reported retry time, counts refusals, and refuses calls while blocked', () => {
     fc.assert(
       fc.property(steps, limits, blocks, algorithms, (calls, limit, blockMs, algorithm) => {
         const one = new Limit()
@@ -135,12 +135,12 @@ describe('a rate limit', () => {
     )
   })
 
-  it('does not take other values for its state', () => {
+  it('refuses to read an unrelated value as its state', () => {
     for (const bytes of [new Uint8Array(0), new Uint8Array(40), new Uint8Array(Buffer.from('some text'))])
       expect(() => LimitState.read(bytes)).toThrow(expect.objectContaining({ code: 'WRONG_TYPE' }))
   })
 
-  it('answers with numbers, whatever bytes begin like a state', () => {
+  it('refuses a corrupted state, or still returns finite, non-negative numbers', () => {
     const state = new LimitState()
     const call = { algorithm: LimitAlgorithm.sliding, limit: 9, windowMs: WINDOW_MS, cost: 1, blockMs: 5 }
     for (let i = 0; i < 5; i++) state.decide(call, 1e12 + 100 * i)

@@ -47,7 +47,7 @@ describe('a primary', () => {
             const by = uniform(random) < 0.7 ? 'quorum' : 'all'
             const deadlineMs = step + integerBetween(random, 1, 100)
             const outcome = new Outcome(sink, ++id, 0x10, deadlineMs)
-            // A retry waits for something older.
+            // The operation may wait for an older sequence, as a retry does.
             outcome.waitSequence = integerBetween(
               random,
               Math.max(0, replica.lastSequence - 5),
@@ -58,7 +58,7 @@ describe('a primary', () => {
           }
           replica.advance()
           replica.expire(step)
-          // Brute force: how many hold each sequence.
+          // Computes the expected commit sequence by counting the replicas that hold each sequence.
           const held = [replica.lastSequence, ...replica.members.map((member) => member.acked)]
           let commit = 0
           for (let s = 1; s <= replica.lastSequence; s++)
@@ -87,7 +87,7 @@ describe('a primary', () => {
     },
   )
 
-  it('tells those that wait for the same in the order they came', () => {
+  it('completes operations that wait for the same sequence in their order of arrival', () => {
     const replica = new Replica(0, 1, 0, 0, [0, 1, 2])
     const sink = new Sink()
     replica.lastSequence = 3

@@ -1,4 +1,4 @@
-/** Whether a node is isolated from the voters. */
+/** Tests how a node detects that it is isolated from the voters. */
 
 import { expect, it } from 'vitest'
 import { SelfFencing } from '../../../src/replication/state/cluster/self-fencing.ts'
@@ -11,7 +11,7 @@ function begin(time: VirtualTime, contact: { ms: number }): SelfFencing {
   )
 }
 
-it('begins in the moment in which the contact has grown too old', async () => {
+it('isolation begins as soon as the last contact with the voters is too old', async () => {
   const time = new VirtualTime()
   const contact = { ms: time.monotonicMs() }
   const fencing = begin(time, contact)
@@ -23,7 +23,7 @@ it('begins in the moment in which the contact has grown too old', async () => {
   expect(fencing.isIsolated).toBe(true)
 })
 
-it('ends within 50 ms of the next contact', async () => {
+it('isolation ends within 50 ms of the next contact with the voters', async () => {
   const time = new VirtualTime()
   const contact = { ms: time.monotonicMs() }
   const fencing = begin(time, contact)
@@ -34,7 +34,7 @@ it('ends within 50 ms of the next contact', async () => {
   expect(fencing.isIsolated).toBe(false)
 })
 
-it('is looked at no more once closed', async () => {
+it('isolation is no longer checked after `close`', async () => {
   const time = new VirtualTime()
   const fencing = begin(time, { ms: time.monotonicMs() })
   fencing.close()

@@ -20,7 +20,7 @@ it.each([
   ['an idle session with the watermark 0', true, 300, 0, '8000ac0200', 300],
   ['a session without writes', true, Number.POSITIVE_INFINITY, 0, '8000808080801000', 2 ** 32],
   ['an idle session below feature level 9', false, 300, 128, '8001', 0],
-])('writes and reads the bytes of %s', (_name, isSupported, idleMs, watermark, hex, receivedIdleMs) => {
+])('encodes and decodes the watermark of %s', (_name, isSupported, idleMs, watermark, hex, receivedIdleMs) => {
   const sender = nodeAt(5000, isSupported)
   const w = new ByteWriter()
   writeWatermark(
@@ -37,14 +37,14 @@ it.each([
   })
 })
 
-it('changes nothing for a peer that knows only an older write', () => {
+it('ignores a watermark from a peer that knows only an older write', () => {
   const node = nodeAt(5000)
   const known = { lastWriteMs: 4990, watermark: 200, hasGrace: false }
   Object.assign(node.operations.session(1, 2), known)
   expect(merge(node, '8000ac028001')).toMatchObject(known)
 })
 
-it('gives the grace of a follower to a node that learns the watermark of an idle session', () => {
+it('gives an idle session the grace period of followers when its watermark comes from a peer', () => {
   expect(merge(nodeAt(5000), '8000ac028001').hasGrace).toBe(true)
 })
 

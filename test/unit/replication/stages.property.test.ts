@@ -1,6 +1,6 @@
 /**
- * Large values on their way from a primary to its followers, over bulk streams that break at every point. Whatever
- * happens, nothing stays behind: neither at the sender nor at a receiver.
+ * Tests sending large values from a primary to its followers, over bulk streams that can break at any point. No memory
+ * may leak, either on the sender or on a receiver.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -57,7 +57,7 @@ class Bench {
   up(node: number): void {
     const peer = this.peers[node - 1] as Peer
     if (peer.stream !== undefined) return
-    // A small buffer: the sender has to wait for it again and again.
+    // The stream has a small buffer, so that the sender often has to wait for it to drain.
     const stream = new DirectStream({ markBytes: 100_000 })
     stream.stuck = true
     peer.stream = stream
@@ -95,7 +95,7 @@ class Bench {
   }
 }
 
-/** A stream with room for everything. */
+/** Opens a stream to peer 1 whose buffer never fills. */
 function openTo(bench: Bench): DirectStream {
   const stream = new DirectStream({ markBytes: 100 * MIB })
   bench.outbox.linkUp(1, stream)
@@ -107,7 +107,7 @@ function bytesOf(stream: DirectStream): number {
 }
 
 describe('large values on their way to replicas', () => {
-  it('go as fast as the stream takes them while nothing else is about', () => {
+  it('are sent as fast as the stream accepts them while there is no other traffic', () => {
     const bench = new Bench(1)
     const stream = openTo(bench)
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
@@ -115,7 +115,7 @@ describe('large values on their way to replicas', () => {
     expect(bench.time.monotonicMs()).toBe(0)
   })
 
-  it('go in steps of bounded size while small operations arrive', async () => {
+  it('are sent in steps of limited size while small operations arrive', async () => {
     const bench = new Bench(1)
     const stream = openTo(bench)
     bench.pace.recordSmallOperation()
@@ -133,7 +133,7 @@ describe('large values on their way to replicas', () => {
     expect(turns).toBeGreaterThan((4 * MIB) / (STEP_BYTES + UPLOAD_CHUNK_BYTES) - 1)
   })
 
-  it('go unhindered again a while after the last small operation', async () => {
+  it('are sent at full speed again 200 ms after the last small operation', async () => {
     const bench = new Bench(1)
     bench.pace.recordSmallOperation()
     await bench.time.advance(200)
@@ -142,7 +142,7 @@ describe('large values on their way to replicas', () => {
     expect(bytesOf(stream)).toBeGreaterThan(4 * MIB)
   })
 
-  it('leave no timer behind', async () => {
+  it('leave no timer running after the sender is closed', async () => {
     const bench = new Bench(1)
     const stream = openTo(bench)
     bench.pace.recordSmallOperation()
@@ -153,7 +153,7 @@ describe('large values on their way to replicas', () => {
   })
 
   it.each(Array.from({ length: sized(6, 40) }, (_, seed) => seed))(
-    'seed %i: leave nothing behind, wherever streams break',
+    'leak no memory, wherever the streams break (seed %i)',
     (seed) => {
       const random = new SeededRandom(seed)
       const peers = 1 + (seed % 4)
@@ -181,7 +181,7 @@ describe('large values on their way to replicas', () => {
               else {
                 expect(reported.has(stageId)).toBe(false)
                 reported.set(stageId, error ?? 'held')
-                // Held by as many as were asked for, and rightly.
+                // On success, at least `needed` peers must hold the value, with the correct content.
                 if (error === undefined) {
                   const holders = bench.peers.filter((peer) => peer.inbox.has(0, stageId))
                   expect(holders.length).toBeGreaterThanOrEqual(needed)
@@ -202,12 +202,12 @@ describe('large values on their way to replicas', () => {
             value.release()
           }
         } else if (dice < 0.4 && live.length > 0) {
-          // Given up, or its record left the backlog.
+          // Ends a transfer, as happens when its write is abandoned or its log record leaves the backlog.
           const at = integerBetween(random, 0, live.length - 1)
           bench.outbox.end(live[at] as number)
           live.splice(at, 1)
         } else if (dice < 0.5 && live.length > 0) {
-          // Its record, ordered once it was held, is applied at the peer.
+          // Simulates a peer applying the value's log record, which is only written once enough peers hold the value.
           const stageId = live[integerBetween(random, 0, live.length - 1)] as number
           if (reported.get(stageId) === 'held') bench.peers[node - 1]?.inbox.release(0, stageId)
         } else if (dice < 0.55 && live.length > 0) {
@@ -215,7 +215,7 @@ describe('large values on their way to replicas', () => {
         } else bench.deliver(node, integerBetween(random, 1, 8))
       }
       expect(needs.size + refusals).toBeGreaterThan(10)
-      // All that was not reported yet is reported once the streams stand.
+      // Once all streams are up, every remaining transfer must report its result.
       for (const node of nodes) bench.up(node)
       for (let i = 0; i < 500; i++) for (const node of nodes) bench.deliver(node)
       for (const stageId of live) if (peers < 5 && seed % 5 !== 0) expect(reported.has(stageId)).toBe(true)
@@ -231,7 +231,7 @@ describe('large values on their way to replicas', () => {
     },
   )
 
-  it('wait for as many holders at one time as were asked for, not for one twice', () => {
+  it('wait until enough different peers hold them, and do not count a reconnected peer twice', () => {
     const bench = new Bench(4)
     for (const node of [1, 2]) bench.up(node)
     const value = largeValue(bench.engine, 70_000, 1)
@@ -251,7 +251,7 @@ describe('large values on their way to replicas', () => {
     expect(bench.engine.stats.largeBytes).toBe(0)
   })
 
-  it('are refused when they would exceed what may be under way, and again taken when there is room', () => {
+  it('are refused while too many bytes are in flight, and accepted again when there is room', () => {
     const bench = new Bench(1)
     const value = largeValue(bench.engine, 9 * MIB, 1)
     const first = bench.outbox.begin(value, [1], 1, () => {})
@@ -263,7 +263,7 @@ describe('large values on their way to replicas', () => {
     expect(bench.engine.stats.largeBytes).toBe(0)
   })
 
-  it('are refused for good when too many peers have no room', () => {
+  it('fail with OVERLOADED when too many peers have no room', () => {
     const bench = new Bench(2, 100_000)
     for (const node of [1, 2]) bench.up(node)
     const errors: (string | undefined)[] = []
@@ -278,7 +278,7 @@ describe('large values on their way to replicas', () => {
     for (const peer of bench.peers) expect(peer.inbox.heldBytes).toBe(0)
   })
 
-  it('of several stages alternate on a stream', () => {
+  it('are interleaved on a stream when several are sent at once', () => {
     const bench = new Bench(1)
     const values = [1, 2, 3].map((fill) => largeValue(bench.engine, 240_000, fill))
     for (const value of values) {
@@ -299,8 +299,8 @@ describe('large values on their way to replicas', () => {
   })
 })
 
-describe('the inbox of large values', () => {
-  it('refuses chunks that do not follow each other', () => {
+describe('the receiver of large values', () => {
+  it('refuses chunks that are not contiguous', () => {
     const peer = new Peer(32 * MIB)
     const chunk = (offset: number, bytes: number): string =>
       peer.inbox.chunk(
@@ -313,14 +313,14 @@ describe('the inbox of large values', () => {
     expect(() => chunk(60_000, 50_000)).toThrow(/stands at 60000/)
     expect(chunk(60_000, 40_000)).toBe('whole')
     expect(peer.inbox.has(0, 1)).toBe(true)
-    // Begun anew: what was there is dropped.
+    // A chunk at offset 0 restarts the transfer, and the earlier value is dropped.
     expect(chunk(0, 10)).toBe('more')
     expect(peer.inbox.has(0, 1)).toBe(false)
     peer.inbox.dropSender(0)
     expect([peer.inbox.heldBytes, peer.engine.stats.largeBytes]).toEqual([0, 0])
   })
 
-  it('ignores the rest of a stage it refused', () => {
+  it('ignores the remaining chunks of a value that it has refused', () => {
     const peer = new Peer(100_000)
     const chunk = (offset: number): string =>
       peer.inbox.chunk(
@@ -332,7 +332,7 @@ describe('the inbox of large values', () => {
     expect(peer.inbox.heldBytes).toBe(0)
   })
 
-  it('refuses a stage for which the memory of its node has no room', () => {
+  it('refuses a value that does not fit in the memory of its node', () => {
     const engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(4 * MIB) })
     const inbox = new LargeValueReceiver(engine, 32 * MIB, 16 * MIB)
     const first = { stageId: 1, totalBytes: 8 * MIB, offset: 0, start: 0, end: 10 }

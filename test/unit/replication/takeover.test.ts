@@ -1,4 +1,6 @@
-/** The state machine of a takeover, and what a learned record means, without any cluster. */
+/**
+ * Tests the state machine of a takeover, and the role changes that a new partition record causes, without a cluster.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { Epoch, PartitionEpoch } from '../../../src/kernel/ids.ts'
@@ -27,7 +29,7 @@ function answer(epoch: number, sequence: number, leaseUntilMs = NEVER) {
 }
 
 describe('a takeover', () => {
-  it('asks until all members have answered', () => {
+  it('asks for log positions until all in-sync replicas have answered', () => {
     const one = takeover()
     expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'ask', nodes: [1, 2] })
     one.recordAnswer(2, answer(3, 10))
@@ -38,7 +40,7 @@ describe('a takeover', () => {
     expect(one.state).toEqual({ kind: 'over' })
   })
 
-  it('fetches from whoever holds the longest log: a later epoch first, then the sequence', () => {
+  it('fetches from the replica with the newest log, compared by epoch and then by sequence', () => {
     const one = takeover()
     one.recordAnswer(1, answer(3, 12))
     one.recordAnswer(2, answer(4, 11))
@@ -46,7 +48,7 @@ describe('a takeover', () => {
     expect(one.step({ epoch: 4, sequence: 11 }, 5, NOBODY)).toEqual({ kind: 'serve' })
   })
 
-  it('hands over to the holder of what it can not get', () => {
+  it('hands the partition over to the replica whose records it cannot fetch', () => {
     const one = takeover({ fetchTimeoutMs: 100 })
     one.recordAnswer(1, answer(3, 12))
     one.recordAnswer(2, answer(3, 10))
@@ -65,7 +67,7 @@ describe('a takeover', () => {
     expect(other.step(own, 1, NOBODY)).toEqual({ kind: 'hand-over', to: 1 })
   })
 
-  it('waits out the longest lease, its own grant included', () => {
+  it('waits until the longest lease has expired, including the lease that this node granted', () => {
     const one = takeover({ ownLeaseUntilMs: 700 })
     one.recordAnswer(1, answer(3, 10, 500))
     one.recordAnswer(2, answer(3, 10))
@@ -74,7 +76,7 @@ describe('a takeover', () => {
     expect(one.step(own, 700, NOBODY)).toEqual({ kind: 'serve' })
   })
 
-  it('waits for nothing once each earlier primary answered or is proven dead', () => {
+  it('does not wait for leases once each former primary has answered or is proven dead', () => {
     const one = takeover({ members: [0, 1], formerPrimaries: [0, 4], ownLeaseUntilMs: 700 })
     one.recordAnswer(0, answer(3, 10))
     one.recordAnswer(1, answer(3, 10))
@@ -82,7 +84,7 @@ describe('a takeover', () => {
     expect(one.step(own, 0, (node) => node === 4)).toEqual({ kind: 'serve' })
   })
 
-  it('after a loss waits for what its predecessor may have served, whatever was granted', () => {
+  it('of a recovered partition waits as long as the old primary may still serve, regardless of leases', () => {
     const one = takeover({ members: [], formerPrimaries: [-1], recoveredUntilMs: 3300 })
     expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'wait', untilMs: 3300 })
     expect(one.step(own, 3300, NOBODY)).toEqual({ kind: 'serve' })
@@ -93,12 +95,12 @@ describe('roles', () => {
   const taking: Role = { kind: 'taking-over', takeover: takeover() }
   const learning: Role = { kind: 'learner', learner: new LearnerState(4) }
 
-  it('nobody becomes primary but through a takeover', () => {
+  it('a replica can become the primary only through a takeover', () => {
     expect(changeRole(taking, PRIMARY)).toBe(PRIMARY)
     for (const from of [BACKUP, learning]) expect(() => changeRole(from, PRIMARY)).toThrow('turned from')
   })
 
-  it('a learner takes the frames of its present attempt only, until that is interrupted', () => {
+  it('a learner accepts only the frames of its current copy attempt, until the attempt is interrupted', () => {
     const state = new LearnerState(4)
     expect(state.isCurrentAttempt(4, 0)).toBe(false)
     state.begin(7, 4, 0, 0, 0)
@@ -112,7 +114,7 @@ describe('roles', () => {
   })
 })
 
-describe('a learned record', () => {
+describe('roleTransition', () => {
   const SELF = 1
   const base: PartitionRecord = {
     partitionEpoch: 5 as PartitionEpoch,
@@ -182,11 +184,11 @@ describe('a learned record', () => {
       held(4, PRIMARY),
       'take-over',
     ],
-  ])('%s', (_, record, replica, kind) => {
+  ])('chooses the correct transition for a partition that %s', (_, record, replica, kind) => {
     expect(roleTransition({ ...base, ...record }, SELF, replica).kind).toBe(kind)
   })
 
-  it('names a session: a new one begins, a known one goes on', () => {
+  it('starts learning for a new learner session, and continues for a known session', () => {
     const learners = [{ node: SELF, session: 9 as Epoch }]
     const record = { ...base, inSync: [0, 2], learners }
     const nine: Role = { kind: 'learner', learner: new LearnerState(9) }
@@ -199,7 +201,7 @@ describe('a learned record', () => {
     expect(roleTransition(base, SELF, held(4, nine)).kind).toBe('follow')
   })
 
-  it('gives a process that it does not name nothing', () => {
+  it('gives no role to a process that is not in the topology', () => {
     expect(roleTransition(led, -1, undefined).kind).toBe('none')
     expect(roleTransition(led, -1, held(5, PRIMARY)).kind).toBe('drop')
   })

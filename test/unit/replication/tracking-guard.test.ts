@@ -7,7 +7,7 @@ import {
 } from '../../../src/replication/state/clients/near-cache-tracker.ts'
 import type { ReplicaTable } from '../../../src/replication/state/replicas/replica-table.ts'
 
-/** A client that notes which partitions it was told to drop. */
+/** Returns a fake client that records in `forgotten` the partitions that it is told to drop from its near cache. */
 function trackingClient(forgotten: number[]): TrackingClient {
   return {
     leaseUntilMs: 0,
@@ -24,7 +24,7 @@ function trackingClient(forgotten: number[]): TrackingClient {
 }
 
 describe('before a response, a primary', () => {
-  it('gives up partitions without a lease, also those that came in place of others', () => {
+  it('stops near cache tracking for partitions whose lease has expired, including newly tracked partitions', () => {
     const tracker = new NearCacheTracker()
     const leasedUntilMs = new Map([
       [1, 1000],
@@ -53,7 +53,7 @@ describe('before a response, a primary', () => {
     nowMs.value = 200
     watch.checkLeases()
     expect(forgotten).toEqual([1, 2])
-    // Another client comes when nobody keeps anything.
+    // A new client starts tracking after the tracker has become empty.
     tracker.removeClient(client)
     const next = trackingClient(forgotten)
     tracker.track(3, 7, next, true, false)
