@@ -1,4 +1,7 @@
-/** Random rules, callers and operations, decided by the compiled rules and by a plain reading of the documentation. */
+/**
+ * Compares the compiled access rules with a direct implementation of the documentation, for random rules, callers and
+ * operations.
+ */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -90,7 +93,7 @@ function isAllowed(access: CallerAccess, op: Operation, body: Uint8Array): boole
   }
 }
 
-/** The rules, read one by one. */
+/** The reference implementation. Returns whether the operation is allowed, by evaluating the rules one by one. */
 function mayDo(
   rules: readonly AccessRule[],
   roles: readonly string[],

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { bodyOf, CHAIN_START, type ChainEnd, hashOf, lineAfter } from '../../../src/security/audit-chain.ts'
 import { AuditCheck, type AuditVerdict } from '../../../src/security/audit-check.ts'
 
-/** A chain of region drops. */
+/** Returns the lines of a valid hash chain with `count` audit entries for dropped regions. */
 function chain(count: number, from: ChainEnd = CHAIN_START): string[] {
   const lines: string[] = []
   let end = from
@@ -23,7 +23,7 @@ function checked(lines: readonly string[], last?: string): AuditVerdict {
 }
 
 describe('the check of an audit log', () => {
-  it('finds nothing wrong in a whole chain, also if its oldest files are gone', () => {
+  it('accepts an intact chain, even if its oldest files are gone', () => {
     const lines = chain(10)
     const last = hashOf(lines[9] ?? '')
     expect(checked(lines)).toMatchObject({
@@ -35,7 +35,7 @@ describe('the check of an audit log', () => {
     expect(checked(lines.slice(4))).toMatchObject({ whole: true, entries: 6, first: 5 })
   })
 
-  it('names the entry that was changed, and when that was', () => {
+  it('reports a modified entry with its sequence number and time range', () => {
     const lines = chain(10)
     lines[3] = lines[3]?.replace('region3', 'region4') ?? ''
     const { whole, findings } = checked(lines)
@@ -58,7 +58,7 @@ describe('the check of an audit log', () => {
     expect(checked(lines).findings).toMatchObject([{ kind: 'missing', first: 4, last: 5 }])
   })
 
-  it('finds every change of a line, removal, repetition and exchange before the last line', () => {
+  it('detects any modified, removed, repeated or swapped line before the last line', () => {
     const lines = chain(8)
     const line = fc.integer({ min: 1, max: lines.length - 2 })
     fc.assert(
@@ -81,7 +81,7 @@ describe('the check of an audit log', () => {
     )
   })
 
-  it('proves with a hash that was kept elsewhere that the log was not written anew or cut off', () => {
+  it('uses a hash that was kept elsewhere to prove that the log was not rewritten or truncated', () => {
     const lines = chain(10)
     const kept = hashOf(lines[6] ?? '')
     expect(checked(lines, kept).proven).toBe(7)
@@ -90,7 +90,7 @@ describe('the check of an audit log', () => {
     expect(checked(anew, kept).proven).toBe(undefined)
   })
 
-  it('minds an incomplete line only if others follow', () => {
+  it('reports an incomplete line only if more lines follow', () => {
     const [first = '', second = ''] = chain(2)
     const check = new AuditCheck()
     check.add(Buffer.from(first), 'file:1')
@@ -100,7 +100,7 @@ describe('the check of an audit log', () => {
     expect(check.verdict.findings).toMatchObject([{ kind: 'incomplete', place: 'file:2' }])
   })
 
-  it('adds up what the node says it lost', () => {
+  it('sums the entries that the node has reported as lost', () => {
     const entry = { action: 'audit.missing', outcome: 'failed', details: { entries: 12 } } as const
     expect(checked([lineAfter(CHAIN_START, bodyOf(entry, 'node1', 0))]).lost).toBe(12)
   })

@@ -1,4 +1,4 @@
-/** An audit log on virtual time, with a disk that the test controls. */
+/** Tests `AuditLog` on virtual time, with a disk that the test controls. */
 
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { AuditEntry } from '../../../src/security/audit.ts'
@@ -54,7 +54,7 @@ describe('an audit log', () => {
     start()
   })
 
-  it('holds in each entry the hash of the one before', async () => {
+  it('stores the hash of the previous entry in each entry', async () => {
     for (const region of ['a', 'b', 'c']) {
       log.record(dropped(region))
       await time.advance(10)
@@ -68,7 +68,7 @@ describe('an audit log', () => {
     expect(records().map(({ previous }) => previous)).toEqual(['', hashOf(first), hashOf(second)])
   })
 
-  it('continues the chain of the process before, and notes what it had to mend', async () => {
+  it('continues the hash chain of the previous process, and records its repair of the file', async () => {
     medium = new MemoryAudit({ sequence: 7, hash: 'abc' })
     medium.opened = { ...medium.opened, removedBytes: 12 }
     start()
@@ -80,7 +80,7 @@ describe('an audit log', () => {
     ])
   })
 
-  it('writes what comes during a write as one batch', async () => {
+  it('writes the entries that arrive during a write as one batch', async () => {
     medium.isHanging = true
     log.record(dropped('first'))
     await time.advance(10)
@@ -91,7 +91,7 @@ describe('an audit log', () => {
     expect(records()).toHaveLength(101)
   })
 
-  it('writes all entries once a full disk has room, and says that it could not and can again', async () => {
+  it('writes all entries once a full disk has room again, and reports the failure and the recovery', async () => {
     medium.error = 'no space left on device'
     log.record(dropped('a'))
     await time.advance(5000)
@@ -106,7 +106,7 @@ describe('an audit log', () => {
     expect(lost).toBe(0)
   })
 
-  it('says in the log itself how many entries are missing, and where', async () => {
+  it('records the number of lost entries at the place of the gap', async () => {
     medium.isHanging = true
     const region = 'x'.repeat(900)
     let recorded = 0
@@ -127,7 +127,7 @@ describe('an audit log', () => {
     expect(recorded * 900).toBeLessThan(1.2 * WAITING_LENGTH_MAX)
   })
 
-  it('records the first refusal at once, and equal ones as a number', async () => {
+  it('records the first refusal at once, and its repetitions as a count', async () => {
     for (let port = 1; port <= 10_000; port++)
       log.record(refused(`10.0.0.9:${port}`, { reason: `no. ${port}` }))
     await time.advance(1000)
@@ -142,7 +142,7 @@ describe('an audit log', () => {
     })
   })
 
-  it('keeps the number of entries small, whatever a stranger tries', async () => {
+  it('writes few entries even for a flood of varied refusals', async () => {
     for (let minute = 0; minute < 60; minute++) {
       for (let i = 0; i < 500; i++) {
         log.record(refused(`10.${minute}.${i % 250}.1:1`, { node: `name${i}` }))
@@ -160,7 +160,7 @@ describe('an audit log', () => {
     expect([...repeated, ...rest].reduce((sum, one) => sum + one, 0)).toBe(60_000)
   })
 
-  it('records what a client does in full until that is too much, and then as a number', async () => {
+  it('records the first 20 actions of a client in full, and the rest as a count', async () => {
     for (let i = 0; i < 1000; i++)
       log.record({ action: 'lock.broken', outcome: 'done', address: '10.0.0.9:1', details: { key: `k${i}` } })
     await time.advance(70_000)
@@ -169,7 +169,7 @@ describe('an audit log', () => {
     expect(records()[20]).toMatchObject({ action: 'lock.broken', details: { repeated: 980 } })
   })
 
-  it('records a refusal of another kind in full, even while somebody scans', async () => {
+  it('records a different refusal in full, even during a flood from another address', async () => {
     for (let i = 0; i < 1000; i++) log.record(refused('10.0.0.9:1', { node: `name${i}` }))
     log.record(refused('10.0.0.7:1', { node: 'node3', reason: 'its certificate ended' }))
     await time.advance(1000)
@@ -179,7 +179,7 @@ describe('an audit log', () => {
     })
   })
 
-  it('keeps the texts of users on their line, and bounds them', async () => {
+  it('escapes user-supplied text to one line, and limits its length', async () => {
     const name = 'a\u001b[2J\u009b\u2028\u202e\n{"sequence":9}'
     log.record({
       action: 'region.created',
@@ -199,7 +199,7 @@ describe('an audit log', () => {
     expect(records()[0]).toMatchObject({ caller: { name, roles: [name] }, address: name })
   })
 
-  it('keeps a place for an entry that can not be written', async () => {
+  it('writes `audit.missing` in place of an entry that cannot be serialized', async () => {
     const details = {
       get region(): string {
         throw new Error('no')
@@ -211,7 +211,7 @@ describe('an audit log', () => {
     expect(records().map(({ action }) => action)).toEqual(['audit.missing', 'region.dropped'])
   })
 
-  it('writes everything before it closes, and tells the last hash', async () => {
+  it('writes all entries before it closes, and reports the last hash', async () => {
     log.record(refused('10.0.0.9:1'))
     log.record(refused('10.0.0.9:2'))
     log.record(dropped('a'))
@@ -227,7 +227,7 @@ describe('an audit log', () => {
     expect(medium.isClosed).toBe(true)
   })
 
-  it('closes in time although the disk hangs, and counts what is lost', async () => {
+  it('closes in time even if the disk hangs, and counts the lost entries', async () => {
     medium.isHanging = true
     log.record(dropped('a'))
     log.record(dropped('b'))

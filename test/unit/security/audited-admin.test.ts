@@ -21,7 +21,7 @@ const backup: StartBackupRunRequest = {
   skipDamaged: false,
 }
 
-/** An API whose every call answers `{}`, or fails with `error`. */
+/** Returns an audited admin API whose calls all return `{}` or fail with `error`, and the list of its audit entries. */
 function audited(error?: CacheError): { admin: CalledAdmin; entries: AuditEntry[] } {
   const answer = async (): Promise<object> => {
     if (error !== undefined) throw error
@@ -32,8 +32,8 @@ function audited(error?: CacheError): { admin: CalledAdmin; entries: AuditEntry[
   return { admin: auditedAdmin(api, { record: (entry) => entries.push(entry) }), entries }
 }
 
-describe('the record of administrative calls', () => {
-  it('names the action, its caller, where the call came from, and what it was about', async () => {
+describe('the auditing of admin calls', () => {
+  it("records the action, the caller, the caller's address and the details", async () => {
     const { admin, entries } = audited()
     await admin.dropRegion({ name: 'sessions' }, caller)
     expect(entries).toEqual([
@@ -47,7 +47,7 @@ describe('the record of administrative calls', () => {
     ])
   })
 
-  it('holds an action that failed, with the reason, and passes the error on', async () => {
+  it('records a failed action with its reason, and rethrows the error', async () => {
     const error = new CacheError('UNKNOWN_REGION', 'there is no region x')
     const { admin, entries } = audited(error)
     await expect(admin.dropRegion({ name: 'x' }, caller)).rejects.toBe(error)
@@ -60,7 +60,7 @@ describe('the record of administrative calls', () => {
     ])
   })
 
-  it('holds every refused call, those that only read too', async () => {
+  it('records every refused call, including read-only calls', async () => {
     const { admin, entries } = audited(new CacheError('PERMISSION_DENIED', 'no'))
     await expect(admin.status({}, caller)).rejects.toThrow('no')
     await expect(admin.removeNode({ nodeId: 'node1' }, caller)).rejects.toThrow('no')
@@ -70,7 +70,7 @@ describe('the record of administrative calls', () => {
     ])
   })
 
-  it('does not hold calls that change nothing', async () => {
+  it('does not record calls that change nothing', async () => {
     const { admin, entries } = audited()
     await admin.status({}, caller)
     await admin.rebalance({ action: 'DRY_RUN', includeDrained: false }, caller)
@@ -80,14 +80,14 @@ describe('the record of administrative calls', () => {
     expect(entries).toEqual([])
   })
 
-  it('records the creation and the deletion of a backup also with dryRun, which only a restore heeds', async () => {
+  it('records the creation and deletion of a backup even with dryRun, which applies only to restores', async () => {
     const { admin, entries } = audited()
     await admin.startBackupRun({ ...backup, action: 'CREATE', dryRun: true }, caller)
     await admin.startBackupRun({ ...backup, action: 'DELETE', dryRun: true }, caller)
     expect(entries.map(({ action }) => action)).toEqual(['backup.created', 'backup.deleted'])
   })
 
-  it('tells what kind of action on backups and rebalances it was', async () => {
+  it('records the specific action of backup and rebalance calls', async () => {
     const { admin, entries } = audited()
     await admin.startBackupRun(backup, caller)
     await admin.startBackupRun({ ...backup, action: 'CREATE' }, caller)

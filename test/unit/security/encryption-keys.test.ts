@@ -5,7 +5,7 @@ import { keyNamed, keysText } from '../../support/encryption-keys.ts'
 const KEY = Buffer.alloc(32, 7)
 
 describe('encryption keys', () => {
-  it('are read from pairs in lines or between commas, and from arrays', () => {
+  it('are read from `id:key` pairs separated by lines or commas, and from arrays', () => {
     const text = `# old ones below\r\nb:${KEY.toString('base64')}\n\n  a : ${KEY.toString('hex')} ,c:${KEY.toString('base64url')}\n`
     const keys = readKeys(text)
     expect(keys.map(({ id }) => id)).toEqual(['b', 'a', 'c'])
@@ -25,7 +25,7 @@ describe('encryption keys', () => {
     ['not an id:c2VjcmV0c2VjcmV0', /the id of encryption key 1 is not/],
     [[{ id: 'a', key: 'c2VjcmV0c2VjcmV0' }], /has 12 bytes/],
     [[null], /the id of encryption key 1/],
-  ])('refuse %j without showing it', (given, message) => {
+  ])('given as %j are refused without revealing the key', (given, message) => {
     expect(() => readKeys(given)).toThrow(message)
     try {
       readKeys(given)

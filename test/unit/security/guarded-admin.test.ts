@@ -6,9 +6,12 @@ import { guardedAdmin } from '../../../src/security/guarded-admin.ts'
 import type { Identity } from '../../../src/security/identity.ts'
 import type { Permission } from '../../../src/topology/security-record.ts'
 
-/** Requests that change something if the call can. */
+/** A request that selects the modifying action of every call that has such an action. */
 const CHANGE = { action: 'START', cancel: true }
-/** These read too, but show credentials and rules, or can cancel. */
+/**
+ * The `list` and `get` calls for which `monitor` is not enough, because they reveal credentials and rules or can cancel
+ * a run.
+ */
 const GUARDED_VIEWS = ['listAccess', 'listRevoked', 'getBackupRun']
 const VIEWS = [
   ...['status', 'clusterCheck', 'clusterSafe', 'verifyReplicas', 'jobHistory'],
@@ -25,7 +28,7 @@ function called(permissions: readonly Permission[], request: object, identity?: 
   return allowedBy(() => table, request, identity)
 }
 
-/** The calls that are not refused. */
+/** Calls every admin method, and returns the methods that were allowed and the error codes of the other methods. */
 async function allowedBy(
   table: () => AccessTable | undefined,
   request: object,
@@ -49,7 +52,7 @@ async function allowedBy(
 }
 
 describe('administrative calls', () => {
-  it('that only look need monitor, all others admin', async () => {
+  it('need the permission `monitor` if they are read-only, and otherwise `admin`', async () => {
     const { allowed, codes } = await called(['monitor'], CHANGE)
     expect(allowed.sort()).toEqual([...VIEWS].sort())
     expect([...codes]).toEqual(['PERMISSION_DENIED'])

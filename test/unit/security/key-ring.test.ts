@@ -23,14 +23,14 @@ function bench(): Bench {
 }
 
 describe('a key ring', () => {
-  it('has the keys of its provider, the first as the current one', async () => {
+  it('has the keys of its provider, and uses the first key as the current key', async () => {
     const ring = await bench().open(async () => [keyNamed('b'), keyNamed('a')])
     expect(ring.current.id).toBe('b')
     expect(ring.find('a')?.id).toBe('a')
     expect(ring.find('c')).toBeUndefined()
   })
 
-  it('does not open without keys, nor after the deadline', async () => {
+  it('fails to open if the provider returns no keys, fails or times out', async () => {
     const { open, time } = bench()
     await expect(open(() => [])).rejects.toMatchObject({ code: 'CONFIGURATION' })
     await expect(open(() => Promise.reject(new Error('no service')))).rejects.toThrow(/no service/)
@@ -40,7 +40,7 @@ describe('a key ring', () => {
     await failure
   })
 
-  it('reads the keys anew when they are old, and keeps them if that fails', async () => {
+  it('reloads the keys after the refresh interval, and keeps the old keys if that fails', async () => {
     const { open, time, failures } = bench()
     let keys = [keyNamed('a')]
     let isDown = false
@@ -65,7 +65,7 @@ describe('a key ring', () => {
     expect(failures.map(({ message }) => message)).toEqual([expect.stringMatching(/down/)])
   })
 
-  it('refuses another key under a known id', async () => {
+  it('refuses a different key with a known id', async () => {
     const { open, failures } = bench()
     let keys = [keyNamed('a')]
     const ring = await open(() => keys)
@@ -75,7 +75,7 @@ describe('a key ring', () => {
     expect(ring.current.key.export().equals(keyNamed('a').key as Buffer)).toBe(true)
   })
 
-  it('asks for unknown ids at most once a second, and misses no new key', async () => {
+  it('asks the provider for unknown ids at most once a second, and still finds new keys', async () => {
     const { open, time } = bench()
     let keys = [keyNamed('a')]
     let readings = 0

@@ -2,11 +2,11 @@ import { expect, it } from 'vitest'
 import { Sampler } from '../../../src/kernel/sampler.ts'
 import { HotKeys } from '../../../src/server/inspection/hot-keys.ts'
 
-it('samples estimate each key of a workload with a fixed rhythm', () => {
+it('sampling estimates the count of each key within 10 %, even for a periodic workload', () => {
   const sampler = new Sampler(1)
   const counts = new Array<number>(8).fill(0)
   let samples = 0
-  // Eight keys in turn, 256 times as fast as samples are taken.
+  // Accesses eight keys round-robin, at 256 times the sampling rate.
   for (let i = 0; i < 4_194_304; i++) {
     const weight = sampler.next()
     if (weight === 0) continue
@@ -18,7 +18,7 @@ it('samples estimate each key of a workload with a fixed rhythm', () => {
   for (const count of counts) expect(Math.abs(count / 524_288 - 1)).toBeLessThan(0.1)
 })
 
-it('a key is found behind a flood of others, in bounded memory, and is forgotten after an hour', () => {
+it('a hot key is found among a flood of other keys with limited memory, and is forgotten after an hour', () => {
   const keys = new HotKeys(0)
   const count = (hash: number): void => keys.count(hash, 0, Buffer.from(String(hash)), 'reads', 1, 'web')
   for (let hash = 1; hash < 20_000; hash++) {

@@ -1,4 +1,4 @@
-/** What waits at a node for clients that are slow, and what that means for the others. */
+/** Tests how a node queues published messages for slow clients, and how that affects other clients. */
 
 import { expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
@@ -36,7 +36,7 @@ class Client {
   }
 }
 
-it('clients that keep up get all messages, though slow ones have filled the room of the node', () => {
+it("fast clients get all messages, even if slow clients have filled the node's message buffer", () => {
   const room = { bytesMax: 1_000_000, heldBytes: 0 }
   const [slow, quick] = [new Client(), new Client()]
   slow.isSlow = true
@@ -49,7 +49,7 @@ it('clients that keep up get all messages, though slow ones have filled the room
   expect(quick.subscription.lost).toBe(0)
 })
 
-it('a message that waits for a slow client does not keep the buffer that it was cut from', () => {
+it('a message that is queued for a slow client is copied out of its original buffer', () => {
   const room = { bytesMax: 1_000_000, heldBytes: 0 }
   const client = new Client()
   client.isSlow = true
@@ -62,7 +62,7 @@ it('a message that waits for a slow client does not keep the buffer that it was 
   expect([...(client.sent[1]?.subarray(-2) ?? [])]).toEqual([1, 1])
 })
 
-it('a client learns of the last message that it lost, though nobody publishes any more', () => {
+it('a client is notified of a lost message, even if no further message is published', () => {
   const client = new Client()
   client.outbox.add(client.subscription, new Uint8Array(200_000), { bytesMax: 100_000, heldBytes: 0 })
   client.endTurn()

@@ -37,13 +37,13 @@ function bench(): {
   return { time, kept, unacknowledged, feed: new NearFeed(ports), ports }
 }
 
-/** The client keeps that there is no such entry in a coherent region. */
+/** Registers that the client caches the absence of an entry in a coherent region. */
 function keep(feed: NearFeed): void {
   feed.track({ partition: PARTITION } as Replica, HASH, 1, -1, 0, 1)
 }
 
-describe('a client that keeps answers of a coherent region', () => {
-  it('is waited for from its first answer on, which may arrive before the rest of the response', async () => {
+describe('a client with a near cache for a coherent region', () => {
+  it('must acknowledge changes from its first tracked result on, which may arrive before the rest of the response', async () => {
     const { time, kept, unacknowledged, feed } = bench()
     keep(feed)
     kept.changed(PARTITION, HASH)
@@ -52,7 +52,7 @@ describe('a client that keeps answers of a coherent region', () => {
     expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(true)
   })
 
-  it('is not waited for once it acknowledges what it was told before it was to drop everything', () => {
+  it('can still acknowledge a change that was sent before it was told to drop its whole near cache', () => {
     const { kept, unacknowledged, feed, ports } = bench()
     keep(feed)
     kept.changed(PARTITION, HASH)

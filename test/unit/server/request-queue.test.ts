@@ -1,4 +1,4 @@
-/** What one client asks, in the order it was written. */
+/** Tests `RequestQueue`, which keeps the requests of one client in the order in which they were sent. */
 
 import { expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -6,7 +6,7 @@ import { RequestQueue } from '../../../src/server/request-queue.ts'
 import { beginFrame, FrameType, finishFrame } from '../../../src/wire/frames.ts'
 import { beginRequest, Opcode, writeOperationStart } from '../../../src/wire/operations.ts'
 
-/** A REQUEST that asks for statistics so often. */
+/** Builds a REQUEST frame with `count` STATS operations. */
 function request(
   frameNumber: number,
   firstRequestId: number,
@@ -29,12 +29,15 @@ function drop(uploadId: number): Uint8Array {
   return body(w)
 }
 
-/** As a stream hands it over: without what gRPC puts in front. */
+/** Returns the frame's body as a stream delivers it, without the gRPC envelope. */
 function body(w: ByteWriter): Uint8Array {
   return finishFrame(w).slice(6)
 }
 
-/** Carries out the frame in turn. @returns the requests that were not cancelled */
+/**
+ * Processes all operations of the current frame in order.
+ * @returns the ids of the requests that were not cancelled
+ */
 function carryOut(queue: RequestQueue): number[] {
   const ids: number[] = []
   while (queue.hasNext) if (queue.nextOperation() && !queue.takeCancellation()) ids.push(queue.requestId)
@@ -42,7 +45,7 @@ function carryOut(queue: RequestQueue): number[] {
   return ids
 }
 
-it('numbers the operations of a frame in turn, also past the end of the numbers', () => {
+it('numbers the operations of a frame consecutively, and wraps around at 2^32', () => {
   const queue = new RequestQueue(10)
   queue.push(request(7, 0xffff_fffe, 3, 41))
   expect(queue.nextFrame()).toBe(FrameType.request)
@@ -51,7 +54,7 @@ it('numbers the operations of a frame in turn, also past the end of the numbers'
   expect(queue.isEmpty).toBe(true)
 })
 
-it('keeps what is no request in its place among requests', () => {
+it('keeps other frame types in order with the requests', () => {
   const queue = new RequestQueue(10)
   queue.push(request(1, 1, 1))
   queue.push(drop(5))
@@ -66,7 +69,7 @@ it('keeps what is no request in its place among requests', () => {
   expect(queue.nextFrame()).toBeUndefined()
 })
 
-it('is not empty while a frame is being carried out', () => {
+it('is not empty while a frame is being processed', () => {
   const queue = new RequestQueue(10)
   queue.push(request(1, 1, 2))
   queue.nextFrame()
@@ -75,7 +78,7 @@ it('is not empty while a frame is being carried out', () => {
   expect(queue.body).toBeDefined()
 })
 
-it('leaves out what was cancelled, and forgets a cancellation with its frame', () => {
+it('skips cancelled requests, and forgets all cancellations when the current frame ends', () => {
   const queue = new RequestQueue(10)
   queue.push(request(1, 1, 3))
   queue.push(request(2, 4, 2))
@@ -87,7 +90,7 @@ it('leaves out what was cancelled, and forgets a cancellation with its frame', (
   expect(carryOut(queue)).toEqual([4, 5])
 })
 
-it('remembers so many cancellations and no more', () => {
+it('remembers only a limited number of cancellations', () => {
   const queue = new RequestQueue(2)
   queue.push(request(1, 1, 4))
   for (let id = 1; id <= 4; id++) queue.cancel(id)
@@ -95,7 +98,7 @@ it('remembers so many cancellations and no more', () => {
   expect(carryOut(queue)).toEqual([3, 4])
 })
 
-it('copies a lent frame only if it is unfinished', () => {
+it('copies a borrowed frame only if it is not fully processed', () => {
   const queue = new RequestQueue(10)
   const [finished, begun, waiting] = [request(1, 1, 1), request(2, 2, 3), request(3, 5, 2)]
   queue.borrow(finished, 0)

@@ -4,7 +4,7 @@ import { TaskQueue } from '../../../src/kernel/task-queue.ts'
 import { TimeSlice } from '../../../src/server/time-slice.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
 
-/** Operations of a client until others run, if each takes so long. */
+/** Returns how many operations a client can run in one time slice, if each takes `msEach`. */
 function operationsOf(opcode: number, msEach: number): number {
   let nowMs = 1000
   const slice = new TimeSlice({ monotonicMs: () => nowMs, wallMs: () => 0 })
@@ -18,20 +18,20 @@ function operationsOf(opcode: number, msEach: number): number {
   return count
 }
 
-it('lets others run after 2048 quick operations', () => {
+it('lets other clients run after 2048 quick operations', () => {
   expect(operationsOf(Opcode.get, 0.001)).toBe(2048)
   expect(operationsOf(Opcode.scan, 0.001)).toBe(2048)
 })
 
 it.each(['scan', 'clear', 'publish', 'watch', 'locks', 'invalidate', 'atomic'] as const)(
-  'lets others run after 5 ms of %s',
+  'lets other clients run after 5 ms of %s operations',
   (name) => {
     expect(operationsOf(Opcode[name], 2)).toBe(3)
     expect(operationsOf(Opcode[name], 500)).toBe(1)
   },
 )
 
-it('serves clients with more work one after the other', () => {
+it('serves clients with remaining work round-robin, one client per event-loop turn', () => {
   const turns: (() => void)[] = []
   const scheduler = { nextTurn: (task: () => void) => void turns.push(task) }
   const waiting = new TaskQueue(scheduler as unknown as Scheduler)

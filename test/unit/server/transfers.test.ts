@@ -1,4 +1,7 @@
-/** Large values between a client and a node: what is kept of them, in what order they go, and that all is given back. */
+/**
+ * Tests uploads and downloads of large values between a client and a node: their buffering, their order, and that all
+ * memory is released.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { Engine } from '../../../src/engine/engine.ts'
@@ -37,7 +40,7 @@ function uploadsIn(engine: Engine, valueBytesMax: number, uploadRoom: UploadBudg
 }
 
 describe('uploads', () => {
-  it('are handed over whole, large and small', () => {
+  it('are assembled from their chunks, whether they are large or small', () => {
     const engine = newEngine()
     const uploads = uploadsIn(engine, 4 * MIB, new UploadBudget(64 * MIB))
     chunk(uploads, 1, 100_000, 0, 60_000)
@@ -56,7 +59,7 @@ describe('uploads', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
-  it('that are incomplete, unknown or out of place are refused', () => {
+  it('are refused if they are incomplete or unknown, or a chunk has the wrong offset or size', () => {
     const engine = newEngine()
     const uploads = uploadsIn(engine, 4 * MIB, new UploadBudget(64 * MIB))
     expect(chunk(uploads, 1, 100_000, 0, 60_000)).toBe('ok')
@@ -71,7 +74,7 @@ describe('uploads', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
-  it('beyond what is allowed are told so when they are to be stored, and take no memory before', () => {
+  it('over a limit use no memory, and fail when they are to be stored', () => {
     const engine = newEngine()
     const uploads = uploadsIn(engine, 1 * MIB, new UploadBudget(64 * MIB))
     expect(chunk(uploads, 1, 2 ** 50, 0, 10)).toBe('ok')
@@ -87,7 +90,7 @@ describe('uploads', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
-  it('for which the node has no memory are told so', () => {
+  it('fail with OVERLOADED if the node has no memory for them', () => {
     const engine = newEngine(2)
     const uploads = uploadsIn(engine, 16 * MIB, new UploadBudget(64 * MIB))
     expect(chunk(uploads, 1, 16 * MIB, 0, 10)).toBe('ok')
@@ -95,7 +98,7 @@ describe('uploads', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
-  it('share one room with those of all other streams of the node', () => {
+  it('share one memory budget across all streams of the node', () => {
     const engine = newEngine()
     const room = new UploadBudget(300_000)
     const [one, two] = [uploadsIn(engine, 4 * MIB, room), uploadsIn(engine, 4 * MIB, room)]
@@ -111,7 +114,7 @@ describe('uploads', () => {
     expect([room.heldBytes, engine.stats.largeBytes]).toEqual([0, 0])
   })
 
-  it('that stand still give up their room, and say so when they are to be stored', () => {
+  it('that stall release their memory, and fail with TIMEOUT when they are to be stored', () => {
     const engine = newEngine()
     const room = new UploadBudget(64 * MIB)
     const uploads = uploadsIn(engine, 4 * MIB, room)
@@ -128,7 +131,7 @@ describe('uploads', () => {
     expect([room.heldBytes, engine.stats.largeBytes]).toEqual([0, 0])
   })
 
-  it('are so many at most', () => {
+  it('are limited to 256 at a time', () => {
     const uploads = uploadsIn(newEngine(), 4 * MIB, new UploadBudget(64 * MIB))
     for (let id = 0; id < 256; id++) expect(chunk(uploads, id, 10, 0, 1)).toBe('ok')
     expect(chunk(uploads, 256, 10, 0, 1)).toBe('PROTOCOL_ERROR')
@@ -148,13 +151,13 @@ describe('downloads', () => {
       const value = engine.newLargeValue(bytes)
       value.append(new Uint8Array(bytes).fill(id))
       downloads.start(id, value)
-      // The entry goes: the download holds it.
+      // Simulates the removal of the entry. The download keeps its own reference to the value.
       value.release()
     }
     return { engine, stream, downloads }
   }
 
-  it('alternate, arrive whole, and give everything back', () => {
+  it('are interleaved, arrive complete, and release all memory', () => {
     const { engine, stream, downloads } = bench(3, 700_000)
     downloads.pump()
     const received = new Map<number, number[]>()
@@ -173,7 +176,7 @@ describe('downloads', () => {
     expect([downloads.count, engine.stats.largeBytes]).toEqual([0, 0])
   })
 
-  it('put no more into a full buffer, however often they are asked to go on', () => {
+  it('add nothing to a full stream buffer, however often `pump` is called', () => {
     const { engine, stream, downloads } = bench(10, 4 * MIB)
     stream.stuck = true
     for (let i = 0; i < 100; i++) downloads.pump()
@@ -187,7 +190,7 @@ describe('downloads', () => {
     expect([downloads.count, engine.stats.largeBytes]).toEqual([0, 0])
   })
 
-  it('are so many at most', () => {
+  it('are limited to 64 at a time', () => {
     const { engine, downloads } = bench(64, 70_000)
     const value = engine.newLargeValue(70_000)
     expect(codeOf(() => downloads.start(65, value))).toBe('OVERLOADED')

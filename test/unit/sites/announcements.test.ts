@@ -6,7 +6,10 @@ import type { AnnouncementsAnswer } from '../../../src/wire/site-requests.ts'
 const at = (site: number, sequence: number) => ({ site, epoch: 1, sequence })
 const NOTHING = { generation: 0, record: 0 }
 
-/** The announcement with the index n has the sequence and the invalidation stamp n + 1. */
+/**
+ * Builds a page of announced tag invalidations. The announcement at index n has n + 1 as its sequence and its
+ * invalidation stamp.
+ */
 function pageOf(log: readonly (readonly [site: number, tag: string])[], from = 0): AnnouncementsAnswer {
   const announced = log.map(([site, tag], n) => ({
     announcement: { site, position: at(site, n + 1), invalidationStamp: n + 1 },
@@ -16,7 +19,7 @@ function pageOf(log: readonly (readonly [site: number, tag: string])[], from = 0
   return { place, lost: [], announced: announced.slice(from), highest: log.length + 1 }
 }
 
-test('only an unseen announcement of one of its tags lowers the stamp for the tags of a value', () => {
+test("the stamp for a value's own tags is lowered only by an unseen announcement of one of these tags", () => {
   const announcement = fc.tuple(fc.constantFrom(1, 2), fc.constantFrom('a', 'b', 'c', 'd', ''))
   const property = fc.property(
     fc.array(announcement),
@@ -25,7 +28,7 @@ test('only an unseen announcement of one of its tags lowers the stamp for the ta
     fc.nat(10),
     (log, one, two, cut) => {
       const known = new Announcements()
-      // Two readings overlap, and the later one is answered first.
+      // Simulates two overlapping reads of the announcements, of which the later read is answered first.
       for (const page of [pageOf(log), pageOf(log.slice(0, cut))]) known.add(NOTHING, page)
       const isUnseen = ([site]: readonly [number, string], n: number) => n >= (site === 1 ? one : two)
       const first = log.findIndex(isUnseen)
@@ -40,7 +43,7 @@ test('only an unseen announcement of one of its tags lowers the stamp for the ta
   fc.assert(property)
 })
 
-test('announcements that are forgotten, here or by the cluster, count for every tag', () => {
+test('announcements that were dropped locally or by the cluster are assumed to affect every tag', () => {
   const known = new Announcements()
   known.add(NOTHING, pageOf(Array.from({ length: 20_000 }, (_, n) => [1, `tag ${n}`])))
   expect(known.stampsOf([at(1, 100)], ['tag 200'])?.ofOwn).toBeLessThanOrEqual(201)

@@ -1,4 +1,4 @@
-/** Snapshots and backups of nodes with encryption keys. */
+/** Tests the snapshots and backups of nodes that have encryption keys. */
 
 import { expect, it } from 'vitest'
 import { partitionKey } from '../../../src/snapshot/layout.ts'
@@ -17,7 +17,7 @@ function changed(seed: number): SnapshotWorld {
   return world
 }
 
-it('an encrypted snapshot comes back with its key, also after a rotation', async () => {
+it('an encrypted snapshot can be read with its key, even after a key rotation', async () => {
   const world = changed(1)
   const first = await world.open(await compressionWith(['k1'], world.time))
   const { id, format } = await world.create(first)
@@ -35,7 +35,7 @@ it('an encrypted snapshot comes back with its key, also after a rotation', async
   expect((await world.read(rotated, later.id, 1)).content).toEqual(world.sealed.get(1))
 })
 
-it('an encrypted snapshot without its key is listed with the name of the key, and stays as it is', async () => {
+it('an encrypted snapshot whose key is missing is listed as unusable with the key id, and is not changed', async () => {
   const world = changed(2)
   const { id } = await world.create(await world.open(await compressionWith(['k1'], world.time)))
   for (const compression of [undefined, await compressionWith(['k2'], world.time)]) {
@@ -47,7 +47,7 @@ it('an encrypted snapshot without its key is listed with the name of the key, an
   expect((await world.open(await compressionWith(['k1'], world.time))).list()).toHaveLength(1)
 })
 
-it('the first snapshot with a key builds on none in clear', async () => {
+it('the first encrypted snapshot is a full snapshot, and does not build on an unencrypted snapshot', async () => {
   const world = changed(3)
   const clear = await world.create(await world.open())
   const library = await world.open(await compressionWith(['k1'], world.time))
@@ -55,7 +55,7 @@ it('the first snapshot with a key builds on none in clear', async () => {
   expect((await world.create(library)).kind).toBe('full')
 })
 
-it('records can not take the place of others', async () => {
+it('an encrypted record that was copied over another record is detected as DATA_LOSS', async () => {
   const world = changed(4)
   const compression = await compressionWith(['k1'], world.time)
   const { id } = await world.create(await world.open(compression))
@@ -67,7 +67,7 @@ it('records can not take the place of others', async () => {
   await expect(read).rejects.toMatchObject({ code: 'DATA_LOSS' })
 })
 
-it('an encrypted backup is read with its keys, and without them nothing is', async () => {
+it('an encrypted backup can be read only with its key', async () => {
   const time = new VirtualTime()
   const world = new BackupWorld(1, {}, await compressionWith(['k1'], time))
   const manifest = await world.create()

@@ -1,4 +1,4 @@
-/** What reading a partition does before and besides delivering its entries. */
+/** Tests the preparation and filtering that happen when a partition is read from a snapshot. */
 
 import { expect, it, vi } from 'vitest'
 import { TermTable } from '../../../src/snapshot/term-table.ts'
@@ -11,7 +11,7 @@ async function newWorld() {
   return { world, library: await world.open() }
 }
 
-it('has room for all terms, and takes a new turn when its time is over, before it adds them', async () => {
+it('sizes the `TermTable` for all entries, and yields to the event loop before filling it if time is up', async () => {
   const { world, library } = await newWorld()
   const { id } = await world.create(library)
   const over = vi.spyOn(TimeSlicer.prototype, 'over', 'get').mockReturnValue(true)
@@ -23,7 +23,7 @@ it('has room for all terms, and takes a new turn when its time is over, before i
   for (const spy of [over, turn, add, clear]) spy.mockRestore()
 })
 
-it('leaves out the entries that a clear hides', async () => {
+it('skips the entries that a pending clear hides', async () => {
   const { world, library } = await newWorld()
   const clear = { regionId: 1, prefix: new Uint8Array(0), sequence: world.next(0) }
   const hidden = world.engine.clears.begin(0, clear)

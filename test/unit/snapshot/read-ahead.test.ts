@@ -6,13 +6,13 @@ import { sized } from '../../support/test-size.ts'
 
 const IDS = ['20260101T000000000-00000000', '20260101T000001000-00000000'] as const
 
-/** Counts its reads, and can't read past the keys in `damaged`. */
+/** A record store that counts its reads, and throws when a read reaches a key in `damaged`. */
 class CountingStore implements RecordSource {
   readonly entries = new Map<string, Uint8Array>()
   readonly damaged = new Set<string>()
   accesses = 0
 
-  /** @param sizes bytes of the records of each partition */
+  /** @param sizes for each partition, the sizes of its records in bytes */
   fill(id: string, sizes: readonly (readonly number[])[]): void {
     sizes.forEach((records, partition) => {
       records.forEach((bytes, number) => {
@@ -42,7 +42,7 @@ class CountingStore implements RecordSource {
   }
 }
 
-/** What a loader reads of a partition: the summary, then all records. */
+/** Reads a partition as the snapshot loader does: first the summary, then all records. */
 async function partitionIn(source: RecordSource, id: string, partition: number): Promise<unknown> {
   try {
     const summary = await source.get(partitionKey(id, partition))
@@ -56,7 +56,7 @@ async function partitionIn(source: RecordSource, id: string, partition: number):
 }
 
 describe('reading ahead', () => {
-  it('gives what the store gives, for partitions of any size, several at a time, around damage', async () => {
+  it('returns the same results as the store, for any partition size, concurrent reads and damaged records', async () => {
     const size = fc.oneof(fc.nat(2000), fc.integer({ min: CHUNK_BYTES >> 1, max: CHUNK_BYTES + 9 }))
     const sizes = fc.array(fc.array(size, { maxLength: 4 }), { minLength: 1, maxLength: 12 })
     await fc.assert(
@@ -92,7 +92,7 @@ describe('reading ahead', () => {
     )
     const ahead = new ReadAhead(store)
     for (let partition = 0; partition < 500; partition++) await partitionIn(ahead, IDS[0], partition)
-    // A partition that lies across the end of a chunk takes two accesses of its own.
+    // A partition that crosses a chunk boundary takes two additional accesses.
     expect(store.accesses).toBeLessThanOrEqual(3 * Math.ceil((500 * 6001) / CHUNK_BYTES) + 1)
   })
 })

@@ -1,4 +1,4 @@
-/** How much a pipe has under way, and that it gives back what records were packed into. */
+/** Tests that `RecordPipe` limits the records in flight, and releases the buffers of compressed records. */
 
 import { expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -7,7 +7,7 @@ import { RecordPipe } from '../../../src/snapshot/record-pipe.ts'
 import type { SnapshotStore } from '../../../src/snapshot/snapshot-store.ts'
 import { RecordKind } from '../../../src/snapshot/stored-record.ts'
 
-/** Counts what was handed out and is not released. */
+/** A fake compression that counts the buffers that it has returned and that are not released yet. */
 class CountedCompression implements Compression {
   held = 0
   heldMax = 0
@@ -22,7 +22,7 @@ class CountedCompression implements Compression {
   }
 }
 
-/** A disk that does not answer until it is told to. */
+/** A store whose writes hang until the test calls `answer` or `fail`. */
 class HangingStore {
   records = 0
   readonly #answer: Promise<void>
@@ -54,12 +54,12 @@ function begin(): {
 } {
   const store = new HangingStore()
   const compression = new CountedCompression()
-  // Nothing else of a store is used.
+  // The cast is safe, because the pipe uses only `checkRoom` and `write`.
   const pipe = new RecordPipe(store as unknown as SnapshotStore, compression)
   const add = (key: string, bytes: number, dense: boolean): Promise<void> =>
     pipe.add({ key, kind: RecordKind.entries, raw: new Uint8Array(bytes), dense, framed: () => {} })
   const addAll = async (): Promise<void> => {
-    // The batch that the disk does not take.
+    // This record fills the first batch, whose write hangs.
     await add('full', 200 * 1024, true)
     for (let i = 0; i < RECORDS; i++) await add(`key-${i}`, 600, false)
   }
@@ -70,7 +70,7 @@ async function turns(count: number): Promise<void> {
   for (let i = 0; i < count; i++) await Promise.resolve()
 }
 
-it('has few records under way while the disk hangs, however small they are', async () => {
+it('keeps few records in flight while the disk hangs, however small they are', async () => {
   const { store, compression, pipe, added } = begin()
   await turns(20 * RECORDS)
   expect(compression.held).toBeGreaterThan(3)
@@ -82,7 +82,7 @@ it('has few records under way while the disk hangs, however small they are', asy
   expect(compression.held).toBe(0)
 })
 
-it('gives back what records were packed into when the disk fails', async () => {
+it('releases the buffers of compressed records when the disk fails', async () => {
   const { store, compression, pipe, added } = begin()
   const rejection = expect(added).rejects.toThrow('full')
   await turns(20 * RECORDS)

@@ -1,6 +1,6 @@
 /**
- * A process that dies at any moment of a snapshot leaves those from before whole, and never a half one that is listed; damage of any record
- * is noticed.
+ * Tests that a crash at any moment of a snapshot leaves the earlier snapshots intact, and that a partial snapshot is
+ * never listed. Also tests that damage to any record is detected.
  */
 
 import { beforeAll, describe, expect, it } from 'vitest'
@@ -12,10 +12,13 @@ import { sized } from '../../support/test-size.ts'
 
 const PARTITIONS = [0, 5]
 
-/** In quick size only none, or all, of the unsynced batches survive. */
+/**
+ * Returns the step for the number of unsynced batches that survive a crash. A quick test run tries only none and all of
+ * them.
+ */
 const step = (most: number): number => sized(Math.max(1, most), 1)
 
-/** A world with a full snapshot and one on it. Each call gives the same. */
+/** Creates a world with a full snapshot and an incremental snapshot on top of it. Every call gives the same result. */
 async function twoSnapshots(): Promise<{ world: SnapshotWorld; library: SnapshotLibrary }> {
   const world = new SnapshotWorld(4, {
     partitions: PARTITIONS,
@@ -31,7 +34,10 @@ async function twoSnapshots(): Promise<{ world: SnapshotWorld; library: Snapshot
   return { world, library }
 }
 
-/** Runs `work` and ends the process after so many events, with so many unsynced batches surviving. */
+/**
+ * Runs `work`, and crashes the process after `events` simulated events. Up to `surviving` unsynced batches survive the
+ * crash.
+ */
 async function crashAfter(
   world: SnapshotWorld,
   events: number,
@@ -51,7 +57,7 @@ async function crashAfter(
     if (--left === 0) crash()
   }
   work().catch(() => {})
-  // Before anything on the disk is done.
+  // With 0 events, the process crashes before any disk operation completes.
   if (events === 0) world.time.after(0, crash)
   await world.time.advance(60_000)
   world.time.afterEvent = undefined
@@ -65,13 +71,13 @@ async function expectWhole(world: SnapshotWorld, library: SnapshotLibrary): Prom
     const { problems, entries } = await world.time.until(library.verify(id))
     expect([problems, entries]).toEqual([[], library.show(id).entries])
   }
-  // What no listed snapshot owns is gone.
+  // The disk must contain no records except those of the listed snapshots.
   expect(new Set(world.disk.keys().map(idOfKey))).toEqual(new Set(ids))
 }
 
 describe('a process that dies', () => {
   it.each(sized<readonly ('full' | 'incremental')[]>(['incremental'], ['full', 'incremental']))(
-    'during a %s snapshot leaves those before it whole',
+    'during a %s snapshot leaves the earlier snapshots intact',
     async (kind) => {
       const outcomes = new Set<number>()
       for (let events = 0; ; events++) {
@@ -108,7 +114,7 @@ describe('a process that dies', () => {
     },
   )
 
-  it('during a deletion leaves the snapshot whole, or nothing of it', async () => {
+  it('during a deletion leaves each snapshot either intact or completely removed', async () => {
     const outcomes = new Set<number>()
     for (let events = 0; ; events++) {
       let most = 0
@@ -131,7 +137,7 @@ describe('a process that dies', () => {
   })
 })
 
-describe('damage', () => {
+describe('damage to a snapshot', () => {
   let world: SnapshotWorld
   let full: string
   let incremental: string
@@ -143,7 +149,7 @@ describe('damage', () => {
     sealed = new Map(world.sealed)
   })
 
-  /** Changes a record, has it looked at by a process that starts anew, and puts it back. */
+  /** Damages a record, calls `look` with a newly opened library, and then restores the record. */
   async function damaged(
     key: string,
     change: (value: Uint8Array) => Uint8Array,
@@ -158,7 +164,7 @@ describe('damage', () => {
     world.disk.damage(key, () => kept)
   }
 
-  it('of one bit of any record is noticed', async () => {
+  it('is detected if one bit of any record is flipped', async () => {
     for (const key of world.disk.keys()) {
       const flip = (value: Uint8Array): Uint8Array => {
         const at = world.below(value.length)
@@ -180,7 +186,7 @@ describe('damage', () => {
     }
   })
 
-  it('by a record that is missing, cut off or another one is noticed', async () => {
+  it('is detected if a record is empty, truncated or replaced by another record', async () => {
     const keys = world.disk.keys().filter((key) => !key.endsWith('~'))
     const values = new Map<string, Uint8Array>()
     for (const key of keys) world.disk.damage(key, (value) => values.set(key, value).get(key) as Uint8Array)
@@ -199,12 +205,12 @@ describe('damage', () => {
     }
   })
 
-  it('of one partition leaves the others to be loaded, and the next snapshot writes it whole', async () => {
+  it('in one partition leaves the others loadable, and the next snapshot writes that partition in full', async () => {
     const key = world.disk.keys().find((one) => one.startsWith(`${full}/p0000005/`)) as string
     const library = await world.open()
     const cut = (value: Uint8Array): Uint8Array => value.subarray(0, 20)
     world.disk.damage(key, cut)
-    // What tells of the partition in the newer one is damaged, too.
+    // Also damages the partition's summary in the incremental snapshot.
     world.disk.damage(`${incremental}/p0000005/~`, cut)
     await expect(world.read(library, incremental, 5)).rejects.toMatchObject({ code: 'DATA_LOSS' })
     const engine = newEngine()
@@ -218,8 +224,8 @@ describe('damage', () => {
   })
 })
 
-describe('the disk', () => {
-  it('being full fails the snapshot, leaves the others, and later one succeeds', async () => {
+describe('a full disk', () => {
+  it('fails the new snapshot but leaves earlier snapshots intact, and a later snapshot succeeds', async () => {
     const { world, library } = await twoSnapshots()
     world.set(0, 1)
     world.disk.full = true

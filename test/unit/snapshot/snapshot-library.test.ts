@@ -1,4 +1,4 @@
-/** The rules of a library of snapshots: what it lists, refuses, keeps and lets go. */
+/** Tests how `SnapshotLibrary` lists, creates, verifies, deletes and prunes snapshots. */
 
 import { describe, expect, it } from 'vitest'
 import { Freshness } from '../../../src/engine/freshness.ts'
@@ -17,8 +17,8 @@ async function newWorld(chainMax = 8): Promise<{ world: SnapshotWorld; library: 
   return { world, library: await world.open() }
 }
 
-describe('a library', () => {
-  it('lists snapshots with what they are made of, oldest first, even when the clock was set back', async () => {
+describe('a snapshot library', () => {
+  it('lists snapshots with their metadata, oldest first, even if the clock was set back', async () => {
     const { world, library } = await newWorld()
     await world.create(library)
     world.host.jumpWallClock(-3_600_000)
@@ -50,7 +50,7 @@ describe('a library', () => {
     expect(summary?.digest).toEqual([...world.engine.digest(1)])
   })
 
-  it('makes a full snapshot when the chain is long enough, when asked, and for another cluster', async () => {
+  it('makes a full snapshot when the chain reaches `chainMax`, on request, and for another cluster', async () => {
     const { world, library } = await newWorld(2)
     for (const options of [{}, {}, {}, { kind: 'full' as const }, { clusterId: 'other' }, {}])
       await world.create(library, options)
@@ -58,7 +58,7 @@ describe('a library', () => {
     expect(library.newest('other')?.chain).toBe(1)
   })
 
-  it('names partitions that it could not write, with the reason, and has the others', async () => {
+  it('lists skipped partitions with the reason, and writes the other partitions', async () => {
     const { world, library } = await newWorld()
     world.notWhole.add(0)
     const { id, partitions, skipped } = await world.create(library)
@@ -66,27 +66,27 @@ describe('a library', () => {
     expect(skipped).toEqual([{ partition: 0, reason: expect.stringContaining('does not hold it') }])
     expect((await world.read(library, id, 0)).read).toBeUndefined()
     world.notWhole.clear()
-    // Whole again: the base has nothing of it.
+    // The next snapshot writes partition 0 in full, because its base snapshot lacks that partition.
     const next = await world.create(library)
     expect(next).toMatchObject({ partitions: [0, 1], skipped: [], writtenEntries: 50 })
     expect((await world.read(library, next.id, 0)).content).toEqual(world.sealed.get(0))
   })
 
-  it('leaves out a partition that goes away while it is read', async () => {
+  it('omits a partition that is dropped while it is being read', async () => {
     const { world, library } = await newWorld()
     let dropped = false
     world.time.afterEvent = () => {
       if (dropped || world.sealed.size === 0) return
       dropped = true
       world.engine.dropPartition(0)
-      // Another one of this number must not be taken for it.
+      // A new partition with the same number must not be mistaken for the dropped partition.
       world.engine.addPartition(0)
     }
     const { partitions } = await world.create(library, { sliceBytes: 1000 })
     expect([dropped, partitions]).toEqual([true, [1]])
   })
 
-  it('walks a partition again when too much is changed, and gives it up when it never ends', async () => {
+  it('scans a partition again if too many entries change, and skips it if the changes never stop', async () => {
     const { world, library } = await newWorld()
     let left = 60
     world.time.afterEvent = () => {
@@ -104,7 +104,7 @@ describe('a library', () => {
     expect((await world.time.until(library.verify(second.id))).problems).toEqual([])
   })
 
-  it('does one change at a time, and none to what is being read', async () => {
+  it('allows one modification at a time, and does not delete a snapshot that is being read', async () => {
     const { world, library } = await newWorld()
     const { id } = await world.create(library)
     const first = world.create(library)
@@ -117,7 +117,7 @@ describe('a library', () => {
     expect([library.list(), world.disk.keys()]).toEqual([[], []])
   })
 
-  it('refuses to delete what others build on, unless they go too', async () => {
+  it('refuses to delete the base of other snapshots, unless they are deleted too', async () => {
     const { world, library } = await newWorld()
     for (let i = 0; i < 3; i++) await world.create(library)
     const [, second, third] = ids(library) as [string, string, string]
@@ -130,7 +130,7 @@ describe('a library', () => {
     })
   })
 
-  it('ends a snapshot by its signal and leaves nothing of it', async () => {
+  it('aborts a snapshot when its signal fires, and removes the partial data', async () => {
     const { world, library } = await newWorld()
     const controller = new AbortController()
     world.time.afterEvent = () => controller.abort()
@@ -142,14 +142,14 @@ describe('a library', () => {
     await world.create(library)
   })
 
-  it('takes the time that a throttle gives it', async () => {
+  it('respects the `bytesPerSecond` limit', async () => {
     const { world, library } = await newWorld()
     const startedMs = world.time.monotonicMs()
     const { rawBytes } = await world.create(library, { bytesPerSecond: 10_000, sliceBytes: 1000 })
     expect(world.time.monotonicMs() - startedMs).toBeGreaterThan((rawBytes / 10_000) * 1000 * 0.7)
   })
 
-  it('says that a snapshot is of a format it can not read, and goes on without it', async () => {
+  it('reports a snapshot with a newer format as unreadable, and continues without it', async () => {
     const { world, library } = await newWorld()
     const { id } = await world.create(library)
     const key = `${id}/~`
@@ -169,13 +169,13 @@ describe('a library', () => {
     expect(again.unusable()).toEqual([])
   })
 
-  it('finds a record that is valid by itself, but is not the one that was written', async () => {
+  it('detects a record that has a valid checksum but differs from the record that was written', async () => {
     const { world, library } = await newWorld()
     const { id } = await world.create(library)
     const key = recordKey(id, 0, 0)
     world.disk.damage(key, (value) => {
       const { rawBytes, body } = openRecord(key, value)
-      // The last byte belongs to a value, also if the record is compressed.
+      // Flips a bit in the last byte, which belongs to a value even if the record is compressed.
       const other = body.with(-1, (body.at(-1) ?? 0) ^ 1)
       return frameRecord(
         key,
@@ -192,14 +192,14 @@ describe('a library', () => {
     ])
   })
 
-  it('removes what no rule keeps, never what is built on, and always keeps the newest', async () => {
+  it('prunes the snapshots that no rule keeps, except the newest snapshot and the bases of kept snapshots', async () => {
     const { world, library } = await newWorld(3)
     for (let i = 0; i < 7; i++) {
       await world.create(library)
       await world.time.advance(60_000)
     }
     const all = ids(library)
-    // Chains of 3, 3 and 1: keeping two keeps the second chain whole.
+    // The snapshots form chains of 3, 3 and 1. Keeping the newest two snapshots keeps the whole second chain.
     expect(await world.time.until(library.prune({ keep: 2 }))).toEqual([all[2], all[1], all[0]])
     expect(ids(library)).toEqual(all.slice(3))
     expect(await world.time.until(library.prune({ keepForMs: 1 }))).toEqual([all[5], all[4], all[3]])
@@ -208,7 +208,7 @@ describe('a library', () => {
     expect(ids(await world.open())).toEqual(all.slice(6))
   })
 
-  it('takes the age of a snapshot off the time for which invalidated entries stay stale', async () => {
+  it('deducts the age of a snapshot from the time for which invalidated entries remain readable as stale', async () => {
     const { world, library } = await newWorld()
     const { engine, host, time } = world
     const [tagHash, key] = [7, Buffer.from('key')]

@@ -1,6 +1,7 @@
 /**
- * What is read back from a snapshot is what the engine held at the moment the partition was sealed, whatever was changed while
- * the snapshot was written: full ones and chains, several partitions, large values, with and without a throttle.
+ * Tests that a snapshot contains exactly what the engine held when each partition was sealed (its scan ended), even if
+ * entries changed while the snapshot was written. The tests cover full and incremental snapshots, several partitions,
+ * large values, and throttling.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -15,14 +16,14 @@ interface Taken {
   readonly sealed: ReadonlyMap<number, Content>
 }
 
-/** Takes a snapshot while entries change between its slices. */
+/** Takes a snapshot while entries change between its time slices. */
 async function takeUnderChange(
   world: SnapshotWorld,
   library: SnapshotLibrary,
   kind: 'full' | 'incremental',
 ): Promise<Taken> {
   const busy = world.below(3)
-  // Then all of it rests, as writers do: what is changed faster than it can be read is another test.
+  // The writes stop after 400 changes. Another test covers partitions that keep changing faster than they can be read.
   let changes = 400
   world.time.afterEvent = () => {
     for (let left = world.below(1 + 4 * busy); left > 0 && changes > 0; left--, changes--)
@@ -54,7 +55,7 @@ async function expectSame(
 
 describe('a snapshot', () => {
   it.each(Array.from({ length: sized(2, 12) }, (_, i) => i + 1))(
-    'is what the engine held (seed %i)',
+    'contains exactly the entries that the engine held, despite concurrent changes (seed %i)',
     async (seed) => {
       const world = new SnapshotWorld(seed, {
         partitions: PARTITIONS,
@@ -74,7 +75,7 @@ describe('a snapshot', () => {
         await world.time.advance(world.below(20_000))
       }
       expect(library.list().map(({ chain }) => chain)).toEqual([1, 2, 3, 4, 5, 1, 2])
-      // Read by a process that starts anew, too.
+      // Reads each snapshot through a newly opened library, as after a restart.
       for (const one of taken) await expectSame(world, await world.open(), one)
       for (const { id } of taken) {
         const { problems, entries } = await world.time.until(library.verify(id), 3_600_000)
@@ -83,7 +84,7 @@ describe('a snapshot', () => {
     },
   )
 
-  it('loaded into an engine gives the same entries and the same digest, without those that expired', async () => {
+  it('loads into an engine with the same entries and digest, except for expired entries', async () => {
     const world = new SnapshotWorld(77, {
       partitions: [0, 5],
       keys: 300,
@@ -121,7 +122,7 @@ describe('a snapshot', () => {
     }
   })
 
-  it('in which every bucket changed has what did not change from those before it', async () => {
+  it('in which every bucket changed still takes the unchanged entries from earlier snapshots', async () => {
     const world = new SnapshotWorld(5, { partitions: [0], keys: 2000, valueBytesMax: 100 })
     world.fill()
     const library = await world.open()
@@ -139,7 +140,7 @@ describe('a snapshot', () => {
     for (const id of ids) expect((await world.time.until(library.verify(id), 3_600_000)).problems).toEqual([])
   })
 
-  it('of an engine that hardly changed is small, and one of an unchanged engine holds no records', async () => {
+  it('is small if few entries changed since its base, and has no entry records if none changed', async () => {
     const world = new SnapshotWorld(3, { partitions: [0], keys: 4000, valueBytesMax: 1000 })
     world.fill()
     const library = await world.open()

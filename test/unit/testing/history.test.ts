@@ -25,7 +25,7 @@ describe('histories as lines of JSON', () => {
     expect(parseHistory(`${lines.join('\n')}\n`)).toEqual(recorder.operations)
   })
 
-  it('can be handed on one by one', () => {
+  it('can be streamed to a callback one operation at a time', () => {
     const seen: string[] = []
     const recorder = new HistoryRecorder(
       () => 0,
@@ -59,7 +59,7 @@ describe('histories as lines of JSON', () => {
       '{"process":1.5,"key":"k","op":"get","input":{},"output":{},"call":1,"return":2,"outcome":"ok"}',
       'process',
     ],
-  ])('%s is refused, by its line', (line, what) => {
+  ])('are refused with the line number if they contain %s', (line, what) => {
     expect(() => parseHistory(`\n${line}`)).toThrow(new RegExp(`^line 2 of the history: .*${what}`))
   })
 })

@@ -17,7 +17,7 @@ function drawn(): fc.Arbitrary<DrawnOperation> {
   }) as fc.Arbitrary<DrawnOperation>
 }
 
-/** Times that differ, so that the recorded order is the only one at each moment. */
+/** Gives each operation a distinct time, so that the order in which they take effect is unambiguous. */
 function apart(operations: readonly DrawnOperation[]): DrawnOperation[] {
   return operations.map((one, index) => ({ ...one, at: one.at + index / 100 }))
 }
@@ -35,7 +35,7 @@ function mutate(history: readonly HistoryOperation[], which: number, value: numb
 }
 
 describe('the linearizability checker', () => {
-  it('accepts whatever one register answered, however its operations overlap', () => {
+  it('accepts any history of a correct register, however its operations overlap', () => {
     fc.assert(
       fc.property(fc.array(drawn(), { maxLength: 40 }), (operations) => {
         expect(checkLinearizability(recordFromRegister(apart(operations))).verdict).toBe('linearizable')
@@ -44,7 +44,7 @@ describe('the linearizability checker', () => {
     )
   })
 
-  it('judges small histories, true or tampered with, as one that tries everything', () => {
+  it('agrees with a brute-force checker on small histories, whether correct or tampered with', () => {
     let rejected = 0
     fc.assert(
       fc.property(

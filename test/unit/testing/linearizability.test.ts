@@ -120,12 +120,12 @@ describe('the linearizability checker', () => {
     expect(checkLinearizability(history).verdict).toBe('violation')
   })
 
-  it('decides each key alone', () => {
+  it('checks each key independently', () => {
     const history = [set(1, 0, 1), { ...get(null, 2, 3), key: 'other' }]
     expect(checkLinearizability(history)).toMatchObject({ verdict: 'linearizable', keys: 2, operations: 2 })
   })
 
-  it('shows the first operation that does not fit, and what is around it', () => {
+  it('reports the first violating operation together with the operations around it', () => {
     const far = Array.from({ length: 20 }, (_, i) => set(i, 10 * i, 10 * i + 5))
     const wrong = get(3, 1000, 1005)
     const after = set(99, 2000, 2005)
@@ -136,7 +136,7 @@ describe('the linearizability checker', () => {
     expect(describeViolation(violations[0] as never)).toContain('  > {"process"')
   })
 
-  it('says undecided, not linearizable, when its budget is too small', () => {
+  it('returns "undecided" instead of "linearizable" when its step budget is too small', () => {
     const history = Array.from({ length: 9 }, (_, i) => set(i, 0, 100)).concat(get(77, 101, 102))
     expect(checkLinearizability(history, { stepsMax: 50 })).toMatchObject({
       verdict: 'undecided',
@@ -145,7 +145,7 @@ describe('the linearizability checker', () => {
     expect(checkLinearizability(history).verdict).toBe('violation')
   })
 
-  it('decides thousands of operations with many of unknown outcome in few steps', () => {
+  it('checks thousands of operations, many with unknown outcomes, in few steps', () => {
     const history: HistoryOperation[] = []
     for (let i = 0; i < 5000; i++) {
       const at = i * 10

@@ -29,13 +29,13 @@ async function keysAfterCrash(seed: number): Promise<string> {
 }
 
 describe('a simulated disk', () => {
-  it('keeps what was synced, and of the rest what was written first', async () => {
+  it('keeps all synced writes and a prefix of the unsynced writes after a crash', async () => {
     const outcomes = new Set<string>()
     for (let seed = 0; seed < 60; seed++) outcomes.add(await keysAfterCrash(seed))
     expect([...outcomes].sort()).toEqual(['abcsynced', 'absynced', 'asynced', 'synced'])
   })
 
-  it('syncs what was written before, too', async () => {
+  it('also makes all earlier writes durable on a sync', async () => {
     const { time, host, disk } = bench()
     const store = disk.open()
     await time.until(put(store, 'early', 1, false))
@@ -45,7 +45,7 @@ describe('a simulated disk', () => {
     expect(await time.until(disk.open().get('early'))).toEqual(bytes(1))
   })
 
-  it('never answers a process that crashed, and takes back nothing it had answered', async () => {
+  it('never completes a write for a process that has crashed', async () => {
     const { time, host, disk } = bench()
     let answered = false
     void put(disk.open(), 'k', 1, true).then(() => {
@@ -57,7 +57,7 @@ describe('a simulated disk', () => {
     expect(answered).toBe(false)
   })
 
-  it('goes on while the process stands still, which hears of it later', async () => {
+  it('keeps writing while the process is paused, and reports completion when the process resumes', async () => {
     const { time, host, disk } = bench()
     let answered = false
     void put(disk.open(), 'k', 1, true).then(() => {
@@ -71,7 +71,7 @@ describe('a simulated disk', () => {
     expect(answered).toBe(true)
   })
 
-  it('can be full, be exchanged for an empty one, and removes keys', async () => {
+  it('can be full, can be wiped, and removes keys', async () => {
     const { time, disk } = bench()
     const store = disk.open()
     await time.until(put(store, 'k', 1, true))
