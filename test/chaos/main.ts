@@ -47,7 +47,8 @@ function defaultFolder(): string {
   return join(resolve(import.meta.dirname, '../..'), '.ringcache', 'chaos', time)
 }
 
-// Signals end the run through `exit`, so that nodes and clients are ended with it.
+// Turn signals into `process.exit`, so that the exit handlers kill the node and client processes.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))
-// All is written by now: what a cut connection still has open must not keep the process.
+// Exit explicitly, because sockets left open by a network cut could keep the process alive. All output is written by
+// then.
 process.exit(await main(process.argv.slice(2)))

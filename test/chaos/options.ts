@@ -10,11 +10,11 @@ export interface ChaosOptions {
   readonly seed: number
   readonly nodes: number
   readonly clients: number
-  /** Operations on hot keys under way at one time, per client. */
+  /** The number of concurrent operations on hot keys, per client. */
   readonly workers: number
   readonly thinkMs: number
   readonly hotKeys: number
-  /** Ledger writes per second and client. */
+  /** The writes per second and client of the ledger workload, which detects lost writes. */
   readonly ledgerRate: number
   readonly partitions: number
   readonly faults: readonly FaultName[]
@@ -25,9 +25,9 @@ export interface ChaosOptions {
   readonly outFolder: string | undefined
   readonly timeoutMs: number
   readonly stallMs: number
-  /** How long the cluster may take to be whole again after a fault. */
+  /** How long the cluster may take to be fully replicated again after a fault. */
   readonly healMs: number
-  /** Any error a client sees fails the run. */
+  /** Whether any error that a client sees fails the run. */
   readonly strict: boolean
   /** Quiet time between two faults. */
   readonly quietMs: number

@@ -1,7 +1,7 @@
 /**
- * One chaos run: nodes and clients are started, faults follow one another while the clients work, then everything is read back and
- * judged. One fault at a time: the next one comes when the cluster is whole again, for a cluster that has lost a node need not
- * survive the loss of a second.
+ * Performs one chaos run. The runner starts nodes and clients, injects faults while the clients work, and finally reads
+ * everything back and checks it. The next fault starts only when the cluster has fully recovered, because a cluster
+ * that has lost one node need not survive the loss of a second.
  */
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -35,7 +35,7 @@ const CLIENT_PROCESS = fileURLToPath(new URL('./client/client-process.ts', impor
 const HISTORY_PERIOD_MS = 60_000
 const WARM_UP_MS = 2_000
 
-/** Writes histories, logs and report.json to `folder`. */
+/** Performs a chaos run, and writes the histories, logs and report.json to `folder`. */
 export async function runChaos(options: ChaosOptions, folder: string): Promise<ChaosReport> {
   mkdirSync(folder, { recursive: true })
   await using network = await openNetwork(options.network, options.firstPort)
@@ -123,7 +123,10 @@ interface Injected {
   readonly problems: readonly string[]
 }
 
-/** @param cold the client that has written the cold entries */
+/**
+ * Injects one fault after another for the duration of the run.
+ * @param cold the client that has written the cold (rarely changed) entries, which are verified after each fault
+ */
 async function injectFaults(
   options: ChaosOptions,
   cold: RemoteProcess<ClientMethods> | undefined,
@@ -140,7 +143,7 @@ async function injectFaults(
   const faults: FaultRecord[] = []
   const problems: string[] = []
   if (possible.length === 0) {
-    // A run without faults is of use: it shows what is normal.
+    // Keep the workload running even without faults, because such a run provides a baseline.
     await sleep(options.durationMs)
     return { faults, leftOut, problems }
   }
@@ -177,7 +180,7 @@ async function injectOne(name: FaultRecord['name'], context: FaultContext): Prom
   }
 }
 
-/** All client processes. */
+/** Controls all client processes of the run as a group. */
 class Clients implements AsyncDisposable {
   readonly #clients: readonly RemoteProcess<ClientMethods>[]
 
@@ -189,7 +192,7 @@ class Clients implements AsyncDisposable {
     return this.#clients[0] as RemoteProcess<ClientMethods>
   }
 
-  /** @returns how all of them can read. */
+  /** Connects all clients, and returns the strongest read mode that they all support. */
   async connect(options: ChaosOptions, addresses: readonly string[]): Promise<ReadMode> {
     const { seed, build, timeoutMs } = options
     const connected = await Promise.all(

@@ -1,6 +1,6 @@
 /**
- * Whether the cluster is whole: every node runs, every partition has all its copies in sync, and writes that all of them have to
- * acknowledge go through. Where the command line has `cluster safe` that is asked, too.
+ * Checks whether the cluster has fully recovered: every node runs, every partition has all its replicas in sync, and
+ * writes with `durability: 'all'` succeed. If the build has the command `cluster safe`, that command must succeed too.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -32,21 +32,25 @@ export class Safety {
     this.#healMs = healMs
   }
 
-  /** How it is found out, for the report. */
+  /** A description of the recovery checks in use, for the report. */
   get how(): string {
     return this.#hasCommand
       ? '`ringcache cluster safe`, all copies in sync, writes to all of them'
       : 'all copies in sync, writes to all of them'
   }
 
-  /** Looks whether the command line can tell. */
+  /** Detects whether the build under test has the command `cluster safe`. */
   async detect(): Promise<void> {
-    // The help of an unknown command is that of the program.
+    // Search the list of subcommands, because `--help` on an unknown command prints the general help instead of
+    // failing.
     const { output } = await this.#commandLine.run('cluster', '--help')
     this.#hasCommand = /^\s+safe\b/m.test(output)
   }
 
-  /** @throws when it takes longer than allowed, with what is still missing. */
+  /**
+   * Waits until the cluster has fully recovered.
+   * @throws Error that describes the remaining problem, if recovery takes longer than `healMs`
+   */
   async wait(): Promise<void> {
     const giveUpAt = nowMs() + this.#healMs
     for (;;) {

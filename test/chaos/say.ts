@@ -1,4 +1,4 @@
-/** Words for the person at the terminal. */
+/** Prints a line of progress or results to standard output. */
 
 export function say(text: string): void {
   process.stdout.write(`${text}\n`)

@@ -1,6 +1,7 @@
 /**
- * The whole-data check on real processes. After each fault, the cold entries are as their model says, all replicas are
- * equal, and no large value stays staged. In the end no log has an internal error.
+ * Checks all data in a cluster of real processes. After each fault, the cold (rarely changed) entries must match their
+ * expected state, all replicas must be equal, and no large value may be left in staging. At the end, no log may contain
+ * an internal error.
  */
 
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
@@ -13,12 +14,12 @@ import type { ClientMethods } from './client/messages.ts'
 
 const STAGED_POLLS = 10
 
-/** Earlier builds cannot compare their replicas. */
+/** Returns whether the build has the command `cluster verify`. Earlier builds cannot compare their replicas. */
 export function hasVerify(build: string): boolean {
   return existsSync(join(build, 'dist', 'admin', 'verify.js'))
 }
 
-/** @returns what is wrong */
+/** Checks the cold entries, the replicas and the staged large values, and returns a description of each problem. */
 export async function checkWholeData(
   client: RemoteProcess<ClientMethods>,
   commandLine: CommandLine,

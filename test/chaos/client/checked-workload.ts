@@ -1,7 +1,7 @@
 /**
- * Workers on few hot keys: each makes one operation at a time and notes what it asked and was told, for the linearizability
- * checker. Every value is written once in a run. After an unknown outcome a worker goes on as a new process of the history, for
- * its last operation has not ended.
+ * Runs workers on a few hot keys. Each worker makes one operation at a time, and records the request and the response
+ * for the linearizability checker. Every written value is unique within a run. After an unknown outcome, a worker
+ * continues under a new process number in the history, because its last operation may still take effect.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -14,7 +14,7 @@ import type { HistoryInput, HistoryOp, HistoryOutput, HistoryRecorder } from '..
 import { type HotKey, HotKeys } from './hot-keys.ts'
 import type { ReadMode, WorkloadSettings } from './messages.ts'
 
-/** Process numbers of one client are apart from those of the next by this. */
+/** The size of each client's range of process numbers in the history. */
 const PROCESSES_PER_CLIENT = 1_000_000
 
 type Step = readonly [op: HistoryOp, input: HistoryInput, run: () => Promise<HistoryOutput>]
@@ -33,7 +33,7 @@ export class CheckedWorkload {
   #stopping = false
   #workers: readonly Promise<void>[] = []
   readonly codes: Map<string, number> = new Map()
-  /** Errors that no operation may end in. */
+  /** Descriptions of unexpected errors, each of which fails the run. */
   readonly problems: string[] = []
   operations = 0
   unknown = 0
@@ -47,7 +47,7 @@ export class CheckedWorkload {
       readonly client: number
       readonly seed: number
       readonly read: ReadMode
-      /** The coherent region, if the cluster has one. */
+      /** A client for the coherent region, or undefined if the cluster has no such region. */
       readonly coherent: Cache | undefined
     },
   ) {
@@ -67,7 +67,7 @@ export class CheckedWorkload {
     this.#workers = Array.from({ length: this.#settings.workers }, () => this.#work())
   }
 
-  /** Resolves once what is under way has ended. */
+  /** Stops the workers, and resolves once their current operations have finished. */
   async stop(): Promise<void> {
     this.#stopping = true
     await Promise.all(this.#workers)
@@ -91,7 +91,7 @@ export class CheckedWorkload {
           operation.fail()
           this.failed++
         } else {
-          // Of an error that is none of ours nothing is known, either.
+          // An unexpected error is reported as a problem, and the outcome of its operation also counts as unknown.
           if (code !== 'OUTCOME_UNKNOWN') this.problems.push(`${op} of ${hot.key}: ${String(error)}`)
           operation.unknown()
           this.unknown++

@@ -1,6 +1,6 @@
 /**
- * A client of a chaos run as a process of its own, on the library of dist as applications use it. Does what the runner asks
- * (messages.ts) and ends with it.
+ * A client process of a chaos run, which uses the built library in dist as an application does. The process executes
+ * the runner's requests (messages.ts), and exits with the runner.
  */
 
 import { createWriteStream, existsSync, type WriteStream } from 'node:fs'
@@ -22,7 +22,7 @@ import { Ledger } from './ledger.ts'
 import { LockWorkload } from './lock-workload.ts'
 import type { ClientMethods, ClientSettings, ReadMode, WorkloadResult, WorkloadSettings } from './messages.ts'
 
-/** Keys of a probe: enough to meet every primary. */
+/** The number of keys that a health probe writes, which is enough to reach every primary. */
 const PROBES = 128
 const COLD_CHANGE_MS = 500
 const OVERLAPPING_SIZES = [8, 5000, 40_000, 110_000, 1_100_000]
@@ -46,7 +46,10 @@ class ChaosClient {
   readonly #outOfOrder: string[] = []
   #probes = 0
   readonly #cold = new ColdEntries(5000)
-  /** It ends with the process: `close` would try to flush the cold rows. */
+  /**
+   * The client for the cold (rarely changed) entries. It is never closed, because `close` would try to flush their
+   * pending rows.
+   */
   #coldClient: Cache | undefined
   #changing: Promise<void> | undefined
 
@@ -59,7 +62,7 @@ class ChaosClient {
       timeout: settings.timeoutMs,
       connectTimeout: 20_000,
       name: `chaos-${settings.client}`,
-      // Half of the clients have one, where the build knows it.
+      // Every second client uses a near cache, if the build supports near caches.
       ...(hasCoherent(settings.build) && settings.client % 2 === 0 ? { nearCache: true } : {}),
     })
     this.#read = await this.#bestRead()
@@ -83,7 +86,7 @@ class ChaosClient {
     workload.start()
     locks.start()
     this.#run = { workload, locks, loop, recorder, file }
-    // Earlier releases promise no order.
+    // Check the order of overlapping calls only if the build guarantees it, which earlier releases do not.
     if (existsSync(join(build, 'dist', 'client', 'order')))
       this.#overlapping = new OverlappingCalls({
         name: String(client),

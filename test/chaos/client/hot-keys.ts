@@ -1,7 +1,8 @@
 /**
- * Which keys are hot at a moment: a small set that changes with each period, so that the history of each key stays short enough
- * to be checked. All clients of a run agree on it by the clock. A key on which this client had several unknown outcomes is
- * left alone for the rest of its period: each of them may take effect at any later time, and a checker has to try them all.
+ * Chooses the keys that are currently hot. The small set of keys changes with each period, so that the history of each
+ * key stays short enough to check. All clients of a run derive the same set from the clock. After several unknown
+ * outcomes on a key, this client avoids the key for the rest of the period, because each such operation may take effect
+ * at any later time and the checker has to try every possibility.
  */
 
 import { integerBetween, type Random } from '../../../src/kernel/random.ts'
@@ -9,15 +10,18 @@ import { integerBetween, type Random } from '../../../src/kernel/random.ts'
 export interface HotKey {
   readonly key: string
   readonly kind: 'value' | 'counter'
-  /** Whether it lies in the coherent region, and is read with `get`: from a near cache, where the client has one. */
+  /**
+   * Whether the key is in the coherent region. Such a key is mostly read with `get`, which uses the client's near cache
+   * if it has a near cache.
+   */
   readonly isCoherent: boolean
   unknowns: number
-  /** What this client saw last, for conditional writes. */
+  /** The last version of the key that this client has seen, for use in conditional writes. */
   version: { readonly partitionEpoch: number; readonly sequence: number } | undefined
 }
 
 const UNKNOWNS_MAX = 4
-/** One key of so many is a counter. */
+/** One key in this many is a counter. */
 const COUNTER_EVERY = 4
 
 export class HotKeys {
@@ -35,7 +39,7 @@ export class HotKeys {
     this.#startNs = startNs
   }
 
-  /** One of them, or undefined when all are left alone until the next period. */
+  /** Returns a random hot key, or undefined if all keys of this period have had too many unknown outcomes. */
   choose(random: Random, nowNs: number): HotKey | undefined {
     const period = Math.floor((nowNs - this.#startNs) / this.#periodNs)
     if (period !== this.#period) this.#begin(period)

@@ -1,6 +1,7 @@
 /**
- * A ledger: each write goes to a key of its own, and what was acknowledged is kept and read back, at random during the run and
- * all of it at the end. A key that is missing or differs at the end is an acknowledged write that was lost.
+ * A workload that detects lost writes. Each write goes to a new key, and the ledger records which writes were
+ * acknowledged. Random acknowledged keys are read back during the run, and all of them at the end. A key that is then
+ * missing or has a different value is a lost write.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -43,13 +44,13 @@ export class Ledger {
     }
   }
 
-  /** Writes and reads in turn. */
+  /** Returns the next call of the workload, alternating between writes and reads. */
   readonly next = (): OpenLoopCall => {
     const writes = this.#calls++ % 2 === 0 || this.#acknowledged.length === 0
     return { group: 255, run: (note) => (writes ? this.#write(note) : this.#readOne(note)) }
   }
 
-  /** Reads all that was acknowledged. */
+  /** Reads back every acknowledged write, and reports the lost and unreadable keys. */
   async verify(): Promise<LedgerVerdict> {
     const lost: string[] = []
     const unread: string[] = []

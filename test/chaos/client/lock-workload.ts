@@ -1,6 +1,7 @@
 /**
- * Workers that hold locks for a while and note from when until when, for the linearizability checker: one worker at a time has a
- * lock, and the tokens rise. An attempt that failed is left out, because nobody else sees whether it had the lock for a moment.
+ * Runs workers that hold locks for a while, and records the holding times for the linearizability checker. The checker
+ * verifies that each lock has one holder at a time, and that fencing tokens increase. Failed attempts are left out of
+ * the check, because no other worker can observe whether such an attempt briefly held the lock.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -12,11 +13,14 @@ import type { HistoryRecorder } from '../../../src/testing/history.ts'
 import type { WorkloadSettings } from './messages.ts'
 
 const WORKERS = 2
-/** Locks that all clients compete for in each period. */
+/** The number of locks that all clients compete for in each period. */
 const LOCKS = 2
 const TTL_MS = 1000
 const STEP_MS = 5
-/** Process numbers of these workers are apart from those of a client's others by this. */
+/**
+ * The offset that separates the lock workers' process numbers in the history from the numbers of the client's other
+ * workers.
+ */
 const FIRST_PROCESS = 500_000
 const PROCESSES_PER_CLIENT = 1_000_000
 
@@ -29,7 +33,7 @@ export class LockWorkload {
   #workers: readonly Promise<void>[] = []
   #isStopping = false
   #owners = 0
-  /** Locks that it had. */
+  /** The number of locks that this client has acquired. */
   count = 0
 
   constructor(
@@ -47,7 +51,7 @@ export class LockWorkload {
   }
 
   start(): void {
-    // Earlier releases have no locks.
+    // Skip this workload on earlier releases, which have no locks.
     if (typeof this.#cache.lock !== 'function') return
     this.#workers = Array.from({ length: WORKERS }, (_, i) => this.#work(i))
   }
@@ -78,7 +82,7 @@ export class LockWorkload {
       const heldNs = await this.#hold(lock)
       const unlocking = this.#recorder.begin(process, key, 'unlock', { owner }, heldNs)
       if (lock.signal.aborted) {
-        // The cluster ends it at some later time.
+        // The lock was lost, so the cluster releases it at some unknown later time.
         unlocking.unknown()
         continue
       }
@@ -91,7 +95,10 @@ export class LockWorkload {
     }
   }
 
-  /** Mostly for a moment, rarely for longer than it may. @returns the last moment at which it had the lock */
+  /**
+   * Holds the lock, usually for a moment and occasionally for longer than its time to live.
+   * @returns the last time at which the lock was known to be held
+   */
   async #hold(lock: Lock): Promise<number> {
     const forMs = uniform(this.#random) < 0.02 ? 2 * TTL_MS : 50 * uniform(this.#random)
     const untilNs = nowNs() + forMs * 1e6

@@ -1,46 +1,52 @@
-/** What the runner and a client process tell each other. */
+/** The messages between the chaos runner and its client processes. */
 
 import type { Samples } from '../../../scripts/harness/open-loop.ts'
 
 export interface ClientSettings {
-  /** Number of the client, from 0. */
+  /** The index of the client, starting at 0. */
   readonly client: number
   readonly seed: number
-  /** Holds dist. */
+  /** The folder that contains the `dist` folder of the build under test. */
   readonly build: string
   readonly addresses: readonly string[]
   readonly timeoutMs: number
 }
 
 export interface WorkloadSettings {
-  /** Operations on hot keys under way at one time in this client. */
+  /** The number of concurrent operations on hot keys in this client. */
   readonly workers: number
   /** Mean pause of a worker between two operations. */
   readonly thinkMs: number
-  /** Of which keys are hot in each period. */
+  /** The number of keys that are hot in each period. */
   readonly hotKeys: number
   readonly periodMs: number
-  /** When the first period began, in nanoseconds of the run's clock. */
+  /** The start of the first period, in nanoseconds on the monotonic clock. */
   readonly startNs: number
   readonly historyFile: string
-  /** Writes of the ledger, and as many reads, per second. */
+  /**
+   * The writes per second of the ledger workload, which detects lost writes. The workload makes the same number of
+   * reads.
+   */
   readonly ledgerRate: number
 }
 
-/** How reads are made: linearizable where the client can, else from primaries. */
+/**
+ * The read mode of the workloads. Reads are linearizable if the client supports that mode, and otherwise go to the
+ * primaries.
+ */
 export type ReadMode = 'linearizable' | 'primary'
 
 export interface WorkloadResult {
   readonly operations: number
-  /** Locks that the client had. */
+  /** The number of locks that the client has acquired. */
   readonly locks: number
   readonly unknown: number
   readonly failed: number
-  /** Failures by code. */
+  /** The number of failed operations for each error code. */
   readonly codes: Readonly<Record<string, number>>
   readonly samples: Samples
   readonly ledger: LedgerCounts
-  /** Calls that ended in a way that no operation may end in. */
+  /** Descriptions of unexpected errors and of calls that took effect out of order. */
   readonly problems: readonly string[]
 }
 
@@ -48,32 +54,35 @@ export interface LedgerCounts {
   readonly acknowledged: number
   readonly unknown: number
   readonly refused: number
-  /** Reads during the run that did not give what had been acknowledged before they began. */
+  /** Descriptions of the reads that did not return a write that was acknowledged before the read began. */
   readonly staleReads: readonly string[]
 }
 
 export interface LedgerVerdict {
   readonly checked: number
-  /** Keys of acknowledged writes that are not there, or not with their value. */
+  /** The keys of acknowledged writes that are missing or have a wrong value. */
   readonly lost: readonly string[]
-  /** Keys that could not be read in the end. */
+  /** The keys that could not be read in the final check. */
   readonly unread: readonly string[]
 }
 
-/** Method → parameters and result. */
+/** Maps each method of a client process to the types of its parameters and result. */
 export interface ClientMethods {
   connect: { params: ClientSettings; result: { read: ReadMode } }
   run: { params: WorkloadSettings; result: null }
   stop: { params: null; result: WorkloadResult }
   writeCold: { params: null; result: null }
-  /** Changes some cold entries, until the next `checkCold`. */
+  /** Keeps changing a few of the cold entries, which the other workloads do not touch, until the next `checkCold`. */
   changeCold: { params: null; result: null }
-  /** How the cold entries differ from their model. */
+  /** Returns the differences between the cold (rarely changed) entries in the cluster and their expected state. */
   checkCold: { params: null; result: readonly string[] }
   readLedger: { params: null; result: LedgerVerdict }
-  /** Why the cluster is not whole as a client sees it: copies are missing, or writes to all of them fail. */
+  /**
+   * Checks the cluster's health from the client. `problem` is set if replicas are missing, or if writes to all replicas
+   * fail.
+   */
   probe: { params: { timeoutMs: number }; result: { problem: string | undefined } }
-  /** Nodes that are the primary of some partition. */
+  /** Returns the ids of the nodes that are the primary of at least one partition. */
   leaders: { params: null; result: readonly string[] }
   close: { params: null; result: null }
 }

@@ -1,4 +1,4 @@
-/** The faults there are, by the names that `--faults` takes. */
+/** Lists all injectable faults by the names that `--faults` accepts. */
 
 import type { Fault } from './fault.ts'
 import { clock, disk } from './machine-faults.ts'

@@ -1,4 +1,4 @@
-/** What a fault is, and what it has to work with. */
+/** Defines the interface of an injectable fault, and the context that a fault receives. */
 
 import type { ClusterNode } from '../../../scripts/harness/cluster/cluster-node.ts'
 import type { CommandLine } from '../../../scripts/harness/cluster/command-line.ts'
@@ -12,25 +12,28 @@ export interface FaultContext {
   readonly clients: readonly End[]
   readonly random: Random
   readonly commandLine: CommandLine
-  /** Nodes that are the primary of some partition. */
+  /** Returns the nodes that are the primary of at least one partition. */
   leaders(): Promise<readonly End[]>
   /** Waits until every partition is served and fully replicated. @throws when that takes too long. */
   untilSafe(): Promise<void>
 }
 
 export interface Fault {
-  /** One line for the documentation and the report. */
+  /** A one-line description of the fault, for the documentation and the report. */
   readonly about: string
-  /** Why it can't be injected in this run, or undefined when it can. */
+  /** Returns the reason why the fault cannot be injected in this run, or undefined if it can. */
   problem(context: FaultContext): string | undefined
-  /** Injects it, holds it and ends it. @returns what was done to whom, in words. */
+  /**
+   * Injects the fault, keeps it active for a while, and removes it.
+   * @returns a description of the affected nodes and what was done to them
+   */
   inject(context: FaultContext): Promise<string>
 }
 
-/** A fault's own failure to do its work: the run fails, whatever the cluster did. */
+/** Thrown when a fault cannot be injected as planned. The run then fails, regardless of how the cluster behaved. */
 export class FaultError extends Error {}
 
-/** One that runs; more often than not a primary, for that is where faults hurt. */
+/** Picks a random running node. Primaries are preferred, because faults have the most impact on them. */
 export async function anyNode({ cluster, random, leaders }: FaultContext): Promise<ClusterNode> {
   const leading = await leaders()
   const primaries = cluster.running.filter(({ id }) => leading.includes(id))

@@ -1,11 +1,11 @@
-/** What happens to a machine: its disk is full, its wall clock jumps. */
+/** Faults of a node's machine: a full disk, and jumps of the wall clock. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { FalseClock } from '../../../scripts/harness/cluster/false-clock.ts'
 import { SmallDisk } from '../../../scripts/harness/cluster/small-disk.ts'
 import { between, type Fault, FaultError, pick, seconds } from './fault.ts'
 
-/** Longer than a process may go on with the old offset. */
+/** How long to wait after resetting the clock, which is longer than a process may cache the old offset. */
 const CLOCK_SETTLES_MS = 1_500
 const JUMPS_SECONDS = [-3_600, -30, -2, 2, 30, 3_600] as const
 
@@ -20,7 +20,7 @@ export const disk: Fault = {
     await small.fill()
     await sleep(heldMs)
     small.free()
-    // A node may end when it can't write; it then has to be started again, as an operator would.
+    // A node may exit when it cannot write to its disk. Restart the node, as an operator would.
     if (!node.isRunning) {
       await node.start()
       return `${node.id} for ${seconds(heldMs)}; it ended, and was started again`

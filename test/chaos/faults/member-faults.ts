@@ -1,4 +1,4 @@
-/** What operators do under load: one node more, and one less. */
+/** A membership change under load, in which an operator adds a node and removes it again. */
 
 import { type Fault, FaultError } from './fault.ts'
 
@@ -22,7 +22,9 @@ export const members: Fault = {
   },
 }
 
-/** The cluster takes a node in a moment after it listens. */
+/**
+ * Waits until the node is a member, because the cluster admits a node only a moment after the node starts listening.
+ */
 async function untilMember({ commandLine }: Parameters<Fault['inject']>[0], id: string): Promise<void> {
   for (let attempt = 0; attempt < 40; attempt++) {
     const { code } = await commandLine.ask('node', 'info', id)

@@ -1,4 +1,7 @@
-/** What happens between processes. Every one of these heals by itself: nodes keep running, and keep what they hold. */
+/**
+ * Faults of the network between processes. The cluster recovers from each of them without help, because nodes keep
+ * running and keep their data.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { End } from '../../../scripts/harness/network/network.ts'

@@ -1,4 +1,4 @@
-/** What happens to processes: crashes, restarts with and without their disk, and hangs. */
+/** Faults of node processes: crashes, restarts with and without the data directory, and hangs. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { always, anyNode, between, type Fault, type FaultContext, seconds } from './fault.ts'

@@ -1,4 +1,6 @@
-/** In which order faults come: all of them once in a random order, then again in another. The seed decides. */
+/**
+ * Chooses the order of the faults. Each cycle contains every fault once, in a random order that the seed determines.
+ */
 
 import { integerBetween, type Random } from '../../../src/kernel/random.ts'
 import type { FaultName } from './catalogue.ts'

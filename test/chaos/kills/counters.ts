@@ -1,8 +1,8 @@
 /**
- * Keys that count up, written without a pause, and what of them was acknowledged when: so that after all processes have ended
- * it can be told for how long before that a key was lost.
+ * Continuously writes increasing numbers to a set of keys, and records when each write was acknowledged. After all
+ * nodes are killed, these records show how far back writes were lost.
  *
- * Beside them, keys that never change and keys that expire.
+ * The workload also has keys whose values never change, and keys that expire.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -20,13 +20,16 @@ interface Acknowledged {
 interface Counter {
   readonly key: string
   next: number
-  /** Oldest first; older ones than the newest that any check can ask for are dropped. */
+  /** The acknowledged writes of this key, oldest first. Writes that are too old for any check to need are dropped. */
   acknowledged: Acknowledged[]
   newest: Version
 }
 
 const WORKERS = 8
-/** That write what never changes again and again, so that snapshots have much to write. */
+/**
+ * The number of workers that keep rewriting the constant entries with the same values, so that snapshots have much to
+ * write.
+ */
 const REPEATERS = 2
 const KEPT_MS = 60_000
 const BATCH = 200
@@ -35,7 +38,7 @@ const TTL_KEYS = 50
 
 export interface CounterOptions {
   readonly counters: number
-  /** Entries that never change. */
+  /** The number of entries whose values never change. */
   readonly still: number
   readonly stillBytes: number
 }
@@ -50,7 +53,7 @@ export class Counters {
   #expiring: { readonly keys: readonly string[]; readonly goneMs: number } | undefined
   #rounds = 0
   acknowledged = 0
-  /** The longest time before the end of all processes in which a write was lost. */
+  /** The greatest age of a lost write at the moment when all nodes were killed. */
   lostMsMax = 0
   readonly problems: string[] = []
 
@@ -66,7 +69,7 @@ export class Counters {
     }))
   }
 
-  /** Writes what never changes. */
+  /** Writes the entries whose values never change. */
   async fill(): Promise<void> {
     const { still } = this.#options
     for (let from = 0; from < still; from += BATCH) {
@@ -86,19 +89,21 @@ export class Counters {
     ]
   }
 
-  /** From now on nothing is acknowledged any more. */
+  /** Stops the workers. No further write is acknowledged after this call resolves. */
   async stop(): Promise<void> {
     this.#isWriting = false
     await Promise.all(this.#workers)
   }
 
-  /** Removes a third of what never changes, for a restore to bring back. */
+  /** Deletes a third of the constant entries, so that a restore has entries to bring back. */
   async dropStill(): Promise<void> {
     const { still } = this.#options
     for (let at = 0; at < still; at += 3) await this.#cache.delete(`still-${at}`)
   }
 
-  /** Writes keys that have expired by the time of the next check, if that comes late enough. */
+  /**
+   * Writes keys with a short time to live. The next `check` verifies that the keys are gone, if enough time has passed.
+   */
   async writeExpiring(): Promise<void> {
     const keys = numbersFrom(0, TTL_KEYS).map((at) => `expiring-${this.#rounds}-${at}`)
     this.#rounds++
@@ -112,8 +117,9 @@ export class Counters {
   }
 
   /**
-   * Reads all back. @param floorMs what was acknowledged before has to be there
-   * @param endedMs when all processes ended; undefined: some were there all the time
+   * Reads all keys back, and records any lost or wrong value in `problems`.
+   * @param floorMs writes that were acknowledged before this time must be present
+   * @param endedMs the time at which all nodes were killed, or undefined if some nodes kept running
    */
   async check(floorMs: number, endedMs: number | undefined): Promise<void> {
     for (let from = 0; from < this.#counters.length; from += BATCH) {
@@ -193,12 +199,12 @@ export class Counters {
   async #repeat(): Promise<void> {
     while (this.#isWriting) {
       const at = integerBetween(this.#random, 0, this.#options.still - 1)
-      // What becomes of it shows when all is read.
+      // Errors are ignored here, because `check` later verifies the entry.
       await this.#cache.set(`still-${at}`, this.#stillValue(at)).catch(() => sleep(20))
     }
   }
 
-  /** Half of it can be packed. */
+  /** Returns the value of the constant entry `at`. Half of the value is random, and the other half is compressible. */
   #stillValue(at: number): string {
     const { stillBytes } = this.#options
     let state = at + 1

@@ -1,10 +1,17 @@
 /**
- * Kills nodes at random moments of their snapshots, and looks at what is left: no snapshot that is listed may be damaged, what
- * was acknowledged may be lost only if all processes ended, and then only what was written within the stated window.
+ * Kills nodes at random moments while they write snapshots, and checks the remaining data. No listed snapshot may be
+ * damaged. Acknowledged writes may be lost only if all nodes were killed, and then only within the documented time
+ * window.
  *
- * Rounds of five kinds: one node; all nodes; all nodes, and once more while they load, join and start over; one node or all while the
- * cluster is backed up; one node while a backup is restored. All the time the cluster backs itself up by schedule, too. What an
- * interrupted command left is gone on with, and every backup that is listed as complete is read from beginning to end.
+ * There are five kinds of rounds:
+ * - `one` kills one node.
+ * - `all` kills all nodes.
+ * - `again` kills all nodes, and kills nodes again while they load their snapshots and rejoin.
+ * - `backup` kills one node or all nodes while the cluster is being backed up.
+ * - `restore` kills one node while a backup is being restored.
+ *
+ * Scheduled backups also run throughout. Interrupted commands are resumed, and every backup that is listed as complete
+ * is read from beginning to end.
  */
 
 import { mkdirSync, writeFileSync } from 'node:fs'
@@ -26,11 +33,11 @@ export interface KillOptions {
   readonly kills: number
   readonly seed: number
   readonly firstPort: number
-  /** Where logs, data and the report go. */
+  /** The folder for logs, data and the report. */
   readonly folder: string
   /** The checkout whose dist is run. */
   readonly build: string
-  /** Entries of 4 KiB that never change: they make snapshots last. */
+  /** The number of constant 4 KiB entries, which make snapshots take long enough to be interrupted. */
   readonly still: number
 }
 
@@ -39,15 +46,21 @@ export interface KillReport {
   readonly seed: number
   readonly kills: number
   readonly rounds: Readonly<Record<Round, number>>
-  /** Snapshots that killed nodes listed, every byte of which was read, and those that the kills cut short. */
+  /**
+   * The number of snapshots on killed nodes that were verified byte by byte. `cutShort` counts the snapshots that a
+   * kill interrupted.
+   */
   readonly audited: number
   readonly cutShort: number
-  /** Backups of the cluster of which every byte was read, those made by schedule included. */
+  /** The number of cluster backups that were verified byte by byte, including scheduled backups. */
   readonly verified: number
-  /** Backups and restores that ended with an error as a node was killed, and went through when asked for again. */
+  /** The number of backups and restores that failed because a node was killed, and were then retried. */
   readonly askedAgain: number
   readonly acknowledged: number
-  /** How long before the end of all processes the oldest write was that was lost, and how long that might have been. */
+  /**
+   * The age of the oldest lost write at the moment when all nodes were killed. `windowMs` is the greatest age that is
+   * allowed.
+   */
   readonly lostMsMax: number
   readonly windowMs: number
   readonly seconds: number
@@ -66,13 +79,13 @@ const ROUNDS: readonly (readonly [Round, number])[] = [
 const NODES = 3
 const SCHEDULE = '*/20 * * * * *'
 const BACKUPS_KEPT = 3
-/** What all nodes read and write of a backup in a second. */
+/** The limit on the bytes per second that all nodes together read or write for a backup or restore. */
 const BACKUP_RATE = '4mb'
 const INTERVAL_MS = 1000
 const BYTES_PER_SECOND = 2 * 1024 * 1024
 const SNAPSHOTS = { interval: '1s', keep: 1, bytesPerSecond: '2mb' }
 const STILL_BYTES = 4096
-/** Between the moment that a round takes for that of the kills and the kills. */
+/** A margin for the delay between the recorded time of a kill and the actual kill. */
 const SLACK_MS = 500
 const PROBLEMS_MAX = 20
 
@@ -198,7 +211,7 @@ class KillRun {
   async #killOne(): Promise<void> {
     const counters = this.#counters
     await this.#write()
-    // Those that go on have to acknowledge what is written.
+    // Writes continue during the kill, and the surviving nodes have to acknowledge them.
     await this.#kill([this.#anyNode()])
     await this.#audit()
     await this.#start()
@@ -269,7 +282,7 @@ class KillRun {
     await this.#settle()
   }
 
-  /** For a while, up to a random moment. */
+  /** Starts the writers, and returns after a random time while they keep writing. */
   async #write(): Promise<void> {
     const counters = this.#counters
     counters.start()
@@ -278,7 +291,7 @@ class KillRun {
     await sleep(this.#between(0, 1500))
   }
 
-  /** Until what was written is in snapshots. */
+  /** Waits long enough for all writes so far to be saved in snapshots. */
   async #settle(): Promise<void> {
     const wholeMs = (2 * 1000 * this.#options.still * STILL_BYTES) / BYTES_PER_SECOND
     await sleep(Math.max(2 * INTERVAL_MS + wholeMs, this.#windowMs))
@@ -297,7 +310,8 @@ class KillRun {
   async #verify(name: string, place: readonly string[]): Promise<void> {
     const { code, output } = await this.#commandLine.ask('snapshot', 'verify', name, ...place)
     this.#verified++
-    // Retention may have removed it since it was listed.
+    // Report a failure only if the backup still exists, because the retention policy may have removed it since it was
+    // listed.
     if (code !== 0 && (await this.#isListed(name, place)))
       this.#problems.push(`the backup ${name} is not good: ${output}`)
   }
@@ -326,7 +340,10 @@ class KillRun {
     return nodes[this.#between(0, nodes.length - 1)] as ClusterNode
   }
 
-  /** What was acknowledged earlier than this before the end of all processes must be there. */
+  /**
+   * The window in which writes may be lost when all nodes are killed. Writes that were acknowledged before this window
+   * must survive.
+   */
   get #windowMs(): number {
     const { folder } = this.#options
     const writingMs = Math.max(
@@ -340,7 +357,7 @@ class KillRun {
     await Promise.all(nodes.map((node) => node.kill()))
   }
 
-  /** Of those that do not run. */
+  /** Verifies the snapshots on the disks of all nodes that are not running. */
   async #audit(): Promise<void> {
     for (const node of this.#cluster.nodes) {
       if (node.isRunning) continue

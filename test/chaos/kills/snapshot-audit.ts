@@ -1,4 +1,7 @@
-/** Looks at the snapshots that a killed node left on its disk, as its next process will find them: every one listed has to be good. */
+/**
+ * Verifies the snapshots that a killed node has left on its disk, as the restarted node will find them. Every listed
+ * snapshot must be intact.
+ */
 
 import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -11,14 +14,17 @@ import { silentLog } from '../../../src/kernel/log.ts'
 import { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
 
 export interface Audit {
-  /** Snapshots that are listed, each read byte by byte. */
+  /** The number of listed snapshots, each of which was verified byte by byte. */
   readonly listed: number
-  /** Snapshots that the end of the process cut short. */
+  /** The number of snapshots that the kill has interrupted. */
   readonly unfinished: number
   readonly problems: readonly string[]
 }
 
-/** The node does not run. Its folder stays as it is: a copy is looked at. */
+/**
+ * Verifies the snapshots of a stopped node. The check works on a copy in `scratch`, so that the node's folder stays
+ * unchanged.
+ */
 export async function auditSnapshots(dataDir: string, scratch: string): Promise<Audit> {
   const folder = join(dataDir, 'snapshots')
   if (!existsSync(folder)) return { listed: 0, unfinished: 0, problems: [] }
@@ -53,7 +59,7 @@ export async function auditSnapshots(dataDir: string, scratch: string): Promise<
   }
 }
 
-/** How long the node's snapshots took to write, the longest, in milliseconds. */
+/** Returns the longest time in milliseconds that the node took to write a snapshot, according to its log. */
 export function slowestSnapshotMs(logFile: string): number {
   let slowestMs = 0
   for (const [, ms] of readFileSync(logFile, 'utf8').matchAll(/"storedBytes":\d+,"ms":(\d+)/g))

@@ -1,4 +1,4 @@
-/** What a run found, as data (report.json) and as a string for people. */
+/** Builds the report of a chaos run, both as data (report.json) and as readable text. */
 
 import { outside, type Span, type WindowSummary, windowIn } from '../../../scripts/harness/outage-windows.ts'
 import { quantile, sum } from '../../../scripts/harness/statistics.ts'
@@ -7,14 +7,14 @@ import type { LedgerVerdict, WorkloadResult } from '../client/messages.ts'
 import type { FaultName } from '../faults/catalogue.ts'
 import type { HistoryVerdict } from './verdict.ts'
 
-/** One fault that was injected. Times are milliseconds of the run's clock. */
+/** One fault that was injected. Times are in milliseconds on the monotonic clock. */
 export interface FaultRecord {
   readonly name: FaultName
   readonly what: string
   readonly startMs: number
   /** When the fault itself was over. */
   readonly endMs: number
-  /** When the cluster was whole again; undefined: it was not, in the time allowed. */
+  /** When the cluster had fully recovered, or undefined if it did not recover in the allowed time. */
   readonly safeMs: number | undefined
   readonly problem: string | undefined
 }
@@ -27,16 +27,16 @@ export interface RunRecord {
   readonly read: string
   readonly safety: string
   readonly faults: readonly FaultRecord[]
-  /** Fault → why it was left out. */
+  /** Maps the name of each skipped fault to the reason for skipping it. */
   readonly leftOut: Readonly<Record<string, string>>
   readonly clients: readonly WorkloadResult[]
   readonly ledger: readonly LedgerVerdict[]
   readonly history: HistoryVerdict
   readonly surprises: readonly string[]
-  /** What kept the run from going on as planned. */
+  /** Descriptions of the problems that kept the run from proceeding as planned. */
   readonly problems: readonly string[]
   readonly stallMs: number
-  /** Any error a client saw fails the run. */
+  /** Whether any error that a client saw fails the run. */
   readonly strict: boolean
 }
 
@@ -45,13 +45,13 @@ export interface FaultReport extends WindowSummary {
   readonly what: string
   readonly atSeconds: number
   readonly heldMs: number
-  /** From the end of the fault until the cluster was whole. */
+  /** The time from the end of the fault until the cluster had fully recovered. */
   readonly healedMs: number | undefined
 }
 
 export interface ChaosReport {
   readonly passed: boolean
-  /** Why not. */
+  /** The reasons why the run failed. The list is empty if the run passed. */
   readonly failures: readonly string[]
   readonly seed: number
   readonly nodes: number
@@ -90,7 +90,7 @@ export interface ChaosReport {
 
 const UNKNOWN_SHARE_MAX = 0.01
 const EXAMPLES = 10
-/** What follows a fault immediately still counts as its doing. */
+/** Errors and stalls within this time after the recovery are still attributed to the fault. */
 const AFTER_MS = 1_000
 
 export function makeReport(run: RunRecord): ChaosReport {

@@ -1,10 +1,10 @@
 /**
- * What the history of a run comes to.
+ * Checks the history of operations that a chaos run has recorded.
  *
- * With linearizable reads the whole history must be linearizable. Where the client has primary reads only, a weaker rule holds for
- * them: an answer may be a write that no quorum holds yet, and a primary that was cut off may be behind. Then the history
- * without reads (and without what failed conditions said they met) must be linearizable, and each read must have given a value
- * that somebody had asked to write before the read ended, or none.
+ * With linearizable reads, the whole history must be linearizable. A weaker rule applies if the client supports only
+ * primary reads, because a primary may return a write that no quorum holds yet, and a primary that was cut off may be
+ * stale. In that case the history must be linearizable after removing the reads and the values that failed conditions
+ * returned. Each read must also return either nothing or a value whose write began before the read ended.
  */
 
 import type { HistoryOperation } from '../../../src/testing/history.ts'
@@ -23,7 +23,7 @@ export interface HistoryVerdict {
   readonly steps: number
   readonly undecided: readonly string[]
   readonly violations: readonly string[]
-  /** Violations of which the operation that does not fit is a read. */
+  /** The number of violations in which the offending operation is a read. */
   readonly staleReads: number
 }
 
@@ -55,7 +55,10 @@ function withoutFound(operation: HistoryOperation): HistoryOperation {
   return { ...operation, output }
 }
 
-/** Reads of values that nobody had asked to write. Sums of counters can't be known here. */
+/**
+ * Describes the reads that returned a value which no client had tried to write. Counters are skipped, because their
+ * valid sums are not known here.
+ */
 function inventedReads(history: readonly HistoryOperation[]): string[] {
   const asked = new Map<string, number>()
   for (const { op, key, input, call } of history) {
