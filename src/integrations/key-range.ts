@@ -1,4 +1,7 @@
-/** All keys that start with a prefix, in portions, so that a large region does not fill the memory. */
+/**
+ * Lists or deletes all keys that start with a prefix. Keys are listed in batches, so that a large region does not fill
+ * the memory.
+ */
 
 import type { Cache } from '../client/cache.ts'
 
@@ -14,7 +17,7 @@ export async function* keysUnder(cache: Cache, prefix: string): AsyncGenerator<r
   if (keys.length > 0) yield keys
 }
 
-/** Deletes every entry whose key starts with `prefix`; with an empty prefix, every entry that the cache shows. */
+/** Deletes every entry whose key starts with `prefix`. An empty prefix deletes every entry visible through `cache`. */
 export async function clearUnder(cache: Cache, prefix: string): Promise<void> {
   await (prefix === '' ? cache.clear() : cache.invalidate('pattern', patternOf(prefix)))
 }

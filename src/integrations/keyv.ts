@@ -1,17 +1,18 @@
 /**
- * A store for Keyv 5 and 6, and through it for cache-manager, @nestjs/cache-manager and Cacheable.
+ * A store for Keyv 5 and 6, which also serves cache-manager, @nestjs/cache-manager and Cacheable through Keyv.
  *
- * Keyv wraps each value as `{ value, expires }` and hands it over as JSON text, or as it is where serialization is
- * turned off. The store keeps what it is given.
+ * Keyv wraps each value as `{ value, expires }` and passes it as JSON text, or as an object if serialization is turned
+ * off. The store saves either form unchanged.
  *
- * Keys: Keyv 5 puts the namespace in front of each key, Keyv 6 leaves that to the store. The store adds it in both cases,
- * so that `clear` finds exactly the keys of one namespace, and removes it again from what `iterator` returns.
+ * Keyv 5 prefixes each key with the namespace, whereas Keyv 6 leaves that to the store. The store adds the namespace in
+ * both cases, so that `clear` finds exactly the keys of one namespace, and strips it from the keys that `iterator`
+ * returns.
  *
- * Times: Keyv 6 gives a remaining time, as Keyv 5 does, to a store that does not declare `capabilities.expires`. That is
- * why this one does not: it could not tell a point in time from a very long duration.
+ * Keyv 5 passes the expiry as a duration. Keyv 6 does the same unless the store declares `capabilities.expires`. This
+ * store does not declare that capability, because it could not distinguish a point in time from a very long duration.
  *
- * Answers: `deleteMany` returns one answer for all keys to Keyv 5, and one for each key to Keyv 6, as their own stores do.
- * Only Keyv 6 reads `capabilities`; that tells them apart.
+ * `deleteMany` returns one boolean for all keys to Keyv 5, and one boolean per key to Keyv 6, as Keyv's own stores do.
+ * The store detects the version from the fact that only Keyv 6 reads `capabilities`.
  */
 
 import { EventEmitter } from 'node:events'
@@ -21,10 +22,10 @@ import { type CacheOrOptions, CacheSource } from './cache-source.ts'
 import { clearUnder, keysUnder } from './key-range.ts'
 import { timeToLive } from './time-to-live.ts'
 
-/** Calls for single keys that are sent together. */
+/** The maximum number of single-key calls that run concurrently. */
 const CALLS_PER_PORTION = 1000
 
-/** An entry of `setMany`; `ttl` in milliseconds. */
+/** An entry for `setMany`, with its `ttl` in milliseconds. */
 export interface KeyvRingcacheEntry {
   readonly key: string
   readonly value: unknown
@@ -32,14 +33,15 @@ export interface KeyvRingcacheEntry {
 }
 
 /**
- * Use one store for each Keyv: a Keyv sets the store's `namespace`. Any number of stores can share a cache.
+ * A Keyv store backed by ringcache. Use one store per Keyv instance, because Keyv sets the store's `namespace`. Any
+ * number of stores can share a cache.
  *
- * An entry without a `ttl`, or with 0, does not expire, whatever the default of the region.
+ * An entry whose `ttl` is omitted or 0 never expires, regardless of the region's default.
  */
 export class KeyvRingcache extends EventEmitter {
-  /** Set by Keyv. */
+  /** The namespace of this store's keys, which Keyv sets. */
   namespace: string | undefined = undefined
-  /** Keyv 5 offers `iterator` only for stores that name one of the dialects it knows. */
+  /** Declares the dialect `redis`, because Keyv 5 offers `iterator` only for stores with a dialect that it knows. */
   readonly opts: Record<string, unknown> = { dialect: 'redis' }
   readonly #source: CacheSource
   #underKeyv6 = false
@@ -50,7 +52,9 @@ export class KeyvRingcache extends EventEmitter {
     this.#source = new CacheSource(cache, 'KeyvRingcache')
   }
 
-  /** Read by Keyv 6 when it gets the store. */
+  /**
+   * The store's capabilities. Only Keyv 6 reads this property, on receiving the store, which reveals the Keyv version.
+   */
   get capabilities(): { readonly expires: false } {
     this.#underKeyv6 = true
     return { expires: false }
@@ -61,7 +65,7 @@ export class KeyvRingcache extends EventEmitter {
       const cache = await this.#source.cache()
       return (await cache.get(this.#prefix() + key)) as T | undefined
     } catch (error) {
-      // Keyv 5 treats a failed read as a miss and reports it nowhere. Keyv 6 reports it.
+      // Emit the error under Keyv 5, which silently treats a failed read as a miss. Keyv 6 reports the error itself.
       if (!this.#underKeyv6 && this.listenerCount('error') > 0) this.emit('error', error)
       throw error
     }
@@ -72,7 +76,10 @@ export class KeyvRingcache extends EventEmitter {
     return (await cache.mget(this.#stored(keys))) as (T | undefined)[]
   }
 
-  /** @param ttl milliseconds; none, or 0: the entry does not expire */
+  /**
+   * Stores the value.
+   * @param ttl the time to live in milliseconds. If it is omitted or 0, the entry does not expire.
+   */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
     const cache = await this.#source.cache()
     const life = timeToLive(ttl)
@@ -98,13 +105,15 @@ export class KeyvRingcache extends EventEmitter {
     return entries.map(({ key }) => !(outcomes.get(prefix + key) instanceof CacheError))
   }
 
-  /** Returns whether there was an entry. */
+  /** Deletes the key, and returns whether it existed. */
   async delete(key: string): Promise<boolean> {
     const cache = await this.#source.cache()
     return cache.delete(this.#prefix() + key)
   }
 
-  /** Returns whether there was an entry: for every key in one answer, or under Keyv 6 for each. */
+  /**
+   * Deletes the keys. Under Keyv 6, returns for each key whether it existed. Under Keyv 5, returns whether all existed.
+   */
   async deleteMany(keys: readonly string[]): Promise<boolean | boolean[]> {
     const cache = await this.#source.cache()
     const deleted = await this.#forEach(keys, (key) => cache.delete(key))
@@ -121,7 +130,7 @@ export class KeyvRingcache extends EventEmitter {
     return this.#forEach(keys, (key) => cache.has(key))
   }
 
-  /** Deletes the entries of the namespace; without a namespace, every entry that the cache shows. */
+  /** Deletes the entries of the namespace. Without a namespace, deletes every entry visible through the cache. */
   async clear(): Promise<void> {
     await clearUnder(await this.#source.cache(), this.#prefix())
   }
@@ -165,7 +174,10 @@ export class KeyvRingcache extends EventEmitter {
   }
 }
 
-/** The namespace up to the first colon. Colons in it are escaped, so that `a` does not contain `a:b`. */
+/**
+ * Returns the key prefix for a namespace: its name followed by a colon. Colons in the name are escaped, so that the
+ * namespace `a` does not include the keys of the namespace `a:b`.
+ */
 function prefixOf(namespace: string | undefined): string {
   if (namespace === undefined || namespace === '') return ''
   return `${namespace.replace(/[%:]/g, (character) => encodeURIComponent(character))}:`

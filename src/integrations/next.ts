@@ -1,8 +1,10 @@
 /**
- * The cache of Next.js 16 in a cluster: pages, route handlers, `fetch`, `unstable_cache` and `'use cache'`.
+ * Stores the cache of Next.js 16 in a ringcache cluster. This covers pages, route handlers, `fetch`, `unstable_cache`
+ * and `'use cache'`.
  *
- * Next.js wants a class for `cacheHandler` and an object for each of `cacheHandlers`, each as the default export of a file.
- * One class with static methods is both, so an application needs one file, and both share one client.
+ * Next.js expects a class for `cacheHandler` and an object for each entry of `cacheHandlers`, each as the default
+ * export of a file. One class with static methods serves as both, so an application needs only one file, and both
+ * handlers share one client.
  *
  * Nothing is imported from Next.js. test/packages/next runs the handlers in a real application.
  */
@@ -16,17 +18,19 @@ import { handlerOver, type NextCacheHandler } from './next/handler.ts'
 export type { NextCacheHandler }
 
 /**
- * Returns what the file named by `cacheHandler` and `cacheHandlers` has to export as its default.
+ * Creates the cache handler for Next.js. Make the result the default export of the file that `cacheHandler` and
+ * `cacheHandlers` name.
  *
- * No failure of the cluster fails a request. It is reported as a process warning, and an invalidation is repeated until it
- * succeeds. The handler connects at once, except in `next build`, which does not use the cluster.
+ * A cluster failure never fails a request. The failure is reported as a process warning, and a failed invalidation is
+ * retried until it succeeds. The handler connects immediately, except during `next build`, which does not use the
+ * cluster.
  * @param cache an open cache, or the options of `connect`, in which `timeout` defaults to 1 s
- * @throws CacheError INVALID_ARGUMENT when `cache` is neither.
+ * @throws CacheError INVALID_ARGUMENT if `cache` is neither a cache nor an options object
  */
 export function createCacheHandler(cache: CacheOrOptions): NextCacheHandler {
   const isOptions = (cache as unknown)?.constructor === Object
   const cluster = new CacheSource(isOptions ? { timeout: '1s', ...cache } : cache, 'createCacheHandler')
-  // Each process of a build keeps its results to itself, so that its pages share a `fetch`.
+  // During a build, each process uses its own embedded cache, so that its pages can share the result of a `fetch`.
   const isBuilding = process.env['NEXT_PHASE'] === 'phase-production-build'
   const source = isBuilding ? new CacheSource({ embedded: true }, 'createCacheHandler') : cluster
   return handlerOver({
@@ -41,7 +45,8 @@ export function createCacheHandler(cache: CacheOrOptions): NextCacheHandler {
       if (isBuilding) return 'building'
       if (fs === undefined) throw new Error('Next.js gave no access to the file BUILD_ID')
       const buildId = await fs.readFile(`${serverDistDir}/../BUILD_ID`, 'utf8')
-      // With a `deploymentId`, all builds have the same BUILD_ID. The server puts the former into this variable.
+      // Include the deployment id, because all builds have the same BUILD_ID if `deploymentId` is configured. The
+      // Next.js server puts `deploymentId` into NEXT_DEPLOYMENT_ID.
       return `${buildId.trim()}:${process.env['NEXT_DEPLOYMENT_ID'] ?? ''}`
     },
   })

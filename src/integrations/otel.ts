@@ -1,6 +1,6 @@
 /**
- * `ringcache/otel`: OpenTelemetry spans for the calls of all clients in this process (docs/reference/tracing.md). Needs the
- * package `@opentelemetry/api`, and with `endpoint` also those of the SDK.
+ * `ringcache/otel`: OpenTelemetry spans for the calls of all clients in this process (docs/reference/tracing.md). Needs
+ * the package `@opentelemetry/api`, and with `endpoint` also those of the SDK.
  */
 
 import type * as Otel from '@opentelemetry/api'
@@ -9,19 +9,31 @@ import { checkType, numberIn, refuseUnknown } from '../kernel/option-checks.ts'
 import { Spans } from './otel/spans.ts'
 
 /**
- * Without `endpoint` and `serviceName`, spans go to the application's own OpenTelemetry set-up, and only `recordKeys` applies.
- * An option takes precedence over its environment variable.
+ * The options of `startTracing`. Without `endpoint` and `serviceName`, spans go to the application's own OpenTelemetry
+ * set-up, and only `recordKeys` applies. An option takes precedence over its environment variable.
  */
 export interface TracingOptions {
-  /** Puts keys into spans. They may hold personal data. Default: false. */
+  /** Whether spans include cache keys, which may contain personal data. Default: false. */
   readonly recordKeys?: boolean | undefined
-  /** A receiver of OTLP over HTTP, such as `http://127.0.0.1:4318`. Without a path, `/v1/traces` is added. Default with `serviceName`: `OTEL_EXPORTER_OTLP_ENDPOINT`. */
+  /**
+   * The URL of an OTLP/HTTP receiver, such as `http://127.0.0.1:4318`. If the URL has no path, `/v1/traces` is added.
+   * If `serviceName` is given, the default is `OTEL_EXPORTER_OTLP_ENDPOINT`.
+   */
   readonly endpoint?: string | undefined
-  /** Required with `endpoint`, unless `OTEL_SERVICE_NAME` or `OTEL_RESOURCE_ATTRIBUTES` names the service. */
+  /**
+   * The name of the service in traces. It is required with `endpoint`, unless `OTEL_SERVICE_NAME` or
+   * `OTEL_RESOURCE_ATTRIBUTES` names the service.
+   */
   readonly serviceName?: string | undefined
-  /** The share of new traces that is recorded, 0..1. A trace that began elsewhere keeps its decision. Default: `OTEL_TRACES_SAMPLER`, or 1. */
+  /**
+   * The fraction of new traces to record, from 0 to 1. A trace that began elsewhere keeps its sampling decision.
+   * Default: `OTEL_TRACES_SAMPLER`, or 1.
+   */
   readonly samplingRate?: number | undefined
-  /** Makes W3C Trace Context and Baggage the formats of the process's `propagation` API. Default: true, unless `OTEL_PROPAGATORS` is `none`. */
+  /**
+   * Whether to register W3C Trace Context and Baggage as the formats of the global `propagation` API. Default: true,
+   * unless `OTEL_PROPAGATORS` is `none`.
+   */
   readonly contextPropagation?: boolean | undefined
 }
 
@@ -35,9 +47,10 @@ const API = '@opentelemetry/api'
 const SDK = '@opentelemetry/sdk-trace-node @opentelemetry/resources @opentelemetry/exporter-trace-otlp-http'
 
 /**
- * Traces the calls of all clients in this process, also of those that are connected already. Call it once.
- * @throws CacheError INVALID_ARGUMENT; CONFIGURATION if a package is missing, or if `endpoint` is given in a process that has
- * set up OpenTelemetry
+ * Starts tracing the calls of all clients in this process, including clients that are already connected. Call this
+ * function once.
+ * @throws CacheError INVALID_ARGUMENT for a wrong option. CONFIGURATION if a package is missing, or if `endpoint` is
+ * given although the process has already set up OpenTelemetry.
  */
 export async function startTracing(options: TracingOptions = {}): Promise<Tracing> {
   check(options)
@@ -57,7 +70,10 @@ export async function startTracing(options: TracingOptions = {}): Promise<Tracin
   }
 }
 
-/** Registers an SDK for the whole process, so that the application's own spans join those of the cache. @returns its end */
+/**
+ * Registers an SDK for the whole process, so that the application's spans and the cache's spans share their traces.
+ * @returns a function that shuts the SDK down
+ */
 async function setUp(api: typeof Otel, options: TracingOptions): Promise<() => Promise<void>> {
   const url = options.endpoint === undefined ? undefined : tracesUrl(options.endpoint)
   const [
@@ -69,7 +85,8 @@ async function setUp(api: typeof Otel, options: TracingOptions): Promise<() => P
     import('@opentelemetry/resources'),
     import('@opentelemetry/exporter-trace-otlp-http'),
   ]).catch(missing(SDK))
-  // The peer dependencies allow any version: an application with an older SDK must be able to install this package.
+  // Check the SDK version at run time. The peer dependencies allow any version, so that an application with an older
+  // SDK can still install this package.
   if (typeof resourceFromAttributes !== 'function')
     throw new CacheError('CONFIGURATION', `endpoint needs version 2 of the OpenTelemetry SDK: update ${SDK}`)
   const { serviceName, samplingRate, contextPropagation = !isSetTo('OTEL_PROPAGATORS', 'none') } = options
@@ -78,7 +95,7 @@ async function setUp(api: typeof Otel, options: TracingOptions): Promise<() => P
   )
   if (named.attributes['service.name'] === undefined)
     throw invalidArgument("endpoint needs a serviceName, such as 'shop', or OTEL_SERVICE_NAME")
-  // The SDK reads the variables for whatever is not given here.
+  // The SDK takes all settings that are not given here from the OTEL_* environment variables.
   const provider = new sdk.NodeTracerProvider({
     resource: defaultResource().merge(named),
     ...(samplingRate !== undefined && {
@@ -88,7 +105,7 @@ async function setUp(api: typeof Otel, options: TracingOptions): Promise<() => P
       ? []
       : [new sdk.BatchSpanProcessor(new OTLPTraceExporter(url === undefined ? {} : { url }))],
   })
-  // `register` would not tell that another provider came first.
+  // Detect an existing provider with `setGlobalTracerProvider`, because `register` does not report that conflict.
   if (!api.trace.setGlobalTracerProvider(provider)) {
     await provider.shutdown()
     throw new CacheError(
@@ -98,7 +115,7 @@ async function setUp(api: typeof Otel, options: TracingOptions): Promise<() => P
   }
   api.trace.disable()
   provider.register(contextPropagation ? {} : { propagator: null })
-  // By the specification, a disabled SDK still passes on the context of a trace.
+  // Disable only tracing, because the specification requires a disabled SDK to keep propagating the trace context.
   if (isSetTo('OTEL_SDK_DISABLED', 'true')) api.trace.disable()
   return async () => {
     api.trace.disable()
@@ -132,13 +149,19 @@ function check(options: TracingOptions): void {
   numberIn(samplingRate, 'samplingRate', 0, 1)
 }
 
-/** The variables alone set up nothing: the application's own SDK reads them, too. */
+/**
+ * Returns whether `startTracing` should set up its own SDK. The endpoint variables count only together with
+ * `serviceName`, because they may be meant for the application's own SDK.
+ */
 function hasEndpoint({ endpoint, serviceName }: TracingOptions): boolean {
   const variables = ['OTEL_EXPORTER_OTLP_ENDPOINT', 'OTEL_EXPORTER_OTLP_TRACES_ENDPOINT']
   return endpoint !== undefined || (serviceName !== undefined && variables.some((name) => !isSetTo(name, '')))
 }
 
-/** The specification ignores case, and takes an empty variable for a missing one. */
+/**
+ * Compares an environment variable with `value`. As the OpenTelemetry specification requires, case is ignored and an
+ * empty variable is equivalent to an unset variable.
+ */
 function isSetTo(variable: string, value: string): boolean {
   return (process.env[variable] ?? '').trim().toLowerCase() === value
 }

@@ -1,4 +1,6 @@
-/** The topic of a Kafka bus: makes clients for it, and says what their errors mean. */
+/**
+ * Represents the topic of a Kafka bus. Creates Kafka clients for the topic, and translates their errors into advice.
+ */
 
 import { setMaxListeners } from 'node:events'
 import type * as Kafka from '@platformatic/kafka'
@@ -12,24 +14,24 @@ import { missingDriver, unlessAborted } from '../stores/store-calls.ts'
 import { Client, closeClient } from './client.ts'
 import type { KafkaOptions } from './options.ts'
 
-/** Where the messages of one site about one region are. */
+/** The message keys and the partition hash under which one site writes its messages about one region. */
 export interface Place {
   readonly key: Buffer
-  /** Of the repeats of heartbeats, which earlier releases pass over. */
+  /** The message key of shortened heartbeats (repeats). Earlier releases skip messages with this key. */
   readonly repeatKey: Buffer
-  /** Its remainder by the number of the topic's partitions is the partition. */
+  /** The hash of `key`. The partition is this hash modulo the topic's partition count. */
   readonly hash: number
 }
 
-/** Of a message: the count of the topic's partitions by which it was placed. */
+/** The name of the message header that holds the partition count which the writer used to choose the partition. */
 export const COUNT_HEADER = 'partitions'
-/** In place of a time, for `offsetAt`. */
+/** The special timestamps that make `offsetAt` return a partition's first offset or its end offset. */
 export const EARLIEST = -2n
 export const LATEST = -1n
-/** Between the questions to two brokers of the list. */
+/** The delay between probing one bootstrap broker and probing the next. */
 const HEAD_START_MS = 250
 
-/** By the name of a broker's error, or the code of the client's. */
+/** Maps the name of a broker error, or the code of a client error, to a ringcache error code and advice. */
 const ADVICE: readonly (readonly [RegExp, ErrorCode, string])[] = [
   [/UNKNOWN_TOPIC|Unknown topic/, 'CONFIGURATION', 'the topic does not exist; create it'],
   [
@@ -60,7 +62,7 @@ export class Topic {
       clientId: 'ringcache',
       ...(tls ? { tls: tls === true ? {} : tls } : {}),
       ...(sasl ? { sasl } : {}),
-      // Callers retry, with a new client.
+      // Disable the library's retries, because callers retry with a new client.
       retries: 0,
       connectTimeout: 10_000,
       timeout: 10_000,
@@ -68,7 +70,7 @@ export class Topic {
     }
   }
 
-  /** Loads the client. It does not connect. */
+  /** Imports the Kafka library and creates the `Topic`, without connecting to a broker. */
   static async open(options: KafkaOptions): Promise<Topic> {
     const library = await import('@platformatic/kafka').catch((cause: unknown) => {
       throw missingDriver('ringcache/kafka', '@platformatic/kafka', cause)
@@ -85,7 +87,7 @@ export class Topic {
     return new Client(async (signal) => new this.library.Producer(await this.#working(signal)))
   }
 
-  /** It does not join the group. */
+  /** Returns a consumer that uses `groupId` without joining the consumer group. */
   consumer(groupId: string): Client<Kafka.Consumer> {
     return new Client(async (signal) => {
       const consumer = new this.library.Consumer({ ...(await this.#working(signal)), groupId })
@@ -101,7 +103,7 @@ export class Topic {
   }
 
   explain(error: unknown): CacheError {
-    // Where all brokers have failed, one that refuses says more than one that is down.
+    // If all brokers have failed, prefer the error of a broker that refused. It is more informative than "unreachable".
     const all = (error instanceof AggregateError ? error.errors : []).map((one) => this.#diagnose(one))
     const { code, problem } = all.find((one) => one.code !== 'UNAVAILABLE') ?? this.#diagnose(error)
     return this.failure(code, problem, error)
@@ -120,8 +122,9 @@ export class Topic {
   }
 
   /**
-   * Settings with the first broker that tells where the topic is. The client itself stays with the first that accepts a
-   * connection, as a proxy does for a broker that is down. The order varies, in case a broker gives outdated answers.
+   * Returns client settings for the first bootstrap broker that returns the topic's metadata. The Kafka client alone
+   * would stay with the first address that accepts a connection, which may be a proxy for a broker that is down. The
+   * brokers are probed from a random starting point, in case one broker gives outdated answers.
    */
   async #working(closed: AbortSignal): Promise<Kafka.BaseOptions> {
     const { length } = this.#brokers
@@ -144,7 +147,9 @@ export class Topic {
   }
 }
 
-/** The offset of the first message since a time, which is negative if there is none. */
+/**
+ * Returns the offset of the first message at or after `timestamp`, or a negative number if there is no such message.
+ */
 export async function offsetAt(
   consumer: Kafka.Consumer,
   topic: string,
@@ -155,7 +160,7 @@ export async function offsetAt(
   return (await consumer.listOffsets(asked)).get(topic)?.[partition] ?? 0n
 }
 
-/** The client wraps an error several times. The innermost comes last. */
+/** Returns the chain of errors that the Kafka client has wrapped in each other, with the innermost error last. */
 function causesOf(error: unknown): (Error & { code?: string; apiId?: string })[] {
   if (!(error instanceof Error)) return []
   return [error, ...causesOf(error instanceof AggregateError ? error.errors[0] : error.cause)]

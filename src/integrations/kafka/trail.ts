@@ -1,39 +1,40 @@
 /**
- * The messages of one site in the order in which it wrote them, also when the topic gets more partitions.
+ * Reads one site's messages in the order in which they were written, even when partitions are added to the topic.
  *
- * A site writes to the partition `hash % count`, by the count that it has last learnt. So after the count has risen, its
- * messages may be in the partition of any count in between, and it may return to one that it had left. All of these are
- * read, and merged by the times of the messages, until the site must have learnt the new count.
+ * A site writes to the partition `hash % count`, using the latest partition count that it knows. After the count has
+ * increased, the site's messages may therefore be in the partition for any intermediate count, and the site may return
+ * to a partition that it had left. `Trail` reads all these partitions and merges their messages by timestamp, until the
+ * site must have learned the new count.
  *
- * Invariant: a message is passed on only if each other partition has shown a later one, or has been read to its end since
- * this one was fetched. A site writes one message at a time, so no earlier one can appear after that. If clocks put
- * messages in a wrong order all the same, the receiving cluster sees a gap.
+ * Invariant: a message is passed on only if every other partition has delivered a later message, or has been read to
+ * its end since the message was fetched. A site writes one message at a time, so no earlier message can appear after
+ * that. If clock skew still puts messages in the wrong order, the receiving cluster detects a gap.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { WrittenMessage } from './heartbeats.ts'
 
-/** A message of the site in the topic. */
+/** A fetched message, with its position and timestamp in the topic. */
 export interface Stored extends WrittenMessage {
   readonly partition: number
   readonly offset: bigint
   readonly timeMs: number
 }
 
-/** Where to go on reading. */
+/** The position at which reading resumes. */
 export interface Checkpoint {
-  /** The site writes by this count, or by a higher one. */
+  /** A lower bound on the partition count that the writing site uses to choose its partition. */
   readonly partitionCount: number
-  /** In the partition of that count. */
+  /** The next offset to read in the partition `hash % partitionCount`. */
   readonly offset: bigint
-  /** Of the last message that was read; 0 before the first. */
+  /** The timestamp of the last message that was read, or 0 before the first message. */
   readonly timeMs: number
 }
 
-/** A partition that is being read. */
+/** The read state of one Kafka partition. */
 export interface Lane {
   readonly partition: number
-  /** Of the next fetch. */
+  /** The offset at which the next fetch starts. */
   offset: bigint
   /** The offset of the next message that will be written, as the last fetch has reported. */
   end: bigint | undefined
@@ -41,20 +42,29 @@ export interface Lane {
 }
 
 export interface Partitions {
-  /** It may be a few seconds old, but is no lower than that by which a fetched message was placed. */
+  /**
+   * Returns the topic's partition count. The count may be a few seconds old, but is at least the count with which any
+   * fetched message was written.
+   */
   count(): Promise<number>
-  /** Of the first message since that time, or else of the next one. */
+  /** Returns the offset of the first message at or after `timeMs`, or the end offset if there is no such message. */
   offsetSince(partition: number, timeMs: number): Promise<bigint>
-  /** Moves the lanes on. It may wait so long for a message. */
+  /** Fetches messages into the lanes and advances their offsets. Waits up to `waitMs` for a message. */
   fetch(lanes: readonly Lane[], waitMs: number): Promise<void>
 }
 
-/** By then a site has learnt a new count, which takes 5 s, and its last message by the former one has arrived or failed. */
+/**
+ * How long the old partitions are still read after the partition count has increased. Within this time the writing site
+ * learns the new count (in 5 s), and its last message to the old partition arrives or fails.
+ */
 export const SETTLE_MS = 30_000
-/** By so much the clock of a site's next synchronizer may be behind. */
+/** The tolerated clock skew: how far the clock of a site's next synchronizer may lag behind its predecessor's clock. */
 const SKEW_MS = 60_000
 const WAIT_MS = 1_000
-/** A broker that has nothing holds up the messages of another one. */
+/**
+ * The fetch wait while several partitions are merged. It is short because waiting for an idle broker delays the
+ * messages from other brokers.
+ */
 const MERGING_WAIT_MS = 100
 
 export class Trail {
@@ -75,21 +85,22 @@ export class Trail {
     this.#lanes = [{ partition: hash % this.#count, offset: from.offset, end: undefined, waiting: [] }]
   }
 
-  /** After the messages that `next` has returned. There is none while several partitions are read. */
+  /** The position after the messages that `next` has returned, or undefined while several partitions are being read. */
   get checkpoint(): Checkpoint | undefined {
     const [only, other] = this.#lanes
     if (only === undefined || other !== undefined) return undefined
     return { partitionCount: this.#count, offset: only.offset, timeMs: this.#timeMs }
   }
 
-  /** Fetches once. @returns the next messages, if any */
+  /** Fetches once, and returns the next messages in order. The result may be empty. */
   async next(): Promise<Stored[]> {
     const begunMs = this.#clock.monotonicMs()
     const held = this.#lanes.filter(({ waiting }) => waiting.length > 0)
     const empty = this.#lanes.filter((lane) => !held.includes(lane))
     const waitMs = this.#lanes.length === 1 ? WAIT_MS : MERGING_WAIT_MS
     await this.#partitions.fetch(empty, held.length > 0 ? 0 : waitMs)
-    // After the fetch, whose messages may follow some in a partition that is not read yet.
+    // Check for new partitions after the fetch, because a partition that is not being read yet may hold messages that
+    // precede the fetched messages.
     await this.#widen(await this.#partitions.count())
     if (begunMs >= this.#settledMs) {
       const present = this.#hash % this.#count
@@ -112,7 +123,10 @@ export class Trail {
     }
   }
 
-  /** @param held the lanes whose messages were there before the last fetch */
+  /**
+   * Removes the waiting messages whose order is certain from the lanes, and returns them in timestamp order.
+   * @param held the lanes that already had waiting messages before the last fetch
+   */
   #merge(held: readonly Lane[]): Stored[] {
     const lanes = this.#lanes.filter((lane) => !isDrained(lane))
     const messages: Stored[] = []

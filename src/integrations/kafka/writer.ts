@@ -17,7 +17,7 @@ export class Writer {
   readonly #producer: Client<Producer>
   readonly #consumer: Client<Consumer>
   readonly #heartbeats = new HeartbeatShortener()
-  /** Of the last message in full. */
+  /** The position of the last message that was written in full, rather than as a short repeat of a heartbeat. */
   #last: Address | undefined
 
   constructor(topic: Topic, { region, site }: BusContext) {
@@ -49,7 +49,7 @@ export class Writer {
     const { key, repeatKey, hash } = this.#place
     const compression = this.#heartbeats.isIdle && !isRepeat ? 'gzip' : 'none'
     return this.#producer.use(async (producer) => {
-      // The client asks a broker every 5 s at most.
+      // This call is cheap, because the Kafka client caches the metadata and asks a broker at most every 5 s.
       const count = (await producer.metadata({ topics: [topic] })).topics.get(topic)?.partitionsCount
       if (count === undefined) throw new Error(`Unknown topic ${topic}`)
       const message = {
@@ -59,12 +59,15 @@ export class Writer {
         key: isRepeat ? repeatKey : key,
         value: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length),
       }
-      // -1 waits for all replicas in sync.
+      // `acks: -1` waits for all in-sync replicas.
       return (await producer.send({ messages: [message], acks: -1, compression })).offsets?.[0]
     })
   }
 
-  /** Whether a reader of this repeat finds its heartbeat, which may have been deleted, or be in a former partition. */
+  /**
+   * Returns whether a reader of this repeat can find the full heartbeat that it refers to. The heartbeat may have been
+   * deleted, or may be in a partition that the site no longer uses.
+   */
   async #isLastBefore(repeat: Address | undefined): Promise<boolean> {
     const last = this.#last
     if (last === undefined || last.partition !== repeat?.partition || last.offset >= repeat.offset)

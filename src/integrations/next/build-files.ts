@@ -1,8 +1,8 @@
 /**
- * The pages that `next build` has left in its folder, in the form in which Next.js expects them from a cache.
+ * Reads the pages that `next build` has prerendered to disk, in the form that Next.js expects from a cache handler.
  *
- * The files of the build are never changed. Where Next.js would overwrite a page, an empty file notes that it is outdated,
- * so that a process on the same disk knows it after a restart.
+ * The build's files are never changed. Where Next.js would overwrite a page, an empty marker file records that the page
+ * is outdated, so that a process on the same disk still knows this after a restart.
  */
 
 import type { IncrementalEntry, IncrementalValue } from './entries.ts'
@@ -12,15 +12,15 @@ import { RecentBytes } from './recent.ts'
 
 export interface BuiltPage extends IncrementalEntry {
   readonly path: string
-  /** It stands for all pages of a route with parameters. */
+  /** Whether this is a fallback shell, which is shared by all pages of a route with parameters. */
   readonly isFallback: boolean
-  /** Seconds, for such a shell. */
+  /** The revalidation period of a fallback shell, in seconds. */
   readonly revalidate?: number | false | undefined
   readonly wasOutdated: boolean
   readonly bytes: number
 }
 
-/** What is used of a `.meta` file. */
+/** The fields of a Next.js `.meta` file that this module uses. */
 interface Meta {
   readonly status?: number
   readonly headers?: Readonly<Record<string, unknown>>
@@ -30,11 +30,11 @@ interface Meta {
   readonly routeCache?: { readonly key: string; readonly isFallback: boolean }
 }
 
-/** What is used of prerender-manifest.json. */
+/** The fields of prerender-manifest.json that this module uses. */
 interface Manifest {
   readonly notFoundRoutes: readonly string[]
   readonly dynamicRoutes: Readonly<Record<string, { readonly fallbackRevalidate?: number | false }>>
-  /** Deprecated in the releases of Next.js that write preview-props.json. */
+  /** The preview settings. This field is deprecated in the releases of Next.js that write preview-props.json. */
   readonly preview?: PreviewProps | undefined
 }
 
@@ -57,14 +57,14 @@ export class BuildFiles {
     this.#pages.bytesMax = maxMemoryCacheSize ?? 0
   }
 
-  /** Undefined if the build has not made it. */
+  /** Returns the prerendered page for the key, or undefined if the build did not produce that page. */
   async page(key: string, kind: string): Promise<BuiltPage | undefined> {
     const page = this.#pages.get(key) ?? (await this.#read(key, kind).catch(() => undefined))
     if (page !== undefined && !this.#pages.has(key)) this.#pages.set(key, page)
     return page
   }
 
-  /** What `res.revalidate` sends in its header. Undefined if it cannot be read. */
+  /** Returns the secret that `res.revalidate` sends in its request header, or undefined if it cannot be read. */
   async secret(): Promise<string | undefined> {
     this.#preview ??= await this.#fs
       .readFile(`${this.#folder}/preview-props.json`, 'utf8')
@@ -74,7 +74,7 @@ export class BuildFiles {
     return this.#preview?.previewModeId
   }
 
-  /** Does nothing on a disk that cannot be written. */
+  /** Writes a marker file to record that the page is outdated. Does nothing if the disk is not writable. */
   async noteOutdated(path: string): Promise<void> {
     if (this.#mayWrite) await this.#fs.writeFile(this.#noteOf(path), '').catch(() => undefined)
   }
@@ -87,7 +87,7 @@ export class BuildFiles {
     const { notFoundRoutes, dynamicRoutes } = await this.#readManifest()
     const isNotFound = kind === 'PAGES' && notFoundRoutes.includes(routeOf(path))
     const meta: Meta = isNotFound ? {} : JSON.parse(await this.#fs.readFile(`${file}.meta`, 'utf8'))
-    // Another route has made a page with this path.
+    // Ignore the file if a different route produced the page with this path.
     if ((meta.routeCache?.key ?? key) !== key) return undefined
     const isFallback = meta.routeCache?.isFallback ?? path in dynamicRoutes
     let bytes = key.length + (meta.postponed?.length ?? 0)
@@ -102,12 +102,15 @@ export class BuildFiles {
       this.#fs.stat(this.#noteOf(path)).catch(() => undefined),
     ])
     const revalidate = dynamicRoutes[path]?.fallbackRevalidate
-    // Some images date all files at 0, which Next.js takes for the present.
+    // Avoid a time of 0, which Next.js interprets as now. Some container images set the time of all files to 0.
     const lastModified = Math.max(1, mtimeMs)
     return { path, value, lastModified, isFallback, revalidate, wasOutdated: note !== undefined, bytes }
   }
 
-  /** A build with `adapterPath` names its files by their keys. So does a server without ringcache, which adds a time. */
+  /**
+   * Returns whether the build stored the page under its cache key, as builds with `adapterPath` do. A server without
+   * ringcache writes files with the same names, but adds `routeCacheLastModified` to them.
+   */
   async #isBuiltAt(key: string): Promise<boolean> {
     const meta: Meta = JSON.parse(await this.#fs.readFile(`${this.#folder}${key}.meta`, 'utf8'))
     return meta.routeCacheLastModified === undefined
@@ -127,7 +130,7 @@ export class BuildFiles {
     return this.#manifest
   }
 
-  /** The next build empties this folder. */
+  /** Returns the path of the file that marks a page as outdated. The next build removes it by emptying the folder. */
   #noteOf(path: string): string {
     return `${this.#folder}/ringcache-outdated-${digest(path)}`
   }

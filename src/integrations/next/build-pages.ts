@@ -1,8 +1,10 @@
 /**
- * Serves the pages of the build until they are invalidated or rendered anew. Next.js itself decides when they are too old.
+ * Serves the pages prerendered by the build until they are invalidated or rendered again. Next.js itself decides when a
+ * page is too old.
  *
- * The fallback shell of a route that awaits its `params` outside of Suspense is empty. Only `next build` may render such a
- * shell: at run time Next.js fails the request instead. So an empty shell never ends. It only loses the data in it.
+ * A route that awaits its `params` outside of Suspense has an empty fallback shell. Only `next build` may render such a
+ * shell, and at run time Next.js fails the request instead. An empty shell is therefore always served. When the shell
+ * is outdated, only its cached data is removed.
  */
 
 import { BuildFiles, type BuiltPage } from './build-files.ts'
@@ -16,11 +18,13 @@ import type { Results, Start } from './results.ts'
 export interface BuiltHit {
   readonly value: IncrementalEntry
   readonly isStale: boolean
-  /** Undefined while the cluster is away. */
+  /**
+   * The start record against which invalidations are checked (results.ts), or undefined if the cluster is unavailable.
+   */
   readonly start: Start | undefined
 }
 
-/** The segment that has the structure of a route, and no data. */
+/** The name of the Next.js segment that holds a route's structure but no data. */
 const TREE = '/_tree'
 
 export class BuildPages {
@@ -35,30 +39,31 @@ export class BuildPages {
     this.#record = new BuildRecord(results, ports)
   }
 
-  /** No page is found before this call. */
+  /** Opens the build's files and starts tracking its invalidations. `find` returns no page before this call. */
   open(build: string, context: HandlerContext): void {
     if (context.fs === undefined) return
     this.#files ??= new BuildFiles(context.fs, context)
     this.#record.follow(build)
   }
 
-  /** See `BuildFiles.secret`. */
+  /** Returns the secret that `res.revalidate` sends in its request header (see `BuildFiles.secret`). */
   async secret(): Promise<string | undefined> {
     return this.#files?.secret()
   }
 
-  /** An instance invalidates the tags. */
+  /** Records that this or another application instance has invalidated the tags. */
   note(tags: readonly string[], durations: Durations | undefined): void {
     this.#record.note(tags, durations)
   }
 
   async find(key: string, { kind, isFallback = false }: GetContext): Promise<BuiltPage | undefined> {
     const page = await this.#files?.page(key, kind)
-    // A navigation reads the shell of its route like a page.
+    // Accept a postponed shell even if no fallback was requested, because a navigation reads its route's shell as a
+    // page.
     return page?.isFallback === isFallback || page?.value?.postponed !== undefined ? page : undefined
   }
 
-  /** Undefined if Next.js has to render the page. */
+  /** Returns the prerendered page as a cache hit, or undefined if Next.js must render the page. */
   async serve(page: BuiltPage): Promise<BuiltHit | undefined> {
     const { value, lastModified, path, wasOutdated } = page
     const { freshness, start } = wasOutdated
@@ -69,11 +74,11 @@ export class BuildPages {
     if (freshness === 'fresh' || freshness === 'stale')
       return { value: { value, lastModified }, isStale: freshness === 'stale', start }
     if (value !== null) return undefined
-    // After a miss Next.js would look up that the build has not found this page. With -1 it renders.
+    // Force a render with `lastModified: -1`. After a plain miss, Next.js would reuse the build's "not found" result.
     return { value: { value, lastModified: -1 }, isStale: false, start: await this.#results.begin() }
   }
 
-  /** The page is never served again. */
+  /** Marks the prerendered page as outdated, so that it is never served again. */
   async retire({ path }: BuiltPage): Promise<void> {
     if (this.#record.retire(pageTagOf(path))) await this.#files?.noteOutdated(path)
   }

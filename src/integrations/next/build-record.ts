@@ -1,18 +1,20 @@
 /**
- * Whether a page of the build has been invalidated (decision 0036).
+ * Tracks whether the pages prerendered by the build have been invalidated (decision 0036).
  *
- * The build cannot write a start record, so its instances agree on one. Each writes one when it starts, and that of the first
- * to get a request wins. Each process also remembers the invalidations that it has made or heard of, and which pages it has found outdated.
+ * Invalidations are detected through a start record, an empty entry that is written before a render (results.ts). The
+ * build cannot write such a record, so the application instances that run the build agree on a shared record. Each
+ * instance writes a record when it starts, and the record of the first instance to get a request wins. Each process
+ * also remembers the invalidations that it has made or been notified of, and the pages that it has found outdated.
  *
  * Invariants:
- * - What a process knows to be outdated stays so, whatever the cluster says.
- * - While the cluster is away, that knowledge decides alone, as in an instance without ringcache.
- * - A new record shows no earlier invalidation. So once the record is lost, all pages with tags of data are outdated: any
- *   service may have invalidated those. Paths are invalidated by instances, and each repeats what it knows within POLL_MS.
- *   Reads wait for that.
- * - Knowledge is repeated under tags of the build's own, so it costs no other result.
+ * - A page that a process knows to be outdated stays outdated, whatever the cluster answers.
+ * - While the cluster is unavailable, this local knowledge alone decides, as in an instance without ringcache.
+ * - A new record does not reflect earlier invalidations. If the record is lost, all pages with data tags therefore
+ *   count as outdated, because any service may have invalidated those tags. Paths are invalidated by the instances, and
+ *   each instance replays the invalidations that it knows within POLL_MS. Reads wait for this replay.
+ * - Invalidations are replayed under build-specific tags, so that they affect no other cached result.
  *
- * Cost: one read for a page, and three for each poll, which also keeps the record from being evicted as idle.
+ * Checking a page costs one read. Each poll costs three reads, and also keeps the record from being evicted as idle.
  */
 
 import { inSharedContext } from '../../adapters/system/async-context.ts'
@@ -28,24 +30,34 @@ import { LIFE_MS_MAX, type Results, type Start, writeRecord } from './results.ts
 
 const POLL_MS = 1000
 const SETTLE_MS = 3 * POLL_MS
-/** The process gives up the build in a region that evicts each new record at once. */
+/**
+ * How often one check may find the build's start record missing before the process stops serving prerendered pages.
+ * This happens in a region that evicts each new record immediately.
+ */
 const TRIES = 3
-/** All pages that have a tag of data count as having this one. */
+/** An implicit tag of every page that has at least one data tag, that is, a tag that does not name a path. */
 const WITH_DATA = 'ringcache:data'
 const PRIMARY = { read: 'primary' } as const
 
 export class BuildRecord {
   readonly #results: Results
   readonly #ports: NextPorts
-  /** The record of this process. Next.js tells the build only with the first request. */
+  /**
+   * The key of the start record that this process writes at startup. The instances can agree on a shared record only
+   * later, because Next.js reveals the build with the first request.
+   */
   readonly #own: Promise<string | undefined>
   #build: string | undefined
   #agreed: string | undefined
   #agreeing: Promise<string> | undefined
   #settled: Promise<void> = Promise.resolve()
-  /** WITH_DATA, EVERY_RESULT, and at most one tag for each page of the build. */
+  /**
+   * The tags known to be permanently outdated. These can be WITH_DATA, EVERY_RESULT, and one tag per prerendered page.
+   */
   readonly #outdated = new Set<string>()
-  /** For each tag that is known to be invalidated, the monotonic time from which pages are no longer stale but gone. */
+  /**
+   * Map each invalidated path tag and data tag to the monotonic time from which its pages may not even be served stale.
+   */
   readonly #pathsGoneMs = new Recent<number>()
   readonly #dataGoneMs = new Recent<number>()
 
@@ -58,14 +70,16 @@ export class BuildRecord {
       .catch(() => undefined)
   }
 
-  /** Call it before `check` and `retire`. Only the first call counts. */
+  /**
+   * Starts polling the build's start record. Call this method before `check` and `retire`. Repeated calls do nothing.
+   */
   follow(build: string): void {
     if (this.#build !== undefined) return
     this.#build = build
     void inSharedContext(() => this.#poll(), undefined)
   }
 
-  /** An instance invalidates the tags. */
+  /** Records that this or another application instance has invalidated the tags. */
   note(tags: readonly string[], durations: Durations | undefined): void {
     const goneMs = inSharedContext((clock) => clock.monotonicMs(), this.#ports.clock) + staleMsOf(durations)
     for (const tag of tags) {
@@ -74,7 +88,10 @@ export class BuildRecord {
     }
   }
 
-  /** Ends the page with this tag on all instances. Returns whether that is news to this process. */
+  /**
+   * Marks the prerendered page with this tag as outdated on all instances. Returns false if this process had already
+   * marked it.
+   */
   retire(tag: string): boolean {
     if (this.#outdated.has(tag)) return false
     this.#outdated.add(tag)
@@ -82,7 +99,11 @@ export class BuildRecord {
     return true
   }
 
-  /** @returns no `start` unless the cluster has answered, and `unknown` if this process may have forgotten an invalidation */
+  /**
+   * Returns the freshness of a prerendered page with these tags.
+   * @returns `start` only if the cluster has answered. Without an answer, the freshness is `unknown` if this process
+   * may have forgotten an invalidation.
+   */
   async check(tags: readonly string[]): Promise<{ freshness: Freshness | 'unknown'; start?: Start }> {
     const names = [EVERY_RESULT, ...tags, ...(tags.every(isOfPath) ? [] : [WITH_DATA])]
     if (this.#known(names) === 'gone') return { freshness: 'gone' }
@@ -113,7 +134,7 @@ export class BuildRecord {
     return Math.min(...ends) <= this.#ports.clock.monotonicMs() ? 'gone' : 'stale'
   }
 
-  /** The tags that stand for those which a full table may have dropped. */
+  /** Returns catch-all tags that cover any invalidation that the size-limited maps may have dropped. */
   #forgotten(): string[] {
     if (this.#pathsGoneMs.size >= RECENT_MAX) return [EVERY_RESULT]
     return this.#dataGoneMs.size >= RECENT_MAX ? [WITH_DATA] : []
@@ -124,7 +145,7 @@ export class BuildRecord {
     return freshness !== 'gone' || (await exists(cache, key)) ? freshness : 'lost'
   }
 
-  /** Failures are left for requests to report. */
+  /** Checks the build's start record periodically. Failures are ignored here, because requests report them. */
   async #poll(): Promise<void> {
     for (; ; await sleep(this.#ports.scheduler, POLL_MS)) {
       try {
@@ -137,7 +158,7 @@ export class BuildRecord {
     }
   }
 
-  /** Returns the key of the record. */
+  /** Agrees with the other instances on the build's start record, and returns its key. */
   #agree(cache: Cache): Promise<string> {
     this.#agreeing ??= this.#elect(cache)
       .then(({ key, isAfterLoss }) => {
@@ -150,7 +171,10 @@ export class BuildRecord {
     return this.#agreeing
   }
 
-  /** An entry names the record of the build. If either is missing, this process offers the oldest record that it knows. */
+  /**
+   * Reads the cache entry that points to the build's start record. If the entry or the record is missing, this process
+   * proposes the oldest record that it knows.
+   */
   async #elect(cache: Cache): Promise<{ key: string; isAfterLoss: boolean }> {
     const name = `next:build:${fitted(this.#build ?? '')}`
     const entry = await cache.getEntry<string>(name, PRIMARY)
@@ -164,7 +188,10 @@ export class BuildRecord {
     return ok ? { key, isAfterLoss } : this.#elect(cache)
   }
 
-  /** A first record may be newer than what this process knows, too: the cluster may have been away since its start. */
+  /**
+   * Switches to the given start record, and replays the known invalidations, which may predate the record. Even the
+   * first record needs the replay, because the cluster may have been unavailable since this process started.
+   */
   #adopt(key: string, isAfterLoss: boolean): void {
     this.#agreed = key
     if (isAfterLoss) {

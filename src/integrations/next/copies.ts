@@ -1,11 +1,12 @@
 /**
- * What this process has last read or rendered, for the time in which the cluster is away. Without ringcache, an instance would
- * answer from such copies, also while its data source is down.
+ * Keeps local copies of the results that this process has recently read or rendered, as a fallback for cluster outages.
+ * Without ringcache, a Next.js instance would answer from such copies, even while its data source is down.
  *
  * Invariants:
- * - A copy is used only after a read of the cluster has failed, and only as a stale result. So Next.js renders it again at once.
- * - It is not used after the cluster has answered with a miss, nor after this process has made or heard of an invalidation
- *   of one of its tags.
+ * - A copy is used only after a read from the cluster has failed, and only as a stale result, so Next.js immediately
+ *   renders the result again.
+ * - A copy is not used after the cluster has reported a miss, or after this process has made or been notified of an
+ *   invalidation of one of the copy's tags.
  */
 
 import { type PackedValue, packed } from '../../adapters/system/packed-value.ts'
@@ -15,19 +16,19 @@ import { type Durations, EVERY_RESULT, staleMsOf } from './invalidations.ts'
 import { spellingsOf } from './names.ts'
 import { RECENT_MAX, Recent, RecentBytes } from './recent.ts'
 
-/** What a copy takes besides its key and its result. */
+/** The estimated memory of a copy in addition to its key and its result. */
 const OVERHEAD_BYTES = 500
 
 interface Copy {
   readonly result: PackedValue<Result<unknown>>
-  /** That of the stored result, if it was read from the cluster. */
+  /** The random id of the stored result, if the copy was read from the cluster. */
   readonly id: number | undefined
-  /** The monotonic time before which the result has missed no invalidation. */
+  /** The monotonic time up to which the result reflects all invalidations. */
   readonly sinceMs: number
   readonly bytes: number
 }
 
-/** The last invalidation of a tag, and from when it allows no stale result. */
+/** The time of a tag's last invalidation (`atMs`), and the time from which stale results are forbidden (`goneMs`). */
 interface Invalidation {
   readonly atMs: number
   readonly goneMs: number
@@ -36,7 +37,10 @@ interface Invalidation {
 export class Copies {
   readonly #clock: Clock
   readonly #copies = new RecentBytes<Copy>()
-  /** Apart, so that an invalidation with a profile does not replace one without. */
+  /**
+   * Invalidations that forbid stale results are kept apart from invalidations that allow them (through a Next.js cache
+   * profile), so that a lenient invalidation cannot overwrite a strict invalidation.
+   */
   readonly #expired = new Recent<Invalidation>()
   readonly #stale = new Recent<Invalidation>()
 
@@ -44,7 +48,7 @@ export class Copies {
     this.#clock = clock
   }
 
-  /** Nothing is kept before this call. */
+  /** Sets the memory limit for copies. No copies are kept before this call. */
   allow(bytes: number): void {
     this.#copies.bytesMax = bytes
     if (bytes === 0) for (const key of this.#copies.keys()) this.drop(key)
@@ -62,7 +66,10 @@ export class Copies {
     this.#copies.delete(key)
   }
 
-  /** @param tags as `spellingsOf` returns them */
+  /**
+   * Records that the tags were invalidated.
+   * @param tags the tags in the form that `spellingsOf` returns
+   */
   note(tags: readonly string[], durations: Durations | undefined): void {
     const atMs = this.#clock.monotonicMs()
     const goneMs = atMs + staleMsOf(durations)
@@ -76,7 +83,7 @@ export class Copies {
     const nowMs = this.#clock.monotonicMs()
     for (const table of [this.#expired, this.#stale]) {
       const [oldest] = table.values()
-      // A full table may have dropped one of the tags.
+      // Do not use the copy if the full table may have dropped an invalidation that is newer than the copy.
       if (table.size >= RECENT_MAX && oldest !== undefined && oldest.atMs >= copy.sinceMs) return undefined
       for (const tag of [EVERY_RESULT, ...result.tags, ...furtherTags].flatMap(spellingsOf)) {
         const last = table.get(tag)

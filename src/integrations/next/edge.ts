@@ -1,8 +1,9 @@
 /**
- * `ringcache/next` in the edge runtime (the export condition `edge-light`), which has no sockets. It imports nothing.
+ * The stub of `ringcache/next` for the edge runtime (export condition `edge-light`), which has no sockets. The stub
+ * imports nothing.
  *
- * Next.js bundles the handler into middleware and edge routes. But its server lends them the cache of the request, which
- * has the real handler, so this one only has to exist.
+ * Next.js bundles the cache handler into middleware and edge routes. The Next.js server, however, passes them the
+ * request's cache, which uses the real handler, so the stub only has to exist.
  */
 
 import type { NextCacheHandler } from './handler.ts'
@@ -25,7 +26,7 @@ export function createCacheHandler(): NextCacheHandler {
     set: nothing,
     refreshTags: nothing,
     getExpiration: async () => Infinity,
-    // Next.js also gives these tags to `revalidateTag`.
+    // `updateTags` need not throw, because Next.js also passes the same tags to `revalidateTag`, which throws.
     updateTags: nothing,
   })
 }

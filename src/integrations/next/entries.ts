@@ -1,30 +1,30 @@
-/** What Next.js and its `cacheHandler` exchange. */
+/** The types of the data that Next.js exchanges with its `cacheHandler`. */
 
-/** What a render has made. */
+/** The output of a render, with its cache tags. */
 export interface Result<T> {
   readonly value: T
   readonly tags: readonly string[]
 }
 
-/** Seconds. */
+/** The revalidation period and the lifetime of an entry, both in seconds. */
 export interface CacheControl {
   readonly revalidate: number | false
   readonly expire: number | undefined
 }
 
-/** What Next.js stores, as far as it is looked at. `null` is a page that was not found. */
+/** The fields of a Next.js cache value that the handler inspects. `null` represents a page that was not found. */
 export type IncrementalValue = {
   readonly kind: string
   readonly headers?: Readonly<Record<string, unknown>> | undefined
   readonly revalidate?: number | false | undefined
   readonly html?: string
-  /** `LENGTH:`, a state of that length, and cached data. */
+  /** The state of a partial prerender: the prefix `LENGTH:`, a render state of that length, and then cached data. */
   readonly postponed?: string | undefined
   readonly segmentData?: ReadonlyMap<string, Uint8Array> | undefined
 } | null
 
 export interface IncrementalEntry {
-  /** Milliseconds since the Unix epoch. */
+  /** The time at which the entry was produced, in milliseconds since the Unix epoch. */
   readonly lastModified: number
   readonly value: IncrementalValue
   readonly cacheControl?: CacheControl | undefined

@@ -1,4 +1,7 @@
-/** Joins both handlers in one class, and keeps what outlives a request. */
+/**
+ * Combines the handlers for `cacheHandler` and `cacheHandlers` in one class, and holds the state shared by all
+ * requests.
+ */
 
 import { BuildPages } from './build-pages.ts'
 import { IncrementalCache, type IncrementalCacheHandler, type Reads } from './incremental-cache.ts'
@@ -7,7 +10,10 @@ import type { HandlerContext, NextPorts } from './ports.ts'
 import { Results } from './results.ts'
 import { createUseCacheHandler, type UseCacheHandler } from './use-cache.ts'
 
-/** A class for `cacheHandler`, whose static methods make it a handler for `cacheHandlers`, too. Only Next.js calls them. */
+/**
+ * The class for the Next.js option `cacheHandler`. Its static methods also make it a handler for `cacheHandlers`. Only
+ * Next.js calls these methods.
+ */
 export interface NextCacheHandler extends UseCacheHandler {
   new (context: HandlerContext): IncrementalCacheHandler
 }
@@ -29,7 +35,10 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
     return knownBuild
   }
 
-  /** Any visitor can send the header, so no value counts while the secret is unknown. */
+  /**
+   * Returns whether the request comes from `res.revalidate`. Any visitor can send the header, so its value must match
+   * the build's secret, and the result is false while the secret is unknown.
+   */
   async function isOnDemand(context: HandlerContext): Promise<boolean> {
     const given = context._requestHeaders['x-prerender-revalidate']
     if (given === undefined) return false
@@ -64,14 +73,17 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
         build: () => buildOf(context),
       })
       if (ports.servesBuild) keepCopies(context)
-      // An instance that serves no page has to follow the build, too: it may invalidate one.
+      // Start tracking the build now, because even an instance that serves no page may invalidate a prerendered page.
       if (knownBuild === undefined && context.fs !== undefined && context.dev !== true) void buildOf(context)
     }
   }
   return Object.assign(Handler, createUseCacheHandler(results, ports))
 }
 
-/** A script names the action in a header, and a form in its body. */
+/**
+ * Returns whether the request may run a server action. A script names the action in the `next-action` header, and a
+ * form names it in the request body.
+ */
 function mayRunAction(headers: HandlerContext['_requestHeaders']): boolean {
   return 'next-action' in headers || /form/.test(String(headers['content-type']))
 }

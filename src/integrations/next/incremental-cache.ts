@@ -1,12 +1,13 @@
 /**
- * The `cacheHandler` of one request: pages, route handlers, `fetch`, `unstable_cache` and images.
+ * The `cacheHandler` for one request. It caches pages, route handlers, `fetch`, `unstable_cache` and images.
  *
- * Next.js reads a key before it renders it, in the same request. The first read of a key provides the start record for all
- * that the request stores under that key.
+ * Next.js reads a key before it renders the key's value, in the same request. The first read of a key provides the
+ * start record (see results.ts) for everything that the request stores under that key.
  *
- * The render of a page gets data that its request has read or stored before without a wait. Next.js holds a lock while it
- * reads, and shares it with the prerender that the request starts in the background. That prerender fails if it has to wait.
- * So the request keeps data that is stale or has been invalidated since, too. Nothing that is made of it is stored.
+ * A page request keeps the data that it has read or stored, and returns that data again without waiting for the
+ * cluster. The reason is that Next.js holds a lock during a read and shares the lock with the request's background
+ * prerender, which fails if it has to wait. The request therefore reuses even data that is stale or has since been
+ * invalidated, but results rendered from such data are not stored.
  */
 
 import { type BuildPages, type BuiltHit, isEmptyShell } from './build-pages.ts'
@@ -17,7 +18,10 @@ import type { PageReads } from './page-reads.ts'
 import type { NextPorts } from './ports.ts'
 import type { Results, Start } from './results.ts'
 
-/** Data is kept for so many of the first keys that a request reads. A build reads for many pages as one request. */
+/**
+ * A request keeps the data of only the first `KEPT_MAX` keys that it reads. The limit is needed because a build reads
+ * the data of many pages in one request.
+ */
 export const KEPT_MAX = 100
 
 export interface IncrementalCacheHandler {
@@ -27,7 +31,7 @@ export interface IncrementalCacheHandler {
   resetRequestCache(): void
 }
 
-/** What a request has read, by key. */
+/** Maps each key that a request has read to the state of that read. */
 export type Reads = Map<string, Read>
 
 interface Read {
@@ -37,16 +41,19 @@ interface Read {
 }
 
 interface Kept {
-  /** Those of the first read. Next.js uses one key for calls with different tags. */
+  /** The tags of the first read of the key. Next.js may use the same key for calls with different tags. */
   readonly tags: readonly string[]
-  /** What was read or stored last. Unless it is stale, it is no older than the start record of the read. */
+  /** The data that the request last read or stored. Unless the data is stale, it is no older than `Read.start`. */
   data: Pick<BuiltHit, 'value' | 'isStale'> | undefined
 }
 
-/** After a failed render Next.js stores this value again. */
+/** The page that a read found. It is remembered because Next.js stores the same value again after a failed render. */
 interface FoundPage {
   readonly value: IncrementalValue
-  /** Undefined for a page of the build or a copy, which stay where they are. */
+  /**
+   * The start record of the stored page. Undefined for a prerendered page or a local copy, which are not written back
+   * to the cluster.
+   */
   readonly start: Start | undefined
 }
 
@@ -61,7 +68,7 @@ export interface IncrementalCacheParts {
   readonly mayRunAction: boolean
   /** Whether the request comes from `res.revalidate`. */
   isOnDemand(): Promise<boolean>
-  /** Undefined if it is unknown. */
+  /** Returns the id of the application's build, or undefined if it is unknown. */
   build(): Promise<string | undefined>
 }
 
@@ -78,7 +85,8 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const { kind, tags = [], softTags = [] } = context
     const key = await this.#keyOf(nextKey, kind)
     if (key === undefined) return null
-    // The key of data is a tag, too: see `set`.
+    // The key of a data entry is also checked as a tag, because `set` invalidates that tag if it cannot replace the
+    // entry.
     const hit = isOfPage(kind)
       ? await this.#readPage(nextKey, key, context)
       : await this.#readData(key, [key, ...tags, ...softTags], context)
@@ -102,12 +110,13 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const read = this.#parts.reads.get(key)
     if (read?.kept !== undefined) read.kept.data = { value: entry, isStale: false }
     const start = kind === 'IMAGE' ? await results.begin() : read?.start
-    // An on-demand revalidation fetches without reading. The next read will fetch once more.
+    // An on-demand revalidation fetches without reading first, so its result has no start record and cannot be stored.
+    // Remove the old entry instead, which makes the next read fetch again.
     const isReplaced =
       start === undefined
         ? read === undefined && (await results.remove(key))
         : await this.#write(key, start, entry, context.tags ?? [])
-    // Unlike a write, an invalidation is repeated until it succeeds.
+    // Fall back to invalidating the key. Unlike a write, an invalidation is retried until it succeeds.
     if (!isReplaced && (await this.#parts.isOnDemand())) await results.invalidate([key], undefined)
   }
 
@@ -143,7 +152,8 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const read = reads.get(key)
     const tags = tagsOf(entry.value)
     if (entry.value !== null && read?.page?.value === entry.value) {
-      // The render has failed. That does not undo an invalidation.
+      // The render has failed, and Next.js stores the old page again. Reuse the page's old start record, so that this
+      // write does not undo an invalidation.
       if (read.page.start !== undefined) await this.#write(key, read.page.start, entry, tags)
       return
     }
@@ -151,14 +161,16 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const isOnDemand = await this.#parts.isOnDemand()
     let start =
       isOnDemand || read !== undefined ? read?.start : pageReads.firstStart(key, this.#firstPageRead)
-    // `res.revalidate` only writes. The invalidation reaches other builds, and is repeated until it succeeds.
+    // `res.revalidate` only writes the page, so invalidate the page as well. The invalidation also reaches other
+    // builds, and is retried until it succeeds.
     if (isOnDemand) await this.revalidateTag(pageTag)
     results.copies.keep(key, { value: entry, tags }, isOnDemand ? ports.clock.monotonicMs() : beganMs)
     if (start !== undefined && (isOnDemand || start.isShared === true))
       start = await results.renew(start, isOnDemand ? tags : [pageTag, ...tags])
     await (start === undefined ? results.remove(key) : this.#write(key, start, entry, tags))
     const built = await buildPages?.find(nextKey, context)
-    // A render during an outage does not prove that the page has ended.
+    // Stop serving the prerendered page, unless a cluster outage caused this render. Such a render does not prove that
+    // the prerendered page is outdated.
     if (built !== undefined && (isOnDemand || read?.start !== undefined || start !== undefined))
       await buildPages?.retire(built)
   }
@@ -173,7 +185,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const known = isDataOfPage ? this.#again(key, tags, context) : undefined
     if (known !== undefined) return known
     const hit = await results.read<IncrementalEntry>(key, tags)
-    // One handler serves all images, and they have no tags.
+    // Image reads are not recorded, because one handler instance serves all images and images have no tags.
     if (context.kind === 'IMAGE' || reads.has(key)) return hit
     const start = hit?.isStale === false ? hit.start : await results.begin()
     const kept = isDataOfPage && reads.size < KEPT_MAX ? { tags, data: hit } : undefined
@@ -181,30 +193,42 @@ export class IncrementalCache implements IncrementalCacheHandler {
     return hit
   }
 
-  /** Returns what the request has kept, and checks it beside the render. */
+  /**
+   * Returns data that this request has already read or stored, and checks its freshness concurrently with the render.
+   */
   #again(key: string, tags: readonly string[], context: GetContext): Kept['data'] {
     const { results, reads } = this.#parts
     const { start, kept } = reads.get(key) ?? {}
     if (kept?.data === undefined || !tags.every((tag) => kept.tags.includes(tag))) return undefined
     void results.checkKept(start, context.tags ?? [])
-    // A result that is made of the data need not name these tags.
+    // Check the key and the soft tags together with EVERY_RESULT, because a result rendered from the data may not carry
+    // these tags.
     void results.checkKept(start, [EVERY_RESULT, key, ...(context.softTags ?? [])])
     return kept.data
   }
 
-  /** A route handler or a server action may have another service invalidate data, and then read it again. */
+  /**
+   * Returns whether the read fetches data for a page, so that the request may reuse the data. Route handlers and server
+   * actions are excluded, because they may have another service invalidate the data and then read it again.
+   */
   #isDataOfPage({ kind, softTags = [] }: GetContext): boolean {
     return kind === 'FETCH' && !this.#parts.mayRunAction && isPage(softTags)
   }
 
-  /** Data and images outlive a build, as they do in the cache of Next.js itself. Pages refer to its scripts. */
+  /**
+   * Returns the cache key for a Next.js key. Page keys include the build, because pages refer to the build's scripts.
+   * Data and images are shared between builds, as in the built-in cache of Next.js.
+   */
   async #keyOf(nextKey: string, kind: string): Promise<string | undefined> {
     if (!isOfPage(kind)) return `next:${kind.toLowerCase()}:${fitted(nextKey)}`
     const build = await this.#parts.build()
     return build === undefined ? undefined : `next:page:${fitted(build)}:${fitted(nextKey)}`
   }
 
-  /** Next.js has no flag for a stale entry. It serves one and renews it if it is older than its `revalidate`. */
+  /**
+   * Backdates an entry so that Next.js treats it as stale. Next.js has no stale flag, but it serves and then refreshes
+   * any entry that is older than its `revalidate` period.
+   */
   #aged(entry: IncrementalEntry, context: GetContext): IncrementalEntry {
     const { clock, timeOriginMs } = this.#parts.ports
     const olderThan = (seconds: number): number =>
@@ -216,12 +240,16 @@ export class IncrementalCache implements IncrementalCacheHandler {
   }
 }
 
-/** Route handlers count as pages. */
+/** Returns whether this kind of entry is a page or a route handler, as opposed to data or an image. */
 function isOfPage(kind: string): boolean {
   return kind !== 'FETCH' && kind !== 'IMAGE'
 }
 
-/** The soft tags name each folder of the route, then its file, then its address. A folder and an address may end in `/page`, too. */
+/**
+ * Returns whether the soft tags belong to a page rather than a route handler. The soft tags list each folder of the
+ * route, then its file, then its URL path. Only the file counts, because a folder or a URL path may also end in
+ * `/page`.
+ */
 function isPage(softTags: readonly string[]): boolean {
   const file = softTags.find(
     (tag, i) => /\/(page|route)$/.test(tag) && !softTags[i + 1]?.startsWith(`${tag}/`),

@@ -1,10 +1,10 @@
 /**
- * Invalidates tags, and repeats that until the cluster has confirmed it.
+ * Invalidates tags, and retries until the cluster has confirmed the invalidation.
  *
- * Next.js has changed the data by then, so a failure is no reason to fail the request. Invariants:
- * - A tag is unconfirmed from the call until a request that was sent after the call has succeeded.
- * - Reads of this process treat an unconfirmed tag as invalidated.
- * - Too many unconfirmed tags are replaced by EVERY_RESULT, which all reads check.
+ * A failure does not fail the request, because the application has already changed the data by then. Invariants:
+ * - A tag is unconfirmed from the call of `add` until a request sent after that call has succeeded.
+ * - Reads in this process treat an unconfirmed tag as invalidated.
+ * - If there are too many unconfirmed tags, they are replaced by the tag EVERY_RESULT, which all reads check.
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
@@ -15,7 +15,10 @@ import { isOfBuild } from './names.ts'
 import type { Notices } from './notices.ts'
 import type { NextPorts } from './ports.ts'
 
-/** Of `revalidateTag`: for how many seconds old results may still be served. Without it, they may not. */
+/**
+ * An argument of `revalidateTag`. `expire` is the number of seconds for which old results may still be served. If the
+ * argument is omitted, old results may not be served at all.
+ */
 export interface Durations {
   readonly expire?: number | undefined
 }
@@ -30,7 +33,10 @@ const WARNING_PAUSE_MS = 10_000
 export class Invalidations {
   readonly #ports: NextPorts
   readonly #notices: Notices
-  /** Each call makes a new object, so that the answer to an earlier request does not confirm it. */
+  /**
+   * The tags whose invalidation the cluster has not confirmed. Each call of `add` stores a new object, so that the
+   * response to an earlier request cannot confirm a later invalidation.
+   */
   readonly #unconfirmed = new Map<string, { readonly staleMs: number }>()
   #isRetrying = false
   #quietUntilMs = Number.NEGATIVE_INFINITY
@@ -40,7 +46,7 @@ export class Invalidations {
     this.#notices = notices
   }
 
-  /** Resolves after the first attempt. Never rejects. */
+  /** Invalidates the tags. Resolves after the first attempt and never rejects. Retries continue in the background. */
   async add(tags: readonly string[], durations: Durations | undefined): Promise<void> {
     const staleMs = staleMsOf(durations)
     const call = { staleMs }
@@ -51,7 +57,7 @@ export class Invalidations {
     if (!(await this.#send(tags)) && !this.#isRetrying) void this.#retry()
   }
 
-  /** What the unconfirmed invalidations make of a result with these tags. */
+  /** Returns the freshness of a result with these tags, considering only the unconfirmed invalidations. */
   freshness(tags: readonly string[]): Freshness {
     if (this.#unconfirmed.size === 0) return 'fresh'
     const found = tags.flatMap((tag) => this.#unconfirmed.get(tag) ?? [])
@@ -69,7 +75,7 @@ export class Invalidations {
     this.#isRetrying = false
   }
 
-  /** Returns whether the cluster has confirmed the tags. */
+  /** Sends the invalidations of the tags, and returns whether the cluster has confirmed them. */
   async #send(tags: readonly string[]): Promise<boolean> {
     const sent = new Map(tags.map((tag) => [tag, this.#unconfirmed.get(tag)]))
     const byStaleMs = new Map<number, string[]>()

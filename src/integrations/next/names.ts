@@ -1,23 +1,29 @@
-/** The keys and tags of Next.js. They can have any length, and those of ringcache cannot. */
+/** Converts the keys and tags of Next.js, which can have any length, to ringcache's length-limited keys and tags. */
 
 import { createHash } from 'node:crypto'
 
-/** The limit of a tag. It also leaves a key room for its prefixes. */
+/** The maximum length of a ringcache tag. A key of this length also has room left for its prefixes. */
 const NAME_BYTES_MAX = 256
 const PAGE_TAG = 'next:page:'
 const BUILD_TAG = 'next:build:'
 
 export function digest(text: string): string {
-  // UTF-8 would make all lone surrogates alike.
+  // Hash the text as UTF-16, because UTF-8 would encode all lone surrogates identically.
   return createHash('sha256').update(text, 'utf16le').digest('base64url')
 }
 
-/** Returns the text itself where it fits, so that operators and other services can name it. */
+/**
+ * Returns a hash of the text if it is empty or too long. Any other text is returned unchanged, so that operators and
+ * other services can refer to it.
+ */
 export function fitted(text: string): string {
   return text !== '' && Buffer.byteLength(text) <= NAME_BYTES_MAX ? text : `sha256:${digest(text)}`
 }
 
-/** Next.js percent-encodes what is not ASCII in a tag. Operators and other services write it as the application does. */
+/**
+ * Returns the tag and, if different, its decoded form. Next.js percent-encodes the non-ASCII characters of a tag,
+ * whereas operators and other services write the tag unencoded, as the application does.
+ */
 export function spellingsOf(tag: string): string[] {
   const plain = tag.replace(/(?:%[89A-F][\dA-F])+/g, (run) =>
     Buffer.from(run.replaceAll('%', ''), 'hex').toString(),
@@ -25,27 +31,30 @@ export function spellingsOf(tag: string): string[] {
   return (plain === tag ? [tag] : [tag, plain]).map(fitted)
 }
 
-/** The key of a page ends in its path. */
+/** Extracts a page's path from the end of its Next.js cache key. */
 export function pathOf(key: string): string {
   return key.replace(/^\/route-cache\/.*?\/\$(?=\/)/, '')
 }
 
-/** Keys and files have `/index` for the route `/`, and `/index/index` for the route `/index`. The manifest has the routes. */
+/**
+ * Converts a path as used in keys and file names to the route listed in the manifest. `/index` becomes `/`, and
+ * `/index/index` becomes `/index`.
+ */
 export function routeOf(path: string): string {
   return path.replace(/^\/index(\/|$)/, '/')
 }
 
-/** The tag that a page has in all builds. */
+/** Returns the tag that identifies a page across all builds. */
 export function pageTagOf(path: string): string {
   return PAGE_TAG + path
 }
 
-/** Whether the tag is one of `revalidatePath` or `res.revalidate`, and not one that the application gives to its data. */
+/** Returns whether the tag names a path (for `revalidatePath` or `res.revalidate`) rather than application data. */
 export function isOfPath(tag: string): boolean {
   return tag.startsWith('_N_T_') || tag.startsWith(PAGE_TAG)
 }
 
-/** The tag under which the instances of a build repeat what they know about this one. */
+/** Returns the build-specific variant of `tag`, under which the build's instances replay known invalidations. */
 export function buildTagOf(build: string, tag: string): string {
   return `${BUILD_TAG}${build}:${tag}`
 }

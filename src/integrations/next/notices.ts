@@ -1,6 +1,6 @@
 /**
- * Tells the other instances of confirmed invalidations, so that these also hold for what they serve during a later outage of the
- * cluster. A notice can be lost. That matters only in such an outage.
+ * Notifies the other application instances of confirmed invalidations, so that they do not serve invalidated local
+ * copies during a later cluster outage. A notice can be lost, which matters only during such an outage.
  */
 
 import { inSharedContext } from '../../adapters/system/async-context.ts'
@@ -15,10 +15,10 @@ const REFUSED_RETRY_MS = 60_000
 type Listener = (tags: readonly string[], staleMs: number) => void
 
 export class Notices {
-  /** Access rules keep this process from hearing others. */
+  /** Whether access rules prevent this process from subscribing to the notices of other instances. */
   isRefused = false
   readonly #ports: NextPorts
-  /** Set by `follow`. A process ignores its own notices. */
+  /** A random id, set by `follow`, by which this process recognizes and ignores its own notices. */
   #id: number | undefined
   #hasWarned = false
 
@@ -26,18 +26,18 @@ export class Notices {
     this.#ports = ports
   }
 
-  /** Nothing is sent before this call. Only the first one counts. */
+  /** Subscribes to the notices of other instances, and enables `send`. Repeated calls do nothing. */
   follow(listener: Listener): void {
     if (this.#id !== undefined) return
     this.#id = this.#ports.random.uint32()
     void inSharedContext(() => this.#subscribe(listener), undefined)
   }
 
-  /** Never rejects. */
+  /** Publishes a notice that the tags were invalidated. The promise never rejects. */
   async send(tags: readonly string[], staleMs: number): Promise<void> {
     if (this.#id === undefined || this.isRefused || tags.length === 0) return
     try {
-      // A serializer may not know Infinity.
+      // Cap `staleMs`, because the configured serializer may not support Infinity.
       const notice = { from: this.#id, tags, staleMs: Math.min(staleMs, Number.MAX_SAFE_INTEGER) }
       await (await this.#ports.cache()).publish(CHANNEL, notice)
     } catch (error) {
@@ -75,7 +75,10 @@ export class Notices {
   }
 }
 
-/** A node that stops answers with the same code. */
+/**
+ * Returns whether the local client was closed. A node that is stopping also answers CLOSED, but that error has `node`
+ * set.
+ */
 export function isCacheClosed({ code, node }: CacheError): boolean {
   return code === 'CLOSED' && node === undefined
 }

@@ -1,9 +1,9 @@
 /**
- * The latest reads of pages in this process, for writes that Next.js makes through another handler than their read. It does so
- * when it replaces a shell in the background.
+ * Records the latest page reads in this process, so that a write can find the start record (see results.ts) of a read
+ * made through a different handler instance. Next.js uses two instances when it replaces a shell in the background.
  *
- * Both handlers are constructed before the read. So the first read of the key since the writer's construction is that read or
- * an earlier one, and its start record is older than the render.
+ * Both handlers are constructed before the read. The first read of the key since the writing handler was constructed is
+ * therefore the matching read or an earlier read, and in both cases its start record is older than the render.
  */
 
 import { Recent } from './recent.ts'
@@ -18,7 +18,10 @@ export class PageReads {
     this.#reads.set(String(this.end++), { key, start })
   }
 
-  /** Undefined if there is none, or if it may have been forgotten. */
+  /**
+   * Returns the start record of the first read of `key` whose number is at least `from`. Returns undefined if there is
+   * no such read, or if it may have been forgotten.
+   */
   firstStart(key: string, from: number): Start | undefined {
     for (let at = from; ; at++) {
       const read = this.#reads.get(String(at))

@@ -1,4 +1,4 @@
-/** What the handlers for Next.js need of their process. */
+/** The services that the Next.js cache handlers need from their process. */
 
 import type { Cache } from '../../client/cache.ts'
 import type { Clock } from '../../kernel/clock.ts'
@@ -12,28 +12,28 @@ export interface FileSystem {
   stat(path: string): Promise<{ readonly mtimeMs: number }>
 }
 
-/** What Next.js gives to the constructor of a `cacheHandler`, as far as it is used. */
+/** The fields that ringcache uses from the context that Next.js passes to the constructor of a `cacheHandler`. */
 export interface HandlerContext {
   readonly fs?: FileSystem
   readonly serverDistDir?: string
   readonly dev?: boolean
   readonly flushToDisk?: boolean
-  /** Bytes. */
+  /** The size limit of the in-memory cache, in bytes. */
   readonly maxMemoryCacheSize?: number
-  /** The same object for all handlers that Next.js constructs for one request. */
+  /** The request's headers. All handlers that Next.js constructs for one request get the same object. */
   readonly _requestHeaders: Readonly<Record<string, unknown>>
 }
 
 export interface NextPorts {
   cache(): Promise<Cache>
   readonly clock: Clock
-  /** Its timers do not keep the process alive. */
+  /** A scheduler whose timers do not keep the process alive. */
   readonly scheduler: Scheduler
   readonly random: Random
-  /** The timestamps of Next.js are this plus the monotonic time. */
+  /** The offset to add to the monotonic time to get a timestamp as Next.js computes it. */
   readonly timeOriginMs: number
   warn(code: 'RINGCACHE_NEXT_UNCACHED' | 'RINGCACHE_NEXT_INVALIDATION_DELAYED', message: string): void
-  /** False while the build is being made. */
+  /** Whether this process serves a finished build. False during `next build`. */
   readonly servesBuild: boolean
   /** Returns a text that differs between builds of the application. */
   buildOf(context: HandlerContext): Promise<string>

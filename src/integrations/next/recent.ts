@@ -1,4 +1,4 @@
-/** Maps that forget what was set longest ago. */
+/** Size-limited maps that evict the least recently set entry. */
 
 export const RECENT_MAX = 10_000
 
@@ -12,7 +12,7 @@ export class Recent<V> extends Map<string, V> {
 
 export class RecentBytes<V extends { readonly bytes: number }> extends Map<string, V> {
   bytesMax = 0
-  /** Whether it has ever forgotten something for lack of room. */
+  /** Whether the map has ever evicted an entry to stay within `bytesMax`. */
   hasOverflowed = false
   #bytes = 0
 

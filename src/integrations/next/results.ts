@@ -1,18 +1,22 @@
 /**
- * The results of renders in the cluster, and whether they still hold (decision 0036).
+ * Stores render results in the cluster, and checks whether they are still valid (decision 0036).
  *
- * The tags of a result are known only after its render, its soft tags only when it is read, and there may be more than an
- * entry can carry. So no entry carries any. An empty *start record* is written before the render, and the result names it.
- * A read asks for that record with the option `tags`: the cluster shows it only if none of them was invalidated since.
+ * Cache entries do not carry the tags of their results, because the tags are known only after the render, the soft tags
+ * are known only to the reader, and there may be more tags than an entry can carry. Instead, an empty *start record* is
+ * written before the render, and the result refers to that record. A read requests the record with the option `tags`,
+ * and the cluster returns it only if none of the tags has been invalidated since the record was written.
  *
  * Invariants:
- * - The start record of a result was written before its render began. An older record is safe, and only costs a render.
- * - A result without its start record is a miss, so eviction revives nothing. No clocks are compared.
- * - All start records are in one partition. An invalidation reaches them in one step, so that no page begins after it and
- *   still finds data from before it.
- * - No method rejects. After a timeout the cluster is left alone for a while, so that a page with many reads waits once.
+ * - A result's start record was written before its render began. An older record is safe, and at worst costs an extra
+ *   render.
+ * - A result whose start record is missing is a miss, so eviction never revives an invalidated result. No clocks are
+ *   compared.
+ * - All start records are in one partition, so an invalidation reaches them atomically. A page render that begins after
+ *   an invalidation therefore never finds data from before it.
+ * - No method rejects. After a timeout, no requests are sent to the cluster for a while, so that a page with many reads
+ *   waits only once.
  *
- * Cost: a hit takes two reads, one after the other.
+ * A hit costs two sequential reads.
  */
 
 import { inSharedContext } from '../../adapters/system/async-context.ts'
@@ -27,35 +31,44 @@ import { Notices } from './notices.ts'
 import type { NextPorts } from './ports.ts'
 import { Recent } from './recent.ts'
 
-/** A start record, and the monotonic time at which this process knew that it exists. */
+/**
+ * A reference to a start record, the empty entry that is written before a render to detect later invalidations.
+ * `knownMs` is the monotonic time at which this process knew that the record exists.
+ */
 export interface Start {
   readonly key: string
   readonly knownMs: number
-  /** It is that of the build. A write would end it with its result, so it needs `renew` first. */
+  /**
+   * Whether all prerendered pages of the build share this record. Call `renew` before writing a result, because the
+   * write would make the shared record expire with that result.
+   */
   readonly isShared?: boolean
 }
 
 export interface Hit<T> extends Result<T> {
-  /** Undefined for a copy of this process, which is always stale. */
+  /** The result's start record. Undefined if the hit is this process's local copy, which always counts as stale. */
   readonly start: Start | undefined
   readonly isStale: boolean
 }
 
 interface Stored<T> extends Result<T> {
   readonly start: string
-  /** Random. It saves packing the same copy for each hit. */
+  /** A random id of this result, which avoids serializing the same local copy again on every hit. */
   readonly id?: number
 }
 
-/** The tag of a stale hit. Next.js passes it on to all that is made of the hit, which is then not stored. */
+/**
+ * The tag that is added to a stale hit. Next.js propagates the tag to every result rendered from the hit, and results
+ * with this tag are not stored.
+ */
 export const MADE_OF_STALE = 'ringcache:stale'
-/** The result of a longer render is not stored. */
+/** The maximum duration of a render. The result of a longer render is not stored. */
 export const RENDER_MS_MAX = 300_000
-/** An outdated result is followed through so many calls that are nested in each other. */
+/** The number of levels of nested `'use cache'` calls through which the use of an outdated result is tracked. */
 export const NESTING_MAX = 3
-/** Nobody asks for the results of an old build again, so each has to expire. */
+/** The maximum time to live. Every result must expire, because the results of an old build are never read again. */
 export const LIFE_MS_MAX: number = 30 * 24 * 3_600_000
-/** How long the start record of a replaced result stays, for reads that are under way. */
+/** How long the start record of a replaced result is kept, so that reads in progress can still find it. */
 const REPLACED_MS = 10_000
 const TAGS_PER_READ = 64
 const PAUSE_MS = 1000
@@ -67,8 +80,9 @@ export class Results {
   readonly #ports: NextPorts
   readonly #invalidations: Invalidations
   /**
-   * For each tag, when a result with it was last found to be outdated while renders were using it. Each further map is for
-   * results that may be made of one in the map before. Without an end, renders that keep overlapping would never be stored.
+   * One map per nesting depth, from a tag to the last time at which running renders were found to use an outdated
+   * result with that tag. Map n + 1 covers results that may have been rendered from a result in map n. The depth is
+   * limited, because continuously overlapping renders would otherwise never be stored.
    */
   readonly #outdatedMs = Array.from({ length: NESTING_MAX }, () => new Recent<number>())
   /** The calls of `checkShared` and `checkKept` that are under way. */
@@ -83,7 +97,10 @@ export class Results {
     this.#invalidations = new Invalidations(ports, this.notices)
   }
 
-  /** @param furtherTags are checked besides the tags of the result */
+  /**
+   * Reads a result and checks its freshness. Falls back to a local copy if the cluster fails.
+   * @param furtherTags tags to check in addition to the result's own tags
+   */
   async read<T>(key: string, furtherTags: readonly string[]): Promise<Hit<T> | undefined> {
     const hit = await this.attempt(async (cache) => {
       const askedMs = this.#ports.clock.monotonicMs()
@@ -99,12 +116,16 @@ export class Results {
     if (hit !== undefined) return hit
     const copy = this.copies.find<T>(key, furtherTags)
     if (copy === undefined) return undefined
-    // Another process may have invalidated it, and the cluster may be back when a render that has used it ends.
+    // Prevent all running renders from being stored. Another process may have invalidated the copy, and the cluster may
+    // be available again by the time a render that used the copy ends.
     this.#mark(0, [EVERY_RESULT])
     return { ...copy, start: undefined, isStale: true }
   }
 
-  /** Writes a start record. The render has to wait for it. */
+  /**
+   * Writes a start record, against which later invalidations are detected. The render must not begin before this
+   * resolves.
+   */
   begin(): Promise<Start | undefined> {
     return this.attempt(async (cache) => {
       const key = await writeRecord(cache, this.#ports.random, RENDER_MS_MAX)
@@ -112,7 +133,9 @@ export class Results {
     })
   }
 
-  /** Gives a finished render a new start record, unless one of its tags was invalidated since the old one. */
+  /**
+   * Returns a new start record for a finished render, or undefined if any of its tags was invalidated since `start`.
+   */
   async renew(start: Start, tags: readonly string[]): Promise<Start | undefined> {
     const renewed = await this.begin()
     if (renewed === undefined || (await this.#freshnessIfKnown(start, tags)) !== 'fresh') return undefined
@@ -120,9 +143,9 @@ export class Results {
   }
 
   /**
-   * Returns whether the result was stored.
-   * @param lifeSeconds undefined: as long as possible
-   * @param softTags those of the render, unless they are among the tags of the result
+   * Stores a result unless it may be outdated, and returns whether it was stored.
+   * @param lifeSeconds the time to live, or undefined for the maximum
+   * @param softTags the soft tags of the render, unless the result's tags already include them
    */
   async write<T>(
     key: string,
@@ -142,23 +165,28 @@ export class Results {
       ])
       if (record === undefined) return false
       await cache.set(key, { ...result, start: start.key, id: this.#ports.random.uint32() }, { ttl })
-      // Only now, or each request for a page that is too large would leave a record for as long as the page may live.
+      // Extend the start record's life only after the write has succeeded. Otherwise every request for a page that is
+      // too large to store would leave a record behind for the page's whole lifetime.
       await Promise.all([
         cache.expire(start.key, ttl + REPLACED_MS),
         replaced !== undefined && replaced.start !== start.key && cache.expire(replaced.start, REPLACED_MS),
       ])
       return true
     })
-    // If each renewal is too large or loses its record to eviction, the stale result would be served until it expires.
+    // Remove the old result if the new result was not stored. Otherwise the stale result would be served until it
+    // expires, if every refresh is too large or has its start record evicted.
     if (isStored !== true) await this.remove(key)
     return isStored === true
   }
 
   /**
-   * For a result that Next.js also hands to renders that began after its own. If it was invalidated meanwhile, their start
-   * records may be newer than the invalidation. So the renders under way that have one of its tags are not stored.
-   * Call it as soon as the result is complete, for renders that have it already, and again when no more can get it.
-   * @param start undefined if it has none: then it counts as invalidated
+   * Checks a result that Next.js shares with renders that began later than the result's own render. If the result was
+   * invalidated meanwhile, the start records of those renders may be too new to detect that. In that case, running
+   * renders with any of the result's tags are prevented from being stored.
+   *
+   * Call this method as soon as the result is complete, for the renders that already have it, and again once no further
+   * render can get it.
+   * @param start the result's start record. A result without a start record counts as invalidated.
    */
   async checkShared(
     start: Start | undefined,
@@ -174,7 +202,10 @@ export class Results {
     )
   }
 
-  /** The same for data that a request has kept and uses again. */
+  /**
+   * Checks data that a request reuses without reading it again. If the data is outdated, running renders with any of
+   * the tags are prevented from being stored.
+   */
   async checkKept(start: Start | undefined, tags: readonly string[]): Promise<void> {
     if (tags.length === 0) return
     await this.#check(
@@ -184,7 +215,7 @@ export class Results {
     )
   }
 
-  /** Returns whether the result is gone. */
+  /** Deletes a result. Returns false if the cluster did not confirm the deletion. */
   async remove(key: string): Promise<boolean> {
     return (await this.attempt((cache) => cache.delete(key))) !== undefined
   }
@@ -195,7 +226,7 @@ export class Results {
     return inSharedContext(() => this.#invalidations.add(names, durations), undefined)
   }
 
-  /** Tells the operator that something is not cached, though not for each request. */
+  /** Warns the operator that caching has failed, at most once per `WARNING_PAUSE_MS`. */
   report(error: unknown): void {
     const nowMs = this.#ports.clock.monotonicMs()
     if (nowMs < this.#quietUntilMs) return
@@ -206,7 +237,10 @@ export class Results {
     )
   }
 
-  /** What the invalidations since a start record make of these tags. For a task of `attempt`. */
+  /**
+   * Returns the freshness of a result with these tags, given the invalidations since its start record was written. Call
+   * this method inside `attempt`, which handles failures.
+   */
   async freshness(cache: Cache, startKey: string, tags: readonly string[]): Promise<Freshness> {
     const names = [...new Set([EVERY_RESULT, ...tags.flatMap(spellingsOf)])]
     const portions: string[][] = []
@@ -218,12 +252,16 @@ export class Results {
     }
     const unconfirmed = this.#invalidations.freshness(names)
     if (unconfirmed === 'gone') return 'gone'
-    // One read with `allowStale` would tell both, but a node that is cut off may answer it.
+    // Read without `allowStale` first. A single read with `allowStale` could distinguish fresh from stale, but a node
+    // that is cut off from the cluster may answer such a read.
     if (await isShown(false)) return unconfirmed
     return (await isShown(true)) ? 'stale' : 'gone'
   }
 
-  /** Leaves the context of the request, where Next.js would take the client's use of the clock for dynamic data. */
+  /**
+   * Runs a task against the cluster, and returns undefined if it fails. The task runs outside the request's async
+   * context, where Next.js would treat the client's clock reads as dynamic data.
+   */
   attempt<R>(task: (cache: Cache) => Promise<R>): Promise<R | undefined> {
     return inSharedContext(async ({ clock }) => {
       if (clock.monotonicMs() < this.#pausedUntilMs) return undefined
@@ -238,7 +276,7 @@ export class Results {
     }, this.#ports)
   }
 
-  /** Writes wait for it. */
+  /** Registers a running check. `write` waits for all registered checks. */
   #check<R>(check: Promise<R>): Promise<R> {
     this.#checks.add(check)
     return check.finally(() => this.#checks.delete(check))
@@ -248,21 +286,25 @@ export class Results {
     for (const tag of tags) this.#outdatedMs[depth]?.set(tag, this.#ports.clock.monotonicMs())
   }
 
-  /** The lowest depth at which one of the tags was marked while a render with this start record was under way, or -1. */
+  /** Returns the lowest nesting depth at which any of the tags was marked as outdated since the render began, or -1. */
   #markedDepth(start: Start, tags: readonly string[]): number {
     return this.#outdatedMs.findIndex((marks) =>
       [EVERY_RESULT, ...tags].some((tag) => (marks.get(tag) ?? -1) >= start.knownMs),
     )
   }
 
-  /** The tags that may have been invalidated. Soft tags are told apart, because all pages share some of them. */
+  /**
+   * Returns the tags that may have been invalidated since `start`. Soft tags are checked individually, because some
+   * soft tags are common to all pages.
+   */
   async #outdatedAmong(
     start: Start | undefined,
     tags: readonly string[],
     softTags: readonly string[],
   ): Promise<readonly string[]> {
     if ((await this.#freshnessIfKnown(start, [...tags, ...softTags])) === 'fresh') return []
-    // A full region can evict the record of each slow call. That must not stop all other renders from being stored.
+    // If the start record is missing, report only the result's own tags. A full region can evict the record of every
+    // slow call, and that must not prevent all other renders from being stored.
     const record = start && (await this.attempt((cache) => cache.get(start.key, { read: 'primary' })))
     if (record === undefined) return tags
     const groups = [tags, ...[EVERY_RESULT, ...softTags].map((tag) => [tag])]
@@ -275,7 +317,7 @@ export class Results {
   }
 }
 
-/** Writes a start record, and returns its key. */
+/** Writes a start record, an empty entry against which later invalidations are detected, and returns its key. */
 export async function writeRecord(cache: Cache, random: Random, ttl: number): Promise<string> {
   const id = Array.from({ length: 3 }, () => random.uint32().toString(36))
   const key = `next:{start}:${id.join('-')}`

@@ -1,8 +1,10 @@
 /**
- * The handler of `'use cache'`: one of `cacheHandlers`. The keys of Next.js contain the build and the arguments of the call.
+ * The cache handler for `'use cache'`, for the Next.js option `cacheHandlers`. The keys that Next.js passes already
+ * contain the build and the arguments of the call.
  *
- * Nothing links a `set` to the `get` before it but the key and the time at which the render began. So the process remembers
- * one start record for each key, and uses it only for a render that began later.
+ * A `set` can be matched to the preceding `get` only by the key and by the time at which the render began. The process
+ * therefore remembers one start record (see results.ts) per key, and uses that record only for a render that began
+ * after it was written.
  */
 
 import type { Durations } from './invalidations.ts'
@@ -16,7 +18,7 @@ export interface UseCacheEntry {
   tags: string[]
   /** When the render began, in milliseconds since the Unix epoch. */
   timestamp: number
-  /** Seconds, as `revalidate` and `expire`. */
+  /** The `stale` period of the entry's cache profile. Like `revalidate` and `expire`, it is given in seconds. */
   stale: number
   revalidate: number
   expire: number
@@ -32,18 +34,26 @@ export interface UseCacheHandler {
 
 type Value = Omit<UseCacheEntry, 'value' | 'tags'> & { readonly bytes: Uint8Array }
 
-/** What the last read of a key has prepared for a render. */
+/** The state that the last `get` of a key has left for the `set` that may follow. */
 interface Prepared {
-  /** Undefined if it could not be written. */
+  /** The start record for the render, or undefined if the record could not be written. */
   readonly start: Start | undefined
-  /** The record was written for a render that has not ended. Later misses leave it, or no slow render would be stored. */
+  /**
+   * Whether the start record was written for a render that is still running. Later misses do not replace such a record,
+   * because a slow render could then never be stored.
+   */
   readonly isUnused: boolean
   readonly softTags: readonly string[]
-  /** When the first render since that read ended. One that begins later has had no read, as for the key of root params. */
+  /**
+   * The time at which the first render after the `get` ended. A render that begins later had no `get` of its own, as
+   * happens with the key for root params.
+   */
   readonly usedMs?: number
 }
 
-/** The least that a read counts for. Soft tags hold the path of the request, so they may take more. */
+/**
+ * The minimum size charged for a remembered read. A read may be larger, because its soft tags contain the request path.
+ */
 const PREPARED_BYTES = 2048
 
 export function createUseCacheHandler(results: Results, { clock, timeOriginMs }: NextPorts): UseCacheHandler {
@@ -56,7 +66,7 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
     prepared.set(key, { ...known, setMs: clock.monotonicMs(), bytes: Math.max(PREPARED_BYTES, tagBytes) })
   }
 
-  /** Whether the reads since then have pushed out all earlier ones. */
+  /** Returns whether all reads from before `atMs` have been evicted from `prepared`. */
   function hasForgotten(atMs: number): boolean {
     const [oldest] = prepared.values()
     return prepared.hasOverflowed && oldest !== undefined && oldest.setMs >= atMs
@@ -65,7 +75,8 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
   async function prepareRender(key: string, hit: Hit<Value> | undefined, softTags: string[]): Promise<void> {
     const { start, isUnused = false } = prepared.get(key) ?? {}
     if (hit?.isStale === false && hit.start?.key !== start?.key) {
-      // Next.js may still find the entry too old.
+      // Remember the start record even for a fresh hit, because Next.js may consider the entry too old and render it
+      // again.
       remember(key, { start: hit.start, isUnused: false, softTags })
       return
     }
@@ -81,22 +92,25 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
     results.copies.keep(key, rendered, beganMs)
     const known = prepared.get(key)
     if (known === undefined) {
-      // Others may have joined a render whose read was forgotten.
+      // If the render's read was evicted, treat the result as invalidated, because other requests may share this
+      // result.
       if (hasForgotten(beganMs)) await results.checkShared(undefined, rendered.tags, [])
       return
     }
     const { softTags, usedMs } = known
-    // Nobody has joined such a render: Next.js does not read a key while it shares a call for it.
+    // Discard a render that began before the start record was known. No other request can share that render, because
+    // Next.js does not read a key while it shares a running call for the key.
     if (known.start !== undefined && known.start.knownMs > beganMs) return
     if (usedMs !== undefined && beganMs > usedMs) return
     remember(key, { ...known, isUnused: false, usedMs: usedMs ?? clock.monotonicMs() })
-    // The record of a hit may be known for long. What was outdated before the render began is no part of it.
+    // Use the start of the render as `knownMs`. The record of a hit may be much older, and results found outdated
+    // before the render began cannot have gone into this render.
     const start = known.start && { key: known.start.key, knownMs: beganMs }
     await Promise.all([
       start !== undefined && results.write(key, start, rendered, rendered.value.expire, softTags),
       results.checkShared(start, rendered.tags, softTags),
     ])
-    // Other requests can join the call until `set` resolves.
+    // Check again after the write, because other requests can join the call until `set` resolves.
     await results.checkShared(start, rendered.tags, softTags)
   }
 
@@ -110,7 +124,8 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
       const { bytes, ...times } = hit.value
       const entry = { ...times, tags: [...hit.tags], value: streamOf(bytes) }
       if (!hit.isStale) return entry
-      // Renders that have joined this read inherit the tags and `revalidate`, so that must be valid for a page.
+      // Backdate the stale entry so that Next.js refreshes it. Renders that share this read inherit its tags and
+      // `revalidate`, so `revalidate` must remain a valid value for a page.
       return {
         ...entry,
         tags: [...hit.tags, MADE_OF_STALE],
@@ -126,7 +141,7 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
       if (writes.get(key) === written) writes.delete(key)
     },
     refreshTags: async () => {},
-    // Tells Next.js that `get` checks the soft tags.
+    // Returning Infinity signals to Next.js that `get` checks the soft tags itself.
     getExpiration: async () => Infinity,
     updateTags: (tags, durations) => results.invalidate(tags, durations),
   }
@@ -136,7 +151,7 @@ function keyOf(nextKey: string): string {
   return `next:use-cache:${digest(nextKey)}`
 }
 
-/** Returns undefined if the render failed, which Next.js reports itself. */
+/** Collects the output of a render. Returns undefined if the render failed, which Next.js reports itself. */
 async function read(
   pendingEntry: Promise<UseCacheEntry>,
 ): Promise<{ value: Value; tags: string[] } | undefined> {
@@ -153,7 +168,7 @@ async function read(
 function streamOf(bytes: Uint8Array): ReadableStream<Uint8Array> {
   return new ReadableStream({
     start(controller) {
-      // A copy: a byte stream further on detaches the buffer, which other values may share.
+      // Enqueue a copy, because a downstream byte stream detaches the buffer, which other values may share.
       controller.enqueue(new Uint8Array(bytes))
       controller.close()
     },
