@@ -1,6 +1,7 @@
 /**
- * `ringcache/postgres`: a table of PostgreSQL as the store of a region (docs/reference/stores.md), and invalidations that
- * commit with a transaction (docs/reference/invalidator.md). Needs the package `pg`.
+ * `ringcache/postgres` uses a PostgreSQL table as the backing store of a region (docs/reference/stores.md), and
+ * provides invalidations that commit together with a transaction (docs/reference/invalidator.md). It needs the package
+ * `pg`.
  */
 
 import { type DataStore, StoreRefusal, type StoreRow } from '../client/stores/data-store.ts'
@@ -34,34 +35,42 @@ export {
 } from './postgres/invalidator/triggers.ts'
 export type { PostgresPool }
 
-/** Give either `url` or `pool`. */
+/** The options of `postgresStore`. Pass either `url` or `pool`. */
 export interface PostgresStoreOptions {
-  /** Such as `postgres://user:password@host:5432/database`. The store opens up to 10 connections. */
+  /**
+   * The connection URL, such as `postgres://user:password@host:5432/database`. The store opens up to 10 connections.
+   */
   readonly url?: string | undefined
-  /** A `pg.Pool` of the application. The store uses at most half of it, and never closes it. */
+  /**
+   * The application's own `pg.Pool`. The store uses at most half of the pool's connections, and never closes the pool.
+   */
   readonly pool?: PostgresPool | undefined
-  /** `table` or `schema.table`, without quotes. Case matters. */
+  /** The case-sensitive table name, as `table` or `schema.table`, without quotes. */
   readonly table: string
   /**
-   * The key column or columns of an existing table, whose other columns are the members of a value. Without it, the store
-   * creates a table of keys and values.
+   * The key column or columns of an existing table, whose other columns become the properties of a value. Without this
+   * option, the store creates its own table of keys and values.
    */
   readonly key?: string | readonly string[] | undefined
-  /** With `key`: what a key looks like, such as `'user:{tenant}:{id}'`. Default: the key columns, joined by `:`. */
+  /**
+   * The pattern that builds a cache key from the `key` columns, such as `'user:{tenant}:{id}'`. Default: the key
+   * columns, joined by `:`.
+   */
   readonly keyPattern?: string | undefined
-  /** With `key`: the only columns that are loaded and written. Default: all but the key columns. */
+  /** The columns to load and write. This option requires `key`. Default: all columns except the key columns. */
   readonly columns?: readonly string[] | undefined
 }
 
 export interface PostgresStore<V> extends Required<DataStore<V>> {
-  /** Closes the connections that the store opened. Idle ones do not keep the process alive. */
+  /** Closes the connections that the store opened. Idle connections do not keep the process alive. */
   close(): Promise<void>
 }
 
 /**
- * Creates a store over a table of PostgreSQL 12 or later. It connects at its first call. Calls throw `StoreRefusal` for
- * rejected data, CONFIGURATION for a missing driver, table, column or privilege or a wrong password, and otherwise
- * STORAGE_FAILED.
+ * Creates a store backed by a table in PostgreSQL 12 or later. The store connects on its first call.
+ *
+ * Calls throw `StoreRefusal` for rejected data. They throw CONFIGURATION for a wrong password or a missing driver,
+ * table, column or privilege, and STORAGE_FAILED for any other failure.
  * @throws CacheError INVALID_ARGUMENT
  */
 export function postgresStore<V = unknown>(options: PostgresStoreOptions): PostgresStore<V> {
@@ -93,12 +102,12 @@ export function postgresStore<V = unknown>(options: PostgresStoreOptions): Postg
 
 type Open<V> = (query: Query, before: Table<V> | undefined) => Promise<Table<V>>
 
-/** What the store has found out since its last failure. */
+/** The table definition and set-up state that the store caches until its next failure. */
 interface Known<V> {
   readonly table: Table<V>
   isWritable?: boolean
   begin?: Begin
-  /** Whether a load has met a session in which it needs a transaction. */
+  /** Whether a load has met non-default session settings, so that all further loads must run in a transaction. */
   isUnusual?: boolean
 }
 
@@ -107,9 +116,14 @@ class Store<V> implements PostgresStore<V>, TableStore<V> {
   readonly #connections: Connections
   readonly #open: Open<V>
   readonly #stamps: Stamps
-  /** Each call sets up for itself until one has succeeded, so none depends on the signal of another. */
+  /**
+   * The result of the set-up. Until a set-up has succeeded, each call runs its own, so that aborting one call cannot
+   * fail another call.
+   */
   #known: Known<V> | undefined
-  /** It outlasts a failure, after which the table is described again. */
+  /**
+   * The most recent table definition. Unlike `#known`, it survives a failure, after which the definition is read again.
+   */
   #last: Table<V> | undefined
 
   constructor(place: string, connections: Connections, isExisting: boolean, open: Open<V>) {
@@ -155,7 +169,7 @@ class Store<V> implements PostgresStore<V>, TableStore<V> {
     return this.#call('write', signal, work).catch((error: unknown) => {
       if (!(error instanceof CacheError) || error instanceof StoreRollback || error.code !== 'CONFIGURATION')
         throw error
-      // Such a mistake shows before the commit.
+      // Report the write as rolled back, because a configuration error always occurs before the commit.
       throw new StoreRollback(error.code, error.message, 'table', error.cause)
     })
   }
@@ -170,7 +184,10 @@ class Store<V> implements PostgresStore<V>, TableStore<V> {
     return this.#connections.close()
   }
 
-  /** A reader creates no side tables, so it needs no privilege but SELECT. */
+  /**
+   * Runs `work` on a connection, setting up the table first if necessary. Only write access creates the auxiliary
+   * tables, so a reader needs only the SELECT privilege.
+   */
   async #call<T>(
     access: 'read' | 'write',
     signal: AbortSignal,
@@ -194,7 +211,7 @@ class Store<V> implements PostgresStore<V>, TableStore<V> {
       const isOfRows =
         error instanceof StoreRefusal || (error instanceof StoreRollback && error.of !== 'table')
       if (code !== 'ABORTED' && !isOfRows) this.#known = undefined
-      // The table may have been changed since its definition was read.
+      // Retry once, because the table may have been altered since its definition was read.
       if (
         !isRepeated &&
         (error instanceof TableChanged || (wasKnown && code === 'CONFIGURATION' && !isOfRows))

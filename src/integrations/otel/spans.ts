@@ -1,10 +1,10 @@
 /**
- * Makes spans of what clients publish on their diagnostics channels.
+ * Creates spans from the messages that clients publish on their diagnostics channels.
  *
- * - A span holds no key unless asked for, and never a value. Messages of errors may quote both, so a failed span has only the
- *   code or class of its error.
- * - The span of a node has the length that the node measured, and ends when its answer arrived. So it needs no common clock
- *   (docs/internals/decisions).
+ * - A span contains the key only with `recordKeys`, and never contains a value. Error messages may quote both, so a
+ *   failed span records only the code or class of its error.
+ * - The span for a node's work has the duration that the node measured, and ends when the node's response arrived.
+ *   Client and node therefore need no common clock (docs/internals/decisions).
  */
 
 import type * as Otel from '@opentelemetry/api'
@@ -18,7 +18,7 @@ import {
 } from '../../adapters/system/diagnostics-channels.ts'
 import type { NodePart, SendMessage, WorkMessage } from '../../observability/call-observer.ts'
 
-/** A call of many keys may send thousands of operations. */
+/** The maximum number of child spans for node work per call. A call with many keys may send thousands of operations. */
 const NODE_SPANS_MAX = 32
 const OPEN = Symbol('ringcache span')
 /** Reads that resolve to `undefined` or `false` if there is no entry. */
@@ -26,14 +26,20 @@ const READS: ReadonlySet<unknown> = new Set(['get', 'getEntry', 'getAndTouch', '
 
 interface Open {
   readonly span: Otel.Span
-  /** With `span` as the active one. */
+  /** The context in which `span` is the active span. */
   context: Otel.Context
-  /** Added to the monotonic clock, it gives the time of day. Nested spans share it: the wall clock has only milliseconds. */
+  /**
+   * The offset that converts monotonic time to wall-clock time. Nested spans share one offset, because the wall clock
+   * has only millisecond resolution.
+   */
   readonly originMs: number
   readonly startMs: number
   readonly outer: Open | undefined
   nodeSpans: number
-  /** Whether the store has answered a load for it. A refresh in the background ends after its call. */
+  /**
+   * Whether a load from the backing store ended during this call, which makes the call a miss. A background refresh
+   * does not count, because it ends after the call.
+   */
   hasLoaded: boolean
 }
 
@@ -70,10 +76,10 @@ export class Spans {
       name: `store.${method} ${region}`,
       kind: INTERNAL,
       attributes: { 'ringcache.key_count': keyCount },
-      // Its context is that of whatever started the timer.
+      // A flush starts a new trace, because its active context belongs to whichever call happened to start the timer.
       isRoot: method === 'flush',
     }))
-    // Channels do not know the types of their messages.
+    // The cast is needed because diagnostics channels are untyped.
     const sends = (message: unknown): void => this.#sends(message as SendMessage)
     sendChannel.subscribe(sends)
     this.#stops.push(() => sendChannel.unsubscribe(sends))
@@ -111,7 +117,7 @@ export class Spans {
       nodeSpans: 0,
       hasLoaded: false,
     }
-    // Also if the span is not sampled: its children follow that decision.
+    // Make the span active even if it is not sampled, so that its children follow that sampling decision.
     open.context = trace.setSpan(parent, span).setValue(OPEN, open)
     this.#open.set(message, open)
     const inner = message.around
@@ -142,7 +148,8 @@ export class Spans {
   #node({ context, originMs, startMs }: Open, part: NodePart): void {
     const { node, address, isWrite, workMs, refusal } = part
     const endMs = originMs + systemClock.monotonicMs()
-    // After a stall, the node knows only an upper bound of the wait.
+    // Clamp the queue time to fit within the call, because after a stall the node knows only an upper bound of the
+    // wait.
     const queueMs = Math.max(0, Math.min(part.queueMs, endMs - startMs - workMs))
     const attributes = {
       'ringcache.node': node,
@@ -166,7 +173,9 @@ function openIn(context: Otel.Context): Open | undefined {
   return context.getValue(OPEN) as Open | undefined
 }
 
-/** `_OTHER` is the name of the semantic conventions for an error without a type. */
+/**
+ * Returns the value for the attribute `error.type`. The semantic conventions use `_OTHER` for an error without a type.
+ */
 function typeOf(error: unknown): string {
   if (!(error instanceof Error)) return '_OTHER'
   return error.name === 'CacheError' && 'code' in error ? String(error.code) : error.name

@@ -7,20 +7,23 @@ import type { Query } from './connections.ts'
 
 export interface Column {
   readonly name: string
-  /** From 1. It stays when the column is renamed, and no later column gets it. */
+  /** The column's `attnum`, starting at 1. The number survives a rename, and is never reused for a later column. */
   readonly number: number
-  /** As in SQL, with its schema unless it is built in. It has no length or precision: assignment to the column applies those. */
+  /**
+   * The SQL name of the type, qualified by its schema unless the type is built in. Length and precision are omitted,
+   * because assignment to the column applies them.
+   */
   readonly type: string
-  /** Such as `character varying(20)`. For a domain, its underlying type. */
+  /** The type with its modifiers, such as `character varying(20)`. A domain is resolved to its underlying type. */
   readonly baseType: string
-  /** Whether only the database sets it. */
+  /** Whether the column is generated, so that only the database can set it. */
   readonly isGenerated: boolean
-  /** Null unless it is an enum. */
+  /** The labels of the column's enum type, or null if the type is not an enum. */
   readonly labels: readonly string[] | null
 }
 
 export interface Relation {
-  /** In decimal. It stays when the table is renamed. */
+  /** The table's OID as a decimal string. The OID survives a rename of the table. */
   readonly oid: string
   readonly schema: string
   readonly name: string
@@ -30,11 +33,11 @@ export interface Relation {
   readonly dropped: readonly number[]
   /** The numbers of the columns of each unique index that `ON CONFLICT` can use. */
   readonly uniques: readonly (readonly number[])[]
-  /** See `revisionOf`. */
+  /** A text that changes whenever a column of the table is altered (see `revisionOf`). */
   readonly revision: string
 }
 
-/** The columns are no longer those that were described. */
+/** Thrown when the table's columns have changed since its definition was read. */
 export class TableChanged extends CacheError {
   constructor(place: string) {
     super('STORAGE_FAILED', `the columns of ${place} keep changing; try again after the migration`)
@@ -42,25 +45,31 @@ export class TableChanged extends CacheError {
 }
 
 /**
- * Runs `sql`, which begins a write, and says whether row security applies to the table.
+ * Runs `sql`, which begins a write transaction, and reports whether row-level security applies to the table.
  * @throws TableChanged
  */
 export type Begin = (query: Query, sql: string) => Promise<{ readonly isSecured: boolean }>
 
-/** A way to keep values in a table. */
+/** Loads and writes values in one kind of table: the store's own key-value table, or an existing application table. */
 export interface Table<V> {
   readonly relation: Relation
-  /** Quoted names of the tables with the column `stamp`, and with the generations. */
+  /**
+   * `stamps` is the quoted name of the table with the column `stamp`, which orders the writes of a key. `generations`
+   * is the quoted name of the table of generation numbers.
+   */
   readonly stamps: string
   readonly generations: string
-  /** For a table of the application. */
+  /** The mapping between columns and value properties. It is set only for an existing application table. */
   readonly layout?: Layout
   faultOfKey?(key: string): string | undefined
-  /** @throws as `checkLoad` */
+  /** Loads the values of the keys. @throws the errors of `checkLoad` */
   load(query: Query, keys: readonly string[]): Promise<Map<string, V>>
-  /** Creates what only writers need. */
+  /** Creates the auxiliary tables that are needed only for writing. */
   prepareWrites(query: Query): Promise<void>
-  /** @param rows sorted by key, so that concurrent writes cannot deadlock */
+  /**
+   * Writes the rows.
+   * @param rows must be sorted by key, so that concurrent writes cannot deadlock
+   */
   write(
     query: Query,
     rows: readonly TableRow<V>[],
@@ -69,11 +78,13 @@ export interface Table<V> {
   ): Promise<void>
 }
 
-/** A stamp is below 2^128, which has 39 digits. */
+/** The SQL type of the stamps that order writes. A stamp is below 2^128, which has 39 digits. */
 export const STAMP_TYPE = 'numeric(39)'
 const NAME_BYTES_MAX = 63
 const BATCH_LENGTH_MAX = 8 * 1024 * 1024
-/** Any number that applications are unlikely to lock: "ringcach" in ASCII. */
+/**
+ * The id of the advisory lock for creating tables. It is "ringcach" in ASCII, which applications are unlikely to use.
+ */
 export const CREATION_LOCK = '8244241983206810472'
 
 const DESCRIBE = `
@@ -99,7 +110,10 @@ const DESCRIBE = `
       where i.indrelid = c.oid and i.indisunique and i.indimmediate and i.indisvalid and i.indpred is null))::text
   from pg_class c join pg_namespace n on n.oid = c.relnamespace where c.oid = to_regclass($1)`
 
-/** `format_type` leaves out a schema that this session searches, but the next session may not search it. */
+/**
+ * Returns SQL for a type's name, qualified by its schema unless the type is built in. `format_type` alone omits a
+ * schema on this session's search path, but the next session may have a different path.
+ */
 function typeName(oid: string, modifier: string): string {
   return `coalesce(
     (select format('%s.%I', typnamespace::regnamespace, typname) from pg_type
@@ -107,21 +121,28 @@ function typeName(oid: string, modifier: string): string {
     format_type(${oid}, ${modifier}))`
 }
 
-/** SQL for a text that changes whenever a column of the table with this OID does, since that rewrites its catalog row. */
+/**
+ * Returns an SQL expression whose value changes whenever a column of the table with this OID is altered. Altering a
+ * column rewrites its catalog row, which changes the row's `xmin`.
+ */
 export function revisionOf(oid: string): string {
   return `(select sum(xmin::text::bigint)::text from pg_attribute where attrelid = ${oid} and attnum > 0)`
 }
 
-/** @param table quoted */
+/**
+ * Reads a table's definition from the catalog. Returns undefined if the table does not exist.
+ * @param table the quoted table name
+ */
 export async function describe(query: Query, table: string): Promise<Relation | undefined> {
   const [row] = await query<[string]>(DESCRIBE, table)
   return row === undefined ? undefined : JSON.parse(row[0])
 }
 
 /**
- * Finds the table of a store. Once it is known, the `search_path` of another session does not lead to another table.
- * @param table quoted
- * @throws CacheError CONFIGURATION if it was renamed, and no other has taken its name
+ * Finds the store's table. Once the table is known, it is looked up by its qualified name, so that a session with a
+ * different `search_path` cannot select a different table.
+ * @param table the quoted table name
+ * @throws CacheError CONFIGURATION if the table was renamed and no other table has taken its name
  */
 export async function locate(
   query: Query,
@@ -141,21 +162,28 @@ export async function locate(
   throw misconfigured(place, `it was renamed to ${moved[0]}; rename it back, or correct the option \`table\``)
 }
 
-/** Needs no privilege if the table is there. @param table quoted */
+/**
+ * Creates the table unless it exists. No privilege is needed if the table exists.
+ * @param table the quoted table name
+ */
 export async function createIfMissing(query: Query, table: string, columns: string): Promise<void> {
   if ((await query('select where to_regclass($1) is not null', table)).length > 0) return
-  // `IF NOT EXISTS` alone fails when two sessions run it at once. Both statements are one transaction.
+  // Take an advisory lock, because `IF NOT EXISTS` alone fails when two sessions run it concurrently. Both statements
+  // run in one transaction.
   await query(
     `select pg_advisory_xact_lock(${CREATION_LOCK}); create table if not exists ${table} (${columns})`,
   )
 }
 
-/** The quoted name of the table or of one beside it. It is the same however the application names the table. */
+/**
+ * Returns the quoted, schema-qualified name of the table, or of its auxiliary table `side`. The result does not depend
+ * on how the application spells the table's name.
+ */
 export function nameOf({ schema, name }: Relation, side?: 'stamps' | 'generations'): string {
   return `${quoted(schema)}.${quoted(side === undefined ? name : sideTableName(name, side, NAME_BYTES_MAX))}`
 }
 
-/** Divides rows into batches of at most 8 Mi characters of JSON. A longer row stands alone. */
+/** Divides rows into batches of at most 8 Mi characters of JSON. A longer row gets a batch of its own. */
 export function* batchesOf<Row extends { readonly json: string | null }>(
   rows: Iterable<Row>,
 ): Generator<Row[]> {

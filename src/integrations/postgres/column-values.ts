@@ -1,4 +1,4 @@
-/** Members as values of columns. */
+/** Converts the properties of a cached value to column values, and compares them with loaded column values. */
 
 import { types } from 'node:util'
 import { formOf } from '../../client/codecs/value-form.ts'
@@ -15,24 +15,31 @@ export function isLocalTime({ baseType }: Column): boolean {
   return /^(date|timestamp(\(\d\))? without time zone)(\[\])?$/.test(baseType)
 }
 
-/** Also true of a type that is not known here, such as a composite one. */
+/**
+ * Returns whether the column may contain floating-point numbers. This is assumed for unknown types, such as composite
+ * types.
+ */
 export function mayHaveFloats({ baseType, labels }: Column): boolean {
   return labels === null && !WITHOUT_FLOATS.test(baseType)
 }
 
-/** Whether the type is not known here. Its text may then contain bytes or names, as that of a composite type or `regclass` does. */
+/**
+ * Returns whether this module does not know the column's type. The text form of such a type may contain binary data or
+ * object names, as with a composite type or `regclass`.
+ */
 export function hasUnknownType(column: Column): boolean {
   return mayHaveFloats(column) && !/^(real|double precision|point|circle)(\[\])?$/.test(column.baseType)
 }
 
 /**
- * Whether a member is what a load gave, after its way through the cache and the application.
- * @param isLocal whether its column ignores the offset of a time
+ * Returns whether a property still equals the loaded column value, allowing for the conversions that happen in the
+ * cache and the application.
+ * @param isLocal whether the column ignores the time zone offset of a time
  */
 export function isUnchanged(member: unknown, loaded: unknown, isLocal: boolean): boolean {
   if (member === loaded || Object.is(member, loaded)) return true
   if (types.isDate(loaded) && types.isDate(member)) return Object.is(member.getTime(), loaded.getTime())
-  // The serializer `json` makes text of a Date.
+  // Compare as text, because the `json` serializer turns a Date into a string.
   if (types.isDate(loaded) && typeof member === 'string')
     return (
       member === loaded.toJSON() ||
@@ -47,7 +54,7 @@ export function isUnchanged(member: unknown, loaded: unknown, isLocal: boolean):
     )
   if (!isRow(member) || !isRow(loaded)) return false
   const members = membersOf(member)
-  // Instances may have private state.
+  // Treat class instances without visible properties as changed, because they may have private state.
   if (members.length === 0 && (formOf(member) !== 'record' || formOf(loaded) !== 'record')) return false
   return (
     members.length === membersOf(loaded).length &&
@@ -55,14 +62,17 @@ export function isUnchanged(member: unknown, loaded: unknown, isLocal: boolean):
   )
 }
 
-/** Whether the driver would read the column as an object that PostgreSQL does not take back. */
+/**
+ * Returns whether the column must be read as text, because the driver would parse it into an object that PostgreSQL
+ * does not accept as input.
+ */
 export function isReadAsText({ baseType }: Column): boolean {
   return /^(interval|point|circle)\b/.test(baseType)
 }
 
 /**
- * The JSON from which `json_to_recordset` makes the value of the column.
- * @throws for a value that would lose its content
+ * Encodes a value as the JSON that `json_to_recordset` converts to the column's type.
+ * @throws if JSON cannot represent the value's content
  */
 export function cellOf({ baseType }: Column, value: unknown): string {
   if (/^jsonb?(\[\])?$/.test(baseType)) return JSON.stringify(value, withContent)
@@ -79,12 +89,15 @@ function literalOf(value: unknown): unknown {
 
 function bytesOf(value: unknown): Buffer | undefined {
   if (types.isUint8Array(value)) return Buffer.from(value.buffer, value.byteOffset, value.length)
-  // What the serializer `json` makes of a Buffer.
+  // Also accept `{ type: 'Buffer', data }`, which the `json` serializer produces from a Buffer.
   const { type, data } = Object(value)
   return type === 'Buffer' && Array.isArray(data) ? Buffer.from(data) : undefined
 }
 
-/** `JSON.stringify` would write a Map as `{}`, and a function as nothing. */
+/**
+ * A replacer for `JSON.stringify` that throws instead of losing data. By default a Map becomes `{}`, and a function is
+ * omitted.
+ */
 function withContent(_name: string, part: unknown): unknown {
   const form = typeof part === 'object' && part !== null ? formOf(part) : typeof part
   if (/^(map|set|regExp|error|arrayBuffer|dataView|function|symbol)$/.test(form))

@@ -1,13 +1,14 @@
 /**
- * Lends a connection of a pool to one call, and turns the driver's errors into ours.
+ * Lends a pooled connection to one call at a time, and converts the driver's errors to ringcache errors.
  *
- * A store has a bounded number of statements on the server: one that its caller has given up is cancelled, and counts
- * until it has ended.
+ * A store runs a bounded number of statements on the server. A statement that its caller has abandoned is cancelled,
+ * and counts towards the limit until it has ended.
  *
- * Nothing outlives a transaction on the server: there are no named statements, settings or locks of a session. So
- * PgBouncer may stand in between, in transaction mode.
+ * No server-side state outlives a transaction: there are no named statements, session settings or session locks. The
+ * store therefore works through PgBouncer in transaction mode.
  *
- * A connection that has proved read-only is closed, so that the next one can reach the new primary after a failover.
+ * A connection that turns out to be read-only is closed, so that the next connection can reach the new primary after a
+ * failover.
  */
 
 import { cancel } from '../../adapters/postgres/cancel.ts'
@@ -24,7 +25,7 @@ import {
   unlessAborted,
 } from '../stores/store-calls.ts'
 
-/** What the store uses of a `Pool` of the package `pg`. */
+/** The part of `Pool` from the package `pg` that the store uses. */
 export interface PostgresPool {
   connect(): Promise<{
     query(config: { text: string; values: unknown[]; rowMode: 'array' }): Promise<{ rows: unknown[] }>
@@ -34,7 +35,10 @@ export interface PostgresPool {
   }>
 }
 
-/** Runs a statement. `Row` is the tuple of its columns. Without values there may be several, and the last that has rows gives them. */
+/**
+ * Runs a statement and returns its rows, each as a tuple of type `Row`. Without `values`, the text may contain several
+ * statements, and the last non-empty result is returned.
+ */
 export type Query = <Row = unknown[]>(text: string, ...values: unknown[]) => Promise<Row[]>
 
 const CONNECTIONS_MAX = 10
@@ -42,7 +46,7 @@ const CONNECT_TIMEOUT_MS = 10_000
 const QUERY_TIMEOUT_MS = 30_000
 
 const CHECK_PASSWORD = 'check the user and the password'
-/** By SQLSTATE, or by the code of an error of Node.js. */
+/** Advice for the operator, indexed by SQLSTATE or by Node.js error code. */
 const ADVICE: Readonly<Record<string, string>> = {
   '28000': CHECK_PASSWORD,
   '28P01': CHECK_PASSWORD,
@@ -56,17 +60,21 @@ const ADVICE: Readonly<Record<string, string>> = {
 }
 export const READ_ONLY_ADVICE =
   'the session is read-only, so the next attempt uses another; if this lasts, connect to the primary and check default_transaction_read_only'
-/** The driver and PgBouncer report these without a SQLSTATE of their own. */
+/** Matches the authentication errors that the driver and PgBouncer report without a specific SQLSTATE. */
 const NOT_AUTHENTICATED = /^SASL|authentication failed/
 
-/** @param user names the function in the error. @throws CacheError INVALID_ARGUMENT */
+/**
+ * Returns the URL or the pool from the options, which must contain exactly one of the two.
+ * @param user the name of the calling function, for the error message
+ * @throws CacheError INVALID_ARGUMENT
+ */
 export function sourceOf(
   user: string,
   options: { readonly url?: string | undefined; readonly pool?: PostgresPool | undefined } | undefined,
 ): string | PostgresPool {
   const { url, pool } = options ?? {}
   if (pool === undefined && typeof url === 'string' && url !== '') return url
-  // A single pg.Client has `connect`, too.
+  // A single pg.Client also has `connect`, so exclude it by its `connection` property.
   if (url === undefined && typeof pool?.connect === 'function' && !('connection' in pool)) return pool
   throw invalidArgument(
     `${user} needs either url (postgres://user:password@host/database) or pool (a pg.Pool)`,
@@ -82,19 +90,20 @@ export class Connections {
   #closed: Promise<void> | undefined
 
   /**
-   * @param source a URL, or the pool of the application
-   * @param advice by SQLSTATE, where it differs from that for a store
+   * @param source a connection URL, or the application's pool
+   * @param advice error advice by SQLSTATE, which overrides the defaults in `ADVICE`
    */
   constructor(place: string, source: string | PostgresPool, advice: Readonly<Record<string, string>> = {}) {
     this.#advice = advice
     this.#place = place
     this.#source = source
-    // Half of its pool is left to the application, whatever the store waits for.
+    // Use at most half of the application's pool, so that the application gets connections even if the store is
+    // blocked.
     const half = Math.ceil(Object(Object(source).options).max / 2)
     this.#slots = new Slots(half > 0 ? Math.min(half, CONNECTIONS_MAX) : CONNECTIONS_MAX)
   }
 
-  /** When the signal fires, the statement is cancelled. It may still take effect. */
+  /** Runs `work` on a pooled connection. An abort cancels the running statement, which may still take effect. */
   async use<T>(signal: AbortSignal, work: (query: Query) => Promise<T>): Promise<T> {
     throwIfAborted(signal)
     if (this.#closed !== undefined) throw storeClosed(this.#place)
@@ -108,7 +117,10 @@ export class Connections {
     }
   }
 
-  /** As `use`, with a time limit. @throws CacheError STORAGE_FAILED after it, CLOSED once `closed` has fired */
+  /**
+   * Runs `work` on a pooled connection, with a time limit.
+   * @throws CacheError STORAGE_FAILED after `limitMs`, or CLOSED once `closed` has aborted
+   */
   async useWithin<T>(limitMs: number, closed: AbortSignal, work: (query: Query) => Promise<T>): Promise<T> {
     const limit = new AbortController()
     const abort = (): void => limit.abort()
@@ -126,7 +138,7 @@ export class Connections {
     }
   }
 
-  /** Waits for running calls. The pool of the application stays open. */
+  /** Closes the store's own pool after running calls have ended. A pool that the application passed in stays open. */
   close(): Promise<void> {
     this.#closed ??= this.#own?.then((pool) => pool.end(), ignore) ?? Promise.resolve()
     return this.#closed
@@ -134,7 +146,7 @@ export class Connections {
 
   async #lend<T>(signal: AbortSignal, work: (query: Query) => Promise<T>): Promise<T> {
     const client = await (await this.#pool()).connect()
-    /** Until the server has answered it. */
+    /** The statement in flight, which stays set until the server has answered. */
     let statement: Promise<{ rows: unknown[] }> | undefined
     let isUsed = false
     let isWritable = true
@@ -145,7 +157,7 @@ export class Connections {
       try {
         const rows = [await statement].flat().findLast((result) => result.rows.length > 0)?.rows ?? []
         statement = undefined
-        // The caller knows the columns of its statement.
+        // The cast trusts the caller, which knows the columns of its statement.
         return rows as Row[]
       } catch (error) {
         if (serverErrorOf(error) !== undefined) statement = undefined
@@ -153,7 +165,8 @@ export class Connections {
         throw error
       }
     }
-    // Without a listener, a lost connection would end the process. The statement fails, too.
+    // Ignore the `error` event, which would end the process without a listener. A lost connection also fails the
+    // statement.
     client.on('error', ignore)
     let isSound = true
     try {
@@ -189,7 +202,10 @@ export class Connections {
     return this.#own
   }
 
-  /** No message has the URL, which may hold a password. Those of the driver name the host. */
+  /**
+   * Converts a driver error to a ringcache error with advice. No message includes the URL, which may contain a
+   * password. The driver's messages name the host.
+   */
   #explained(error: unknown): Error {
     if (error instanceof CacheError || error instanceof StoreRefusal) return error
     const { code, message } = partsOf(error)
@@ -199,24 +215,27 @@ export class Connections {
       })
     const advice = NOT_AUTHENTICATED.test(message) ? CHECK_PASSWORD : (this.#advice[code] ?? adviceOn(code))
     if (advice === undefined) return storeFailed(this.#place, message || code, error)
-    // The error about an invalid URL may quote it.
+    // Omit the cause for an invalid URL, because that error may quote the URL with its password.
     return misconfigured(this.#place, `${message}; ${advice}`, code === 'ERR_INVALID_URL' ? undefined : error)
   }
 }
 
-/** What to do about an error that lasts until somebody corrects its cause. */
+/** Returns advice for an error that persists until an operator fixes its cause, or undefined for any other error. */
 export function adviceOn(code: string): string | undefined {
   return ADVICE[code]
 }
 
-/** Undefined unless the server has sent the error. `code` is its SQLSTATE. */
+/** Returns the SQLSTATE (`code`) and message of an error that the server sent, or undefined for any other error. */
 export function serverErrorOf(
   error: unknown,
 ): { readonly code: string; readonly message: string } | undefined {
   return Object(error).severity === undefined ? undefined : partsOf(error)
 }
 
-/** Whether the session may not write. A trigger can raise the same code for one row, which says nothing of the session. */
+/**
+ * Returns whether the error shows that the session is read-only. A trigger can raise the same SQLSTATE for a single
+ * row, so errors from `RAISE` do not count.
+ */
 export function isReadOnly(error: unknown): boolean {
   return serverErrorOf(error)?.code === '25006' && Object(error).routine !== 'exec_stmt_raise'
 }

@@ -1,11 +1,13 @@
 /**
- * A table of the application: some columns have the key, and the others are the members of the value.
+ * Stores values in an existing application table. Some columns form the key, and the other columns are the properties
+ * of the value.
  *
- * Stamps are in a table beside it. A transaction first raises them, which locks them. Then it locks and reads the rows
- * whose stamps rose, and writes the members that differ. A load may round a column, so writing it back would change it.
- * These must be separate statements: one would not see a row that was inserted while it waited for a stamp.
+ * The stamps that order the writes of each key are kept in an auxiliary table. A write transaction first raises the
+ * stamps, which locks them. It then locks and reads the rows whose stamps increased, and writes only the properties
+ * that differ, because a load may round a column and writing it back would change it. These steps must be separate
+ * statements, because a single statement would not see a row that was inserted while it waited for the lock on a stamp.
  *
- * Each read also checks that the columns are still the known ones.
+ * Each read also checks that the table's columns have not changed.
  */
 
 import { isRow, membersOf } from '../../client/stores/row-format.ts'
@@ -44,7 +46,10 @@ export interface TableOptions {
 
 type Loaded = Record<string, unknown>
 
-/** The rows of one statement: JSON objects with the members `k0` and so on for the key, and `c0` and so on. */
+/**
+ * The rows that one statement writes. Each row is a JSON object with the properties `k0`, `k1`, … for the key columns
+ * and `c0`, `c1`, … for the other columns.
+ */
 interface Group {
   readonly isNew: boolean
   readonly columns: readonly Column[]
@@ -62,7 +67,7 @@ export class ExistingTable<V> implements Table<V> {
   readonly #members: ReadonlyMap<string, Column>
 
   /**
-   * @param before the layout that this one follows
+   * @param before the table's previous layout, if its definition was read before
    * @throws CacheError CONFIGURATION
    */
   constructor(place: string, relation: Relation, { key, columns }: TableOptions, before: Layout | undefined) {
@@ -104,7 +109,7 @@ export class ExistingTable<V> implements Table<V> {
   }
 
   load(query: Query, keys: readonly string[]): Promise<Map<string, V>> {
-    // The application says what type its rows have.
+    // The cast trusts the application, which declares the row type `V`.
     return this.#read(query, keys, '') as Promise<Map<string, V>>
   }
 
@@ -151,7 +156,10 @@ export class ExistingTable<V> implements Table<V> {
     })
   }
 
-  /** @throws TableChanged */
+  /**
+   * Reads the rows with the given keys, with `locking` as the locking clause.
+   * @throws TableChanged if the columns have changed since the definition was read
+   */
   async #read(query: Query, asked: readonly string[], locking: string): Promise<Map<string, Loaded>> {
     const keys = asked.filter((key) => this.#keys.partsOf(key) !== undefined)
     const members = [...this.#members.values()]
@@ -182,7 +190,7 @@ export class ExistingTable<V> implements Table<V> {
     return found
   }
 
-  /** Returns the rows that are newer than what is stored. */
+  /** Stores each row's stamp if it is higher than the stored stamp, and returns the rows for which it was higher. */
   async #raiseStamps(query: Query, rows: readonly TableRow<V>[]): Promise<TableRow<V>[]> {
     const raised = await query<[string]>(
       `insert into ${this.stamps} as t (key, stamp) select * from unnest($1::text[], $2::numeric[])
@@ -194,7 +202,7 @@ export class ExistingTable<V> implements Table<V> {
     return rows.filter((row) => keys.has(row.key))
   }
 
-  /** One statement deletes, and one updates or inserts each set of columns. */
+  /** Applies the rows, with one statement for all deletions and one update or insert per distinct set of columns. */
   async #change(query: Query, rows: readonly TableRow<V>[], isSecured: boolean): Promise<void> {
     const written = rows.flatMap(({ key, value }) => (value === undefined ? [] : [key]))
     const present = await this.#read(query, written, 'for no key update of t')
@@ -212,7 +220,10 @@ export class ExistingTable<V> implements Table<V> {
         await query(this.#statement(group), `[${batch.map(({ json }) => json).join()}]`)
   }
 
-  /** Row security fails an insert or update that it forbids, but lets a delete pass over the row. */
+  /**
+   * Deletes the rows and, under row-level security, verifies that they are gone. A forbidden insert or update fails,
+   * but a forbidden delete silently skips the row.
+   */
   async #delete(query: Query, keys: readonly string[], isSecured: boolean): Promise<void> {
     const { list, among } = this.#keys
     const seen = isSecured ? [...(await this.#read(query, keys, '')).keys()] : []
@@ -221,7 +232,10 @@ export class ExistingTable<V> implements Table<V> {
     if (kept !== undefined) throw this.#refusal(kept, 'row security does not let this role delete it')
   }
 
-  /** @param stored undefined for a new row */
+  /**
+   * Adds a row to the group of rows that write the same columns.
+   * @param stored the row's current content, or undefined for a new row
+   */
   #add(
     groups: Map<string, Group>,
     row: TableRow<V>,
@@ -270,13 +284,16 @@ export class ExistingTable<V> implements Table<V> {
     if (!isNew)
       return `update ${this.#table} t set ${names.map((name, i) => `${name} = k.c${i}`)} from ${rows} where ${keys.matches}`
     const keyNames = namesOf(keys.columns).map(quoted)
-    // The application may have inserted the row since it was read.
+    // Use an upsert, because the application may have inserted the row since this transaction looked for it.
     const onConflict =
       names.length === 0 ? 'nothing' : `update set ${names.map((name) => `${name} = excluded.${name}`)}`
     return `insert into ${this.#table} (${[...keyNames, ...names]}) select * from ${rows} on conflict (${keyNames}) do ${onConflict}`
   }
 
-  /** The members that are defined, without those of columns that were dropped after the write. */
+  /**
+   * Returns the value's defined properties. A property without a column is refused, unless its column was dropped after
+   * the value was written to the cache.
+   */
   #membersOf({ key, value, columnBits = 0n }: TableRow<V>): Map<string, unknown> {
     if (!isRow(value)) throw this.#refusal(key, 'the value is not an object with columns as its members')
     const given = new Map(membersOf(value))
@@ -285,14 +302,15 @@ export class ExistingTable<V> implements Table<V> {
     )
     if (foreign.length === 0) return given
     const unlisted = foreign.find((name) => this.relation.columns.some((column) => column.name === name))
-    // Another release of the application may list it, or a migration may add it.
+    // Refuse the row only temporarily, because another release of the application may list the column, or a migration
+    // may add it.
     if (unlisted !== undefined)
       throw this.#refusal(
         key,
         `the member ${quoteKey(unlisted)} is not in the option \`columns\``,
         TemporaryRefusal,
       )
-    // PostgreSQL keeps the number of a dropped column, but not its name.
+    // Compare only the counts, because PostgreSQL keeps the number of a dropped column but not its name.
     const dropped = this.relation.dropped.filter((number) => (columnBits >> BigInt(number)) & 1n)
     if (dropped.length >= foreign.length) return given
     throw this.#refusal(key, `it has no column ${foreign.map(quoteKey).join(' or ')}`, TemporaryRefusal)

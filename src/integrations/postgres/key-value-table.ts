@@ -1,10 +1,11 @@
 /**
- * A table of keys, values and stamps, which the store creates. A deleted row stays, with its stamp and a null value.
+ * The table that the store creates for itself, with columns for the key, the value and the stamp that orders writes. A
+ * deleted row remains as a tombstone, with its stamp and a null value.
  *
- * A batch is one statement, but three round trips: PostgreSQL locks the table when it parses the statement, so the time
- * limits must be set before.
+ * A batch is written by one statement but takes three round trips. PostgreSQL locks the table as soon as it parses the
+ * statement, so the time limits must be set in an earlier round trip.
  *
- * Values are `json`, not `jsonb`, which would reorder their members and costs more to write.
+ * Values have the type `json`, because `jsonb` would reorder their properties and costs more to write.
  */
 
 import { misconfigured } from '../stores/store-calls.ts'
@@ -25,7 +26,11 @@ import { checkLoad, IDLE_MS, IS_ORDINARY, stateOf } from './sessions.ts'
 
 const COLUMNS = `key text collate "C" primary key, value json, stamp ${STAMP_TYPE} not null default 0`
 
-/** @param name quoted @param before the table as it was last seen */
+/**
+ * Opens the key-value table, and creates it if it is missing.
+ * @param name the quoted table name
+ * @param before the table's last known definition
+ */
 export async function openKeyValueTable<V>(
   query: Query,
   place: string,
@@ -48,7 +53,8 @@ export async function openKeyValueTable<V>(
   const select = `
     select key, value::text from ${table} where key = any($1::text[]) and value is not null and ${IS_ORDINARY}
     union all select null, ${stateOf('$2::regclass')}`
-  // The time for sending a large batch is over once it has arrived and locks its rows.
+  // The statement resets the idle timeout to `IDLE_MS` before it locks rows. The extra time allowed for sending a large
+  // batch is no longer needed once the batch has arrived.
   const upsert = `
     insert into ${table} as t (key, value, stamp)
     select v.* from set_config('idle_in_transaction_session_timeout', '${IDLE_MS}', true) as limited,

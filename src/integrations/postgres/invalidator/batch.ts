@@ -1,8 +1,10 @@
 /**
- * Carries out the rows of one batch, with one call for all tags and one for all keys of a region.
+ * Executes the invalidations in one batch of outbox rows, with one call for all tags and one call for all keys of a
+ * region.
  *
- * A row is deleted only if no entry can be left that it outdates: each of its tags and keys was invalidated, or no entry can
- * have it. What the cache refuses is found by halving, so that it holds up no other tag or key, even of the same row.
+ * A row is deleted only when no entry that it invalidates can remain: each of its tags and keys has been invalidated,
+ * or is a name that no entry can have. If the cache refuses a call, bisection finds the offending tag or key, so that
+ * it blocks no other tag or key, even in the same row.
  */
 
 import type { Cache } from '../../../client/cache.ts'
@@ -16,20 +18,30 @@ export interface BatchParts {
   report(error: CacheError): void
 }
 
-/** No entry has such a name. */
+/** The error codes for an invalid tag or key, which no entry can have. */
 const IMPOSSIBLE: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'KEY_TOO_LARGE'])
-/** These last until an operator acts. Any other failure is one of the cluster, and ends the pass. */
+/**
+ * The error codes of refusals that persist until an operator acts. Any other error is a cluster failure, and ends the
+ * current pass over the outbox.
+ */
 const REFUSED: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_REGION', 'PERMISSION_DENIED', 'UNSUPPORTED'])
-/** The row is deleted afterwards, so the invalidation has to survive a failover in any region. */
+/**
+ * Forces quorum durability in every region. An invalidation must survive a failover, because its outbox row is deleted.
+ */
 const DURABLY = { durability: 'quorum' } as const
-/** Most keys of a call, and most names whose halves are tried side by side. */
+/**
+ * `KEYS_MAX` limits the keys per call. When a refused list of at most `SIDE_BY_SIDE_MAX` names is bisected, both halves
+ * are tried concurrently.
+ */
 const KEYS_MAX = 1000
 const SIDE_BY_SIDE_MAX = 256
 /** How long a batch waits for write-throughs of its keys. */
 const WRITE_WAIT_MS = 250
 
 /**
- * @param isRetry whether the rows failed a while ago. A region that is still unknown then has no entries to outdate.
+ * Executes the rows' invalidations, deletes the finished rows, and marks the refused rows as failed.
+ * @param isRetry whether the rows already failed a while ago. If their region is still unknown, it has no entries to
+ * invalidate, and the rows are deleted.
  * @throws CacheError if the cache or the database fails. The rows of other regions are finished first.
  */
 export async function carryOut(
@@ -58,7 +70,10 @@ export async function carryOut(
   for (const end of ends) if (end.status === 'rejected') throw end.reason
 }
 
-/** @returns the rows of which the cache refused something, and one of its reasons */
+/**
+ * Invalidates the tags and keys of one region's rows.
+ * @returns the rows that the cache refused in whole or in part, and one of the errors
+ */
 async function invalidate(
   { cache, report }: BatchParts,
   name: string,
@@ -93,11 +108,12 @@ async function invalidate(
   }
   const namesOf = (kind: 'tags' | 'keys'): string[] => [...new Set(rows.flatMap((row) => row[kind]))]
 
-  // Without a store, a deletion concerns only the copy.
+  // Open the region without a backing store, so that a deletion removes only the cached copy.
   const region = cache.region(name) as CacheClient<unknown>
   const deleteCopies = async (keys: string[]): Promise<void> => {
     await region.mdelete(keys, DURABLY)
-    // A write-through that committed before the change caches its older row when it ends.
+    // Wait for running write-throughs and then delete again. A write-through that committed before the database change
+    // would otherwise leave its older row in the cache.
     const late = await region.pendingWrites.awaitWritesThrough(keys, WRITE_WAIT_MS)
     if (late === undefined) return
     await region.mdelete(keys, DURABLY)
@@ -123,7 +139,10 @@ async function invalidate(
   return { refused, error }
 }
 
-/** @returns why the cache will never take the call as it is; undefined if it took it */
+/**
+ * Runs the call. Returns the error if the cache refuses it permanently, or undefined on success. Throws any other
+ * error.
+ */
 async function refusalOf(call: () => Promise<unknown>): Promise<CacheError | undefined> {
   try {
     await call()

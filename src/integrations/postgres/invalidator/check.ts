@@ -1,9 +1,9 @@
-/** Compares descriptions of triggers with the database. */
+/** Checks that the triggers in the database match the triggers that the application has configured. */
 
 import { type Description, IS_DECLARED } from './descriptions.ts'
 import { arrayOf, isTriggerFunction, literal, outboxName } from './outbox-sql.ts'
 
-/** Runs a statement that has one column of text. */
+/** Runs a statement whose result has a single text column. */
 type Query = (statement: string) => Promise<[string][]>
 
 interface FoundTable {
@@ -14,14 +14,16 @@ interface FoundTable {
 
 /** `tgtype` of the two triggers: after each changed row, and before `TRUNCATE`. */
 const TYPES = [29, 34]
-/** Most triggers that one statement names as unable to work. */
+/** The maximum number of broken triggers that one query reports. */
 const NAMED_MAX = 100
 const TRIGGERS = 'pg_trigger t join pg_proc p on p.oid = t.tgfoid'
 
 /**
- * @param descriptions without them, all triggers of the outbox are looked at, but none can be missing or outdated
+ * Finds the triggers that are missing, outdated, disabled or unable to write to the outbox.
+ * @param descriptions the expected triggers. If the list is empty, all triggers of the outbox are checked, but missing
+ * or outdated triggers cannot be detected.
  * @param path the schemas in which the session looks for a table
- * @returns what is wrong, each with its remedy
+ * @returns one message per problem, including its remedy
  */
 export async function faultsOf(
   query: Query,
@@ -45,7 +47,10 @@ export async function faultsOf(
   return faults
 }
 
-/** Reads only the catalog, so it needs no privilege on the table or its schema. */
+/**
+ * Looks up a table and its invalidation triggers. Only the catalog is read, so no privilege on the table or its schema
+ * is needed.
+ */
 async function find(
   query: Query,
   { table, columns }: Description,
@@ -79,12 +84,12 @@ function differenceOf({ body }: Description, found: FoundTable | undefined): str
   return isCurrent ? undefined : `outdated (${migrate})`
 }
 
-/** The file of a migration may have been indented, or have other line endings. */
+/** Normalizes the whitespace of a function body, because a migration file may change indentation or line endings. */
 function plain(body: string): string {
   return body.trim().replaceAll(/\s*\n\s*/g, '\n')
 }
 
-/** Of the triggers that meet the condition, those that do not fire or cannot write. */
+/** Returns a message for each trigger that matches `condition` and is disabled or cannot write to the outbox. */
 async function hindrances(query: Query, schema: string, condition: string): Promise<string[]> {
   const outbox = literal(outboxName(schema))
   const rows = await query(`

@@ -1,8 +1,8 @@
 /**
- * Turns descriptions of triggers into the functions that fill the outbox when a table changes.
+ * Generates the trigger functions that fill the outbox when a table changes, from the application's trigger options.
  *
- * The triggers are for each row: those for each statement miss what is written to a partition directly. Their function
- * runs as its owner, so whoever may change the table needs no other privilege.
+ * The triggers are row-level, because statement-level triggers miss writes that go directly to a partition. A trigger
+ * function runs with its owner's privileges, so a role that may change the table needs no further privilege.
  */
 
 import { invalidArgument } from '../../../kernel/errors.ts'
@@ -10,39 +10,52 @@ import { refuseUnknown } from '../../../kernel/option-checks.ts'
 import { checkName, quoted, quotedTable } from '../../stores/store-calls.ts'
 import { clearing, functionName, literal } from './outbox-sql.ts'
 
-/** What to invalidate when a row of a table is inserted, updated or deleted. */
+/** Specifies the tags and keys to invalidate when a row of a table is inserted, updated or deleted. */
 export interface InvalidationTrigger {
-  /** `table` or `schema.table`, without quotes. Case matters. */
+  /** The case-sensitive table name, as `table` or `schema.table`, without quotes. */
   readonly table: string
   readonly region: string
-  /** Such as `'product:{id}'`, where `{id}` is a column. `{{` and `}}` stand for braces. */
+  /**
+   * Templates of the tags to invalidate, such as `'product:{id}'`, where `{id}` is replaced by that column's value.
+   * Write `{{` and `}}` for literal braces.
+   */
   readonly tags?: readonly string[] | undefined
-  /** As `tags`, for keys. */
+  /** Templates of the keys to delete, with the same syntax as `tags`. */
   readonly keys?: readonly string[] | undefined
-  /** An update counts only if it changes one of these columns, or one of a tag or key. Default: every update counts. */
+  /**
+   * Limits invalidation to updates that change one of these columns, or a column used in `tags` or `keys`. By default,
+   * every update invalidates.
+   */
   readonly columns?: readonly string[] | undefined
 }
 
-/** An `InvalidationTrigger` that is valid. */
+/** A validated `InvalidationTrigger`, with its generated SQL. */
 export interface Description {
   readonly table: string
   readonly region: string
-  /** All that it names. */
+  /** All columns that the trigger's `tags`, `keys` and `columns` refer to. */
   readonly columns: readonly string[]
-  /** Of the function of its triggers. `check()` calls a trigger with another body outdated. */
+  /** The body of the trigger function. `check()` reports a trigger with a different body as outdated. */
   readonly body: string
 }
 
-/** Texts, with the names of columns between them. */
+/** A parsed tag or key template, with literal text at even indexes and column names at odd indexes. */
 type Template = readonly string[]
 
-/** A `TRUNCATE` of more rows clears the region. */
+/** A `TRUNCATE` of more than this many rows clears the whole region instead of invalidating each row. */
 const TRUNCATED_ROWS_MAX = 100_000
 
-/** A condition: the trigger `t` is no copy that a partition has from its parent. PostgreSQL 12 has no `tgparentid`. */
+/**
+ * An SQL condition that is true unless a partition inherited the trigger `t` from its parent table. It uses `pg_depend`
+ * because PostgreSQL 12 has no `tgparentid`.
+ */
 export const IS_DECLARED = `not exists (select from pg_depend where classid = 'pg_trigger'::regclass and objid = t.oid and deptype = 'P')`
 
-/** @param user names the function in errors. @throws CacheError INVALID_ARGUMENT */
+/**
+ * Validates the triggers and generates their function bodies.
+ * @param user the name of the calling function, for error messages
+ * @throws CacheError INVALID_ARGUMENT
+ */
 export function descriptionsOf(
   user: string,
   schema: string,
@@ -71,7 +84,7 @@ function descriptionOf(schema: string, trigger: InvalidationTrigger): Descriptio
       `array[${rows.flatMap((row) => templates.map((one) => textOf(one, row, isKey))).join(', ')}]::text[]`
     return `perform ${functionName(schema)}(${region}, ${list(tags, false)}, ${list(keys, true)});`
   }
-  // As text, because some types, such as json, have no equality.
+  // Compare the old and new values as text, because some types, such as json, have no equality operator.
   const valuesOf = (row: string): string =>
     `row(${columns.map((column) => `${row}.${quoted(column)}`).join(', ')})::text`
   const isUpdate =
@@ -126,12 +139,15 @@ function templateOf(pattern: string): Template {
   return [...parts, text]
 }
 
-/** The values are spelt as in the keys of a store, and null as in JavaScript. */
+/**
+ * Returns the SQL expression that fills in a template from `row`. Values are formatted as in the keys of
+ * `postgresStore`, and NULL becomes `null` as in JavaScript.
+ */
 function textOf(template: Template, row: string, isKey: boolean): string {
   const pieces = template.map((piece, i) => {
     if (i % 2 === 0) return piece && literal(piece)
     const value = `${row}.${quoted(piece)}`
-    // `coalesce` gives a domain its base type.
+    // Lowercase citext values. The `coalesce` makes `pg_typeof` report the base type of a domain.
     const lowered = `case when pg_typeof(coalesce(${value}, null))::text like '%citext' then lower(${value}::text) end, `
     return `coalesce(${isKey ? lowered : ''}${value}::text, 'null')`
   })

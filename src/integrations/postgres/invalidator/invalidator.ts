@@ -1,13 +1,15 @@
 /**
- * Carries the rows of the outbox to the cache (docs/guide/loading-and-invalidating.md, "Invalidating with the transaction").
+ * Applies the invalidations in the outbox table to the cache (docs/guide/loading-and-invalidating.md, "Invalidating
+ * with the transaction"). A *pass* processes all rows that are waiting in the outbox.
  *
  * Invariants:
- * - A committed row is deleted only after its invalidation is acknowledged. So whatever fails, it is carried out at least once.
+ * - A committed row is deleted only after its invalidation is acknowledged, so every invalidation is executed at least
+ *   once despite failures.
  * - A pass that begins after a commit finishes that commit's rows, or finds them finished.
  * - A process runs one pass at a time.
  *
- * Repeating an invalidation is harmless, so any number of processes may run passes. A lock in the cache lets one of them poll,
- * which only spares the database: nothing relies on it.
+ * Repeating an invalidation is harmless, so any number of processes may run passes. A lock in the cache selects one
+ * process to poll. The lock only reduces the load on the database, and correctness does not depend on it.
  */
 
 import { setMaxListeners } from 'node:events'
@@ -29,49 +31,60 @@ import { type Description, descriptionsOf, type InvalidationTrigger } from './de
 import { type InvalidatorStats, Outbox } from './outbox.ts'
 import { outboxName } from './outbox-sql.ts'
 
-/** Give either `url` or `pool`, of the primary database. */
+/** The options of `postgresInvalidator`. Pass either `url` or `pool`, which must connect to the primary database. */
 export interface PostgresInvalidatorOptions {
-  /** Such as `postgres://user:password@host:5432/database`. */
+  /** The connection URL, such as `postgres://user:password@host:5432/database`. */
   readonly url?: string | undefined
   /** A `pg.Pool` of the application. The invalidator never closes it. */
   readonly pool?: PostgresPool | undefined
   /** The schema of the outbox table and its function. Default `public`. */
   readonly schema?: string | undefined
-  /** As for `invalidatorSql`. Only `check` uses them: an invalidator never creates triggers. */
+  /**
+   * The same triggers that are passed to `invalidatorSql`. Only `check` uses this option, and an invalidator never
+   * creates triggers.
+   */
   readonly triggers?: readonly InvalidationTrigger[] | undefined
   /**
-   * Told of refused rows, of a dropped outbox, and of failures of the cache or the database. Default: a warning of the process,
-   * at most one a minute.
+   * Called when rows are refused, the outbox was dropped, or the cache or the database fails. By default, a process
+   * warning is emitted at most once a minute.
    */
   readonly onError?: ((error: CacheError) => void) | undefined
 }
 
 export interface PostgresInvalidator extends AsyncDisposable {
   /**
-   * Resolves once everything that was committed before the call is invalidated, except rows that the cache refuses. If it
-   * rejects, the rows stay and are carried out later.
+   * Resolves once all invalidations committed before the call are applied, except for rows that the cache refuses. If
+   * the promise rejects, the rows stay in the outbox and are processed later.
    */
-  flush(options?: { /** Default 10 s. */ readonly timeout?: Duration }): Promise<void>
-  /** Asks the database, so it is the same in every process. */
+  flush(options?: { /** The time limit. Default: 10 s. */ readonly timeout?: Duration }): Promise<void>
+  /** Returns statistics of the outbox. The figures come from the database, so they are the same in every process. */
   stats(): Promise<InvalidatorStats>
   /**
-   * Compares the option `triggers` with the database. Rejects with CONFIGURATION, and names each trigger that is missing,
-   * disabled or outdated. Without that option, it cannot know which are missing or outdated.
+   * Compares the option `triggers` with the database. Rejects with a CONFIGURATION error that names each missing,
+   * disabled or outdated trigger. Without that option, missing and outdated triggers cannot be detected.
    */
   check(): Promise<void>
-  /** Ends it, and leaves the remaining rows to other invalidators. Closing the cache does so, too. */
+  /**
+   * Stops this invalidator and leaves the remaining rows to other invalidators. Closing the cache has the same effect.
+   */
   close(): Promise<void>
 }
 
 const POLL_MS = 100
-/** Polls between two looks for failed rows that are due. */
+/** The number of polls between two checks for failed rows that are due for a retry. */
 const POLLS_PER_RETRY = 10
-/** A client without the lock waits twice as long, so that one with more rights comes first. */
+/**
+ * The delay before a failed row is retried. A client that is not permitted to take the lock waits twice as long, so
+ * that a client with more permissions retries first.
+ */
 const RETRY_SECONDS = 5
 const REST_AFTER_FAILURE_MS = 1000
 const FLUSH_TIMEOUT_MS = 10_000
 const WARNINGS_APART_MS = 60_000
-/** Another process takes over from one that is paused or cut off after the sum of these. */
+/**
+ * The polling lock's time to live, and the interval for renewing or requesting the lock. After the sum of both times,
+ * another process takes over from a process that is paused or cut off.
+ */
 const LOCK_MS = 2500
 const LOCK_STEP_MS = 500
 const ADVICE: Readonly<Record<string, string>> = {
@@ -81,9 +94,11 @@ const ADVICE: Readonly<Record<string, string>> = {
 }
 
 /**
- * Starts to invalidate what transactions name with `ringcache_invalidate`. Creates that function and its table if they are
- * missing, also later. The client needs the `keyPrefix` and `longKeys` of those that store the entries.
- * @throws CacheError INVALID_ARGUMENT, CONFIGURATION for a missing driver, schema or privilege or for row security, STORAGE_FAILED
+ * Starts invalidating the tags and keys that transactions pass to the SQL function `ringcache_invalidate`. Creates that
+ * function and its outbox table whenever they are missing. `cache` must have the same `keyPrefix` and `longKeys` as the
+ * clients that store the entries.
+ * @throws CacheError INVALID_ARGUMENT for a wrong option. CONFIGURATION for a missing driver, schema or privilege, or
+ * if row security hides the outbox. STORAGE_FAILED for other database failures.
  */
 export async function postgresInvalidator<V>(
   cache: Cache<V>,
@@ -112,7 +127,9 @@ class Invalidator implements PostgresInvalidator {
   readonly #abort = new AbortController()
   #stopListening: (() => void) | undefined
   #running: Promise<void> | undefined
-  /** The end of the last pass that was asked for, and that pass while it has not begun. */
+  /**
+   * `#passes` resolves when the last requested pass over the outbox has ended. `#next` is that pass until it begins.
+   */
   #passes: Promise<unknown> = Promise.resolve()
   #next: Promise<void> | undefined
 
@@ -125,14 +142,15 @@ class Invalidator implements PostgresInvalidator {
   ) {
     this.#connections = connections
     this.#descriptions = descriptions
-    // Each statement under way listens.
+    // Every running SQL statement adds a listener to this signal, so the limit on listeners is lifted.
     setMaxListeners(0, this.#abort.signal)
     const reporter = (): ((error: CacheError) => void) => {
       const tell = onError ?? rareWarnings()
-      // A listener that throws must not end the polling.
+      // Call the listener asynchronously, so that an exception from it does not end the polling.
       return (error) => systemScheduler.endOfTurn(() => tell(error))
     }
-    // The outbox reports each finding once, so no other warning may suppress it.
+    // Give the outbox its own rate limit for warnings. It reports each problem only once, so other warnings must not
+    // suppress that report.
     const outbox = new Outbox(connections, schema, this.#abort.signal, reporter())
     this.#parts = { cache, outbox, report: reporter() }
   }
@@ -179,7 +197,10 @@ class Invalidator implements PostgresInvalidator {
     return this.close()
   }
 
-  /** Whoever fails gives up the lock, since another process may reach the database. */
+  /**
+   * Competes for the lock and polls until the invalidator is closed. After a failure the lock is released, because
+   * another process may still be able to reach the database.
+   */
   async #run(): Promise<void> {
     const { signal } = this.#abort
     while (!signal.aborted) {
@@ -194,23 +215,26 @@ class Invalidator implements PostgresInvalidator {
     }
   }
 
-  /** Returns after a period as the process that polls. */
+  /** Waits for the polling lock, and then polls until the lock is lost. */
   async #awaitTurn(): Promise<void> {
     const { cache, outbox } = this.#parts
     const { signal } = this.#abort
     const identity = await outbox.identity()
     const key = `ringcache-invalidator:${identity}`
     try {
-      // A call that waits for the lock, or runs under it, would hold up `close({ drain: true })`.
+      // Use `tryLock` in a loop, because a call that waits for the lock or runs under it would block `close({ drain:
+      // true })`.
       for (; ; await sleep(systemScheduler, LOCK_STEP_MS, signal)) {
         await using lock = await cache.tryLock(key, { ttl: LOCK_MS, signal })
         if (lock !== undefined)
           return identity === (await outbox.identity()) ? await this.#poll(lock) : undefined
-        // A partition that has started over grants no lock for half a minute.
+        // If no process holds the lock, process the outbox anyway. A partition that has restarted after losing its data
+        // grants no locks for half a minute.
         if ((await (cache as CacheClient<unknown>).locks.find(key)) === undefined) await this.#pass()
       }
     } catch (error) {
-      // Without the right to the lock, entries must not stay outdated either.
+      // If this client is not permitted to take the lock, process the outbox anyway, so that entries do not stay
+      // outdated.
       if (toCacheError(error).code === 'PERMISSION_DENIED')
         await this.#pass().then(() => this.#retry(2 * RETRY_SECONDS))
       throw error
@@ -222,7 +246,7 @@ class Invalidator implements PostgresInvalidator {
     try {
       for (let polls = 0; !lock.signal.aborted; polls++) {
         await this.#pass()
-        // After failed rows were found, it looks again at once.
+        // If failed rows were due, look for more of them in the very next poll.
         if (polls % POLLS_PER_RETRY === 0 && (await this.#retry(RETRY_SECONDS))) polls--
         await sleep(systemScheduler, POLL_MS, this.#abort.signal)
       }
@@ -231,14 +255,17 @@ class Invalidator implements PostgresInvalidator {
     }
   }
 
-  /** @returns whether failed rows were due */
+  /** Retries rows that failed more than `seconds` ago. Returns whether there were any such rows. */
   async #retry(seconds: number): Promise<boolean> {
     const rows = await this.#parts.outbox.due(seconds)
     await carryOut(this.#parts, rows, true)
     return rows.length > 0
   }
 
-  /** Resolves at the end of a pass that begins after this call. Those who ask meanwhile share it. */
+  /**
+   * Resolves at the end of a pass over the outbox that begins after this call. All calls made before the pass begins
+   * share that pass.
+   */
   #pass(): Promise<void> {
     if (this.#next !== undefined) return this.#next
     const next = this.#passes.then(() => {
@@ -250,7 +277,10 @@ class Invalidator implements PostgresInvalidator {
     return next
   }
 
-  /** Ends at the highest id that its first batch saw, however fast rows are added. */
+  /**
+   * Processes the waiting rows in batches. Stops at the highest id that existed at the first batch, so that the pass
+   * ends however fast rows are added.
+   */
   async #workOff(): Promise<void> {
     let lastId: bigint | undefined
     for (let afterId = 0n; lastId === undefined || afterId < lastId; ) {

@@ -1,15 +1,20 @@
-/** Writes the SQL that creates the outbox and its function, and what all SQL of the invalidator is made with. */
+/**
+ * Generates the SQL that creates the outbox table and its function, and provides the invalidator's helpers for building
+ * SQL.
+ */
 
 import { quoted } from '../../stores/store-calls.ts'
 import { CREATION_LOCK } from '../catalog.ts'
 
-/** Most tags and keys of a row. */
+/** The maximum number of tags, and of keys, in one outbox row. */
 const NAMES_MAX = 1000
-/** Longer tags are cut, to bound a batch. No entry can have a tag of even this length. */
+/** The length at which tags are truncated, to bound the size of a batch. Valid tags are shorter than this anyway. */
 const TAG_CHARACTERS_MAX = 1000
 const LOCK = `perform pg_advisory_xact_lock(${CREATION_LOCK});`
 
-/** With it, no function, operator or type of the application takes the place of one of PostgreSQL. */
+/**
+ * A `search_path` under which the application's functions, operators and types cannot shadow the built-in definitions.
+ */
 export const OWN_PATH = 'pg_catalog, pg_temp'
 
 export function outboxName(schema: string): string {
@@ -20,29 +25,29 @@ export function functionName(schema: string): string {
   return `${quoted(schema)}.ringcache_invalidate`
 }
 
-/** A constant that names the function for `regprocedure`. */
+/** Returns the signature of `ringcache_invalidate` as an SQL string literal, for a cast to `regprocedure`. */
 export function signature(schema: string): string {
   return literal(`${functionName(schema)}(text, text[], text[])`)
 }
 
-/** SQL for the OID of the schema, which is null if that is missing. */
+/** Returns an SQL expression for the schema's OID, which is null if the schema does not exist. */
 export function schemaId(schema: string): string {
   return `to_regnamespace(${literal(quoted(schema))})::oid`
 }
 
-/** A string constant that means the same with any `standard_conforming_strings`. */
+/** Quotes text as an SQL string literal that has the same meaning under any `standard_conforming_strings` setting. */
 export function literal(text: string): string {
   const constant = `'${text.replaceAll("'", "''")}'`
   return text.includes('\\') ? `E${constant.replaceAll('\\', '\\\\')}` : constant
 }
 
-/** An array as one constant, so that `pg_stat_statements` has one entry for all lengths. */
+/** Encodes an array as a single SQL literal, so that `pg_stat_statements` has one entry for all array lengths. */
 export function arrayOf(texts: readonly string[], type: string): string {
   const elements = texts.map((text) => `"${text.replaceAll(/["\\]/g, '\\$&')}"`)
   return `${literal(`{${elements}}`)}::${type}[]`
 }
 
-/** The body of a function as a constant, whatever names it contains. */
+/** Dollar-quotes a function body, with a delimiter that does not occur in the body. */
 export function dollarQuoted(body: string): string {
   let mark = '$$'
   for (let n = 1; `${body}$`.includes(mark); n++) mark = `$q${n}$`
@@ -50,8 +55,9 @@ export function dollarQuoted(body: string): string {
 }
 
 /**
- * One statement, so it takes effect as a whole, also outside a transaction. It leaves the `search_path` as it was.
- * @param first declares variables, and runs `first.statements`, with the `search_path` of the session
+ * Wraps the statements in one `DO` block, which is atomic even outside a transaction. The block runs them with
+ * `OWN_PATH`, and then restores the `search_path`.
+ * @param first variable declarations and statements that run beforehand, with the session's `search_path`
  */
 export function block(statements: string, first = { variables: '', statements: '' }): string {
   const lines = [
@@ -66,19 +72,28 @@ export function block(statements: string, first = { variables: '', statements: '
   return `do ${dollarQuoted(lines.filter((line) => line !== '').join('\n'))};\n`
 }
 
-/** How a trigger's function clears its region, without the schema. Stored functions are recognized by it, so it must not change. */
+/**
+ * Returns the SQL fragment, without the schema, with which a trigger function clears its region. The text must never
+ * change, because installed functions are recognized by it.
+ */
 export function clearing(region: string | undefined): string {
   const start = '.ringcache_invalidations (region, clear) values ('
   return region === undefined ? start : `${start}${literal(region)}, true);`
 }
 
-/** A condition: the function `p` in `pg_proc` is that of triggers for this outbox, and for this region if one is given. */
+/**
+ * Returns an SQL condition that is true if the `pg_proc` row `p` is a trigger function for this outbox and, if given,
+ * for `region`.
+ */
 export function isTriggerFunction(schema: string, region?: string): string {
   return `p.pronamespace = ${schemaId(schema)} and starts_with(p.proname, 'ringcache_')
       and strpos(p.prosrc, ${literal(clearing(region))}) > 0`
 }
 
-/** Needs no privilege if the schema is there, unlike `create schema if not exists`. */
+/**
+ * Returns SQL that creates the schema if it is missing. Unlike `create schema if not exists`, the SQL needs no
+ * privilege if the schema exists.
+ */
 export function schemaSql(schema: string): string {
   return block(`  if ${schemaId(schema)} is null then
     ${LOCK}
@@ -90,12 +105,14 @@ export function schemaSql(schema: string): string {
 }
 
 /**
- * Can be run again, and by any role: it changes nothing that is there, except an earlier form of the function that the role owns.
- * The function takes any arguments, so it never fails a transaction for them.
+ * Returns SQL that creates the outbox table and the function `ringcache_invalidate`. Any role can rerun the SQL,
+ * because it changes no existing object except an older version of the function that the role owns. The function
+ * accepts any argument values, so bad arguments never fail a transaction.
  */
 export function outboxSql(schema: string): string {
   const table = outboxName(schema)
-  // It runs with the `search_path` of its caller. Setting another would slow down each call.
+  // The body qualifies all names, because it runs with its caller's `search_path`. Setting a path would slow every
+  // call.
   const body = dollarQuoted(`begin
   insert into ${table} (region, tags, keys)
   select coalesce($1, ''),
@@ -104,7 +121,8 @@ export function outboxSql(schema: string): string {
   from rows from (pg_catalog.unnest($2), pg_catalog.unnest($3)) with ordinality as given (tag, key, n)
   group by (n operator(pg_catalog.-) 1) operator(pg_catalog./) ${NAMES_MAX};
 end`)
-  // `create index if not exists` would lock the table, and so every writer, until the migration commits.
+  // Create the index only together with the table. `create index if not exists` would lock an existing table, and block
+  // every writer, until the migration commits.
   return block(`  if to_regclass(${literal(table)}) is null then
     ${LOCK}
     declare

@@ -1,9 +1,10 @@
 /**
- * The table of invalidations that are committed and not yet carried out, and the statements on it.
+ * Accesses the outbox, the table of invalidations that are committed but not yet applied to the cache.
  *
- * Each transaction is one round trip, so none is open while the cache is asked or the process is paused. Each sets its own
- * isolation, `search_path` and time limits, but stays read-only if the session is. Ids do not commit in order: they page
- * through one pass, and nothing remembers them afterwards.
+ * Each transaction is a single round trip, so no transaction stays open while the process waits for the cache or is
+ * paused. Each transaction sets its own isolation level, `search_path` and time limits, but stays read-only in a
+ * read-only session. Rows do not commit in the order of their ids, so ids serve as a cursor only within one pass over
+ * the table.
  */
 
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
@@ -34,33 +35,39 @@ export interface OutboxRow {
 
 export interface Batch {
   readonly rows: readonly OutboxRow[]
-  /** The highest id that the table had. */
+  /** The highest id in the table at the time of the read. */
   readonly lastId: string
 }
 
 export interface InvalidatorStats {
-  /** Rows that wait for an invalidator. */
+  /** The number of rows that wait for an invalidator. */
   readonly backlog: number
-  /** Age of the oldest of them, counted from its statement, not its commit. 0 if there is none. */
+  /** The age of the oldest waiting row, measured from its insertion rather than its commit, or 0 if no row waits. */
   readonly lagMs: number
-  /** Rows that the cache has refused. They are tried again every few seconds. */
+  /** The number of rows that the cache has refused. These rows are retried every few seconds. */
   readonly failed: number
 }
 
 const ROWS_MAX = 1000
-/** A batch ends with the row that passes this size. */
+/** The size limit of a batch. The row that crosses the limit is the last row of the batch. */
 const BATCH_BYTES = 1024 * 1024
 const TRANSACTION_MS = 10_000
-/** A `SERIALIZABLE` read of the table would abort transactions that write to it. A policy applies only while `row_security` is on. */
+/**
+ * Begins a transaction with known settings. It uses READ COMMITTED, because a `SERIALIZABLE` read of the table would
+ * abort transactions that write to it. It turns `row_security` on, because policies apply only then.
+ */
 const BEGIN = `begin isolation level read committed; set local statement_timeout = ${TRANSACTION_MS};
   set local lock_timeout = 0; set local row_security = on`
 const SET_PATH = `set local search_path = ${OWN_PATH}`
-/** The SQLSTATE for a missing table, schema and function. */
+/** The SQLSTATEs for a missing table, a missing schema and a missing function. */
 const MISSING: ReadonlySet<string | undefined> = new Set(['42P01', '3F000', '42883'])
 const MAY_HIDE =
   'row security may hide invalidations; disable it for this table, or give the user a policy with `using (true)`'
 
-/** Which rows the policies let an invalidator read, update and delete. Nothing tells whether a condition hides any. */
+/**
+ * The rows that row security lets the invalidator read, update and delete. `unknown` means that a policy has a
+ * condition, which may or may not hide rows.
+ */
 type Visible = 'all' | 'unknown' | 'none'
 
 export class Outbox {
@@ -69,7 +76,7 @@ export class Outbox {
   readonly #table: string
   readonly #closed: AbortSignal
   readonly #report: (error: CacheError) => void
-  /** The OIDs that the table and the function had last. Others mean that they were dropped meanwhile. */
+  /** The last known OIDs of the table and the function. A change means that one of them was dropped and recreated. */
   #known: string | undefined
   #visible: Visible = 'all'
 
@@ -86,7 +93,10 @@ export class Outbox {
     this.#report = report
   }
 
-  /** Needs no privilege to create if table and function are there. A missing schema may be misspelt, so it is an error. */
+  /**
+   * Creates the table and the function if they are missing, and otherwise needs no CREATE privilege. A missing schema
+   * is an error, because its name may be misspelt.
+   */
   async open(): Promise<void> {
     const [[found] = []] = await this.#transaction(`select case
       when to_regclass(${literal(this.#table)}) is not null and to_regprocedure(${signature(this.#schema)}) is not null then 'all'
@@ -95,12 +105,15 @@ export class Outbox {
         then 'remains' end`)
     if (found === 'remains') this.#known = found
     if (found !== 'all') await this.#transaction(outboxSql(this.#schema))
-    // A missing privilege is to show at the start, not with the first row.
+    // Run a no-op read and delete, so that a missing privilege shows at startup rather than with the first row.
     await this.#verified('null')
     await this.#change(`delete from ${this.#table} where false`)
   }
 
-  /** @throws CacheError CONFIGURATION, which names all triggers that do not work as described */
+  /**
+   * Checks the database's triggers against the descriptions.
+   * @throws CacheError CONFIGURATION, which names all triggers that do not work as described
+   */
   async check(descriptions: readonly Description[]): Promise<void> {
     await this.#verified('null')
     const [path] = await this.#transaction(
@@ -113,24 +126,30 @@ export class Outbox {
     if (faults.length > 0) throw misconfigured(this.#place, faults.join('; '))
   }
 
-  /** Tells this table from those of other databases, also on servers that are copies of this one. A restart changes it. */
+  /**
+   * Returns an id that distinguishes this outbox from outboxes in other databases, even on cloned servers. The id
+   * changes when the database server restarts.
+   */
   identity(): Promise<string> {
     const parts = `extract(epoch from pg_postmaster_start_time()), current_database(), ${this.#oid}`
     return this.#verified(`concat_ws(':', ${parts})`)
   }
 
-  /** The next rows that have not failed, by their ids. */
+  /** Returns the next batch of rows after `afterId` in id order, excluding failed rows. */
   waiting(afterId: string): Promise<Batch | undefined> {
     return this.#read(`failed is null and id > ${literal(afterId)}`)
   }
 
-  /** Rows that failed longer ago than this. */
+  /** Returns a batch of rows that failed more than `seconds` ago. */
   async due(seconds: number): Promise<readonly OutboxRow[]> {
     const batch = await this.#read(`failed < now() - ${seconds} * interval '1 second'`)
     return batch?.rows ?? []
   }
 
-  /** A deletion that a crash of the database undoes only repeats an invalidation, so it need not wait for the disk. */
+  /**
+   * Deletes finished rows without waiting for the disk. If a database crash undoes the deletion, the invalidations are
+   * merely repeated.
+   */
   async delete(rows: readonly OutboxRow[]): Promise<void> {
     if (rows.length === 0) return
     await this.#change(
@@ -138,7 +157,7 @@ export class Outbox {
     )
   }
 
-  /** Leaves the rows to `due`. */
+  /** Marks the rows as failed, so that `waiting` skips them and `due` returns them for a later retry. */
   async setAside(rows: readonly OutboxRow[], error: string): Promise<void> {
     await this.#change(
       `update ${this.#table} set failed = now(), error = ${literal(error)} where ${this.#unlocked(rows)}`,
@@ -161,8 +180,9 @@ export class Outbox {
   }
 
   /**
-   * A condition for these rows, without those that another invalidator is changing. Waiting for it could deadlock. After a
-   * failover, or in a table that was created again, another row may have the id, so the time must match too.
+   * Returns an SQL condition that matches the given rows. Rows locked by another invalidator are skipped, because
+   * waiting could deadlock. The creation time must match too, because an id may be reused after a failover or in a
+   * recreated table.
    */
   #unlocked(rows: readonly OutboxRow[]): string {
     const [ids, times] = [rows.map(({ id }) => id), rows.map(({ created }) => created)]
@@ -185,11 +205,11 @@ export class Outbox {
   }
 
   /**
-   * Returns the value of an expression or a query, unless the session cannot see the rows. One that is read-only may be that
-   * of a former primary, which lacks them.
+   * Evaluates an SQL expression or query, and throws if the session cannot see the outbox rows. A read-only session is
+   * refused too, because it may be connected to a former primary that lacks the rows.
    */
   async #verified<T>(value: string): Promise<T> {
-    // The lock fails in a read-only session, and keeps the table and its policies as they are.
+    // `for update` fails in a read-only session, and its lock prevents changes to the table's definition and policies.
     const [row] = await this.#restoring(() =>
       this.#transaction(`select from ${this.#table} where false for update;
         select json_build_array(concat(${this.#oid}, ' ', ${signature(this.#schema)}::regprocedure::oid),
@@ -199,13 +219,16 @@ export class Outbox {
     if (this.#known !== undefined && this.#known !== ids) this.#reportLoss()
     this.#known = ids
     if (visible === 'none') throw misconfigured(this.#place, MAY_HIDE)
-    // The condition may pass all rows, and stopping would leave all entries outdated.
+    // Warn but continue. The policy's condition may accept all rows, and stopping would leave all entries outdated.
     if (visible === 'unknown' && this.#visible !== visible) this.#report(misconfigured(this.#place, MAY_HIDE))
     this.#visible = visible
     return result
   }
 
-  /** Until the table and the function are back, each write to a table with triggers fails. */
+  /**
+   * Runs `work`. If the outbox table or its function is missing, recreates them and retries, because every write to a
+   * table with triggers fails until they exist again.
+   */
   async #restoring<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work()
@@ -232,8 +255,9 @@ export class Outbox {
   }
 
   /**
-   * A failure closes the connection, which ends the transaction. The pool then connects to the primary of that time.
-   * Everything is read as text, which no type parser of the application's pool changes.
+   * Runs the statements as one transaction. A failure closes the connection, which ends the transaction, and the pool
+   * then reconnects to the current primary. All results are read as text, so that custom type parsers of the
+   * application's pool have no effect.
    */
   #transaction(statements: string, begin = `${BEGIN}; ${SET_PATH}`): Promise<[string][]> {
     return this.#connections.useWithin(TRANSACTION_MS, this.#closed, (query) =>
@@ -242,7 +266,10 @@ export class Outbox {
   }
 }
 
-/** A query for `Visible`, if row security applies. @param oid SQL for that of the table */
+/**
+ * Returns a query that computes `Visible` for a table with active row security.
+ * @param oid an SQL expression for the table's OID
+ */
 function visibleIn(oid: string): string {
   return `select case
       when count(distinct command) filter (where polpermissive and passes <> 'false') < 3
