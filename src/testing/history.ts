@@ -42,10 +42,13 @@ export interface HistoryOutput {
   readonly version?: string
   readonly applied?: boolean
   readonly existed?: boolean
-  /** The value that a failed condition found; absent: not reported. */
+  /** The value that the entry had when a condition failed. The field is absent if that value was not reported. */
   readonly found?: HistoryValue
   readonly foundVersion?: string
-  /** Fencing token of a lock; each is higher than all before. A string of digits holds one of any size. */
+  /**
+   * The fencing token of an acquired lock, which must exceed all earlier tokens. Use a string of digits for a token of
+   * arbitrary size.
+   */
   readonly token?: number | string
 }
 
@@ -55,7 +58,7 @@ export interface HistoryOperation {
   readonly op: HistoryOp
   readonly input: HistoryInput
   readonly output: HistoryOutput
-  /** Nanoseconds. */
+  /** The time of the call, in nanoseconds. */
   readonly call: number
   readonly return: number | null
   readonly outcome: HistoryOutcome
@@ -72,7 +75,7 @@ const OPS: ReadonlySet<string> = new Set<HistoryOp>([
 ])
 const OUTCOMES: ReadonlySet<string> = new Set<HistoryOutcome>(['ok', 'fail', 'unknown'])
 
-/** Formats one operation as a line without its line feed, with the members in the order of the format. */
+/** Formats one operation as a JSON line without a line feed, with the properties in the documented order. */
 export function historyLine(operation: HistoryOperation): string {
   const { process, key, op, input, output, call, outcome } = operation
   return JSON.stringify({ process, key, op, input, output, call, return: operation.return, outcome })
@@ -108,15 +111,18 @@ export class HistoryRecorder {
   readonly #open = new Set<OpenOperation>()
 
   /**
-   * @param written called with each operation when it has ended, e.g. to append it to a file. The recorder then does
-   * not keep it.
+   * @param written receives each operation when it has ended, for example to append it to a file. If this is given, the
+   * recorder does not collect the operations in `operations`.
    */
   constructor(nowNs: () => number, written?: (operation: HistoryOperation) => void) {
     this.#nowNs = nowNs
     this.#written = written
   }
 
-  /** @param callNs if it began earlier than now */
+  /**
+   * Records the start of an operation.
+   * @param callNs the time of the call, if the operation began earlier than now
+   */
   begin(
     process: number,
     key: string,
@@ -136,7 +142,7 @@ export class HistoryRecorder {
     return open
   }
 
-  /** Operations that have not ended. */
+  /** The number of operations that have not ended. */
   get pending(): number {
     return this.#open.size
   }

@@ -1,10 +1,11 @@
 /**
- * Passes long stretches of virtual time without the heartbeats of an idle cluster, which are 370,000 events an hour.
+ * Advances virtual time over long periods without simulating the heartbeats of an idle cluster, which would be 370,000
+ * events per hour.
  *
- * All nodes are paused together while their clocks run on. They tolerate that as they do in production: none is
- * replaced, and entries and locks expire on time. A pause ends some seconds before the next timer of a client or of the
- * test, so these only meet nodes that are connected again. Pauses start short and grow, so that work which a node has
- * planned for the near future is not put off for long.
+ * All nodes are paused together while their clocks keep running. The nodes tolerate this as they do in production: no
+ * node is replaced, and entries and locks expire on time. A pause ends a few seconds before the next timer of a client
+ * or of the test, so that the nodes have reconnected when that timer fires. Pauses start short and grow, so that work
+ * which a node has scheduled for the near future is not delayed for long.
  */
 
 import type { NodeCore } from '../node/node-core.ts'
@@ -19,7 +20,10 @@ interface Cluster {
   isServing(): boolean
 }
 
-/** How long the cluster is watched before a pause. It is no multiple of the heartbeat, whose frames prevent a pause. */
+/**
+ * How long the cluster is checked for activity before a pause. This is deliberately not a multiple of the heartbeat
+ * interval, because heartbeat frames in flight prevent a pause.
+ */
 const AWAKE_MS = 2030
 /** How long nodes and clients take to settle after a pause. */
 const RECOVERY_MS = 6000
@@ -52,7 +56,10 @@ export async function advanceSkippingIdleTime(
   }
 }
 
-/** Faults, snapshots and jobs have to take their course. */
+/**
+ * Returns whether the nodes may be paused. Faults, snapshots and jobs prevent this, because they must be simulated in
+ * full.
+ */
 function mayPause(cluster: Cluster): boolean {
   return (
     !cluster.network.hasFaults &&

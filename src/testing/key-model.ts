@@ -1,21 +1,21 @@
 /**
- * The sequential model of one key, with which a history is compared: the result of each operation if operations ran one
- * at a time.
+ * The sequential model of one key, against which a history is checked. The model defines the result that each operation
+ * would have if operations ran one at a time.
  *
- * A state is the value and what is known about its version. The version of an entry written by an unanswered operation
- * is unknown until a later answer reveals it. Versions only increase, even across deletes: `floor` is the highest
+ * A state consists of the value and whatever is known about its version. After a write without an answer, the version
+ * is unknown until a later answer reveals it. Versions only increase, even across deletes, and `floor` is the highest
  * version known to have been assigned.
  */
 
 import type { HistoryOperation, HistoryValue } from './history.ts'
 
 export interface KeyState {
-  /** null: no entry. */
+  /** The value of the key, or null if there is no entry. */
   readonly value: HistoryValue
-  /** undefined: unknown, or there is no entry. */
+  /** The version of the entry, or undefined if the version is unknown or there is no entry. */
   readonly version: string | undefined
   readonly floor: string | undefined
-  /** The owner of the lock with this name. */
+  /** The owner of the lock that has this key as its name, or undefined if the lock is free. */
   readonly owner: string | undefined
   readonly token: number | string
 }
@@ -28,7 +28,7 @@ export const EMPTY_KEY: KeyState = {
   token: 0,
 }
 
-/** Two states are equal when their texts are. */
+/** Serializes a state, so that states can be compared as strings. */
 export function stateText(state: KeyState): string {
   return `${JSON.stringify(state.value)} ${state.version} ${state.floor} ${state.owner} ${state.token}`
 }
@@ -68,7 +68,10 @@ function compareAndSet(state: KeyState, operation: HistoryOperation): KeyState |
   return conditional(state, operation, versionIs(state, input.version))
 }
 
-/** @param holds whether the condition holds; 'open': the entry's version is unknown. */
+/**
+ * Returns the state after a conditional write, or undefined if the state contradicts the write's answer.
+ * @param holds whether the condition holds, or 'open' if that is undecided because the entry's version is unknown
+ */
 function conditional(
   state: KeyState,
   operation: HistoryOperation,
@@ -121,7 +124,10 @@ function write(state: KeyState, operation: HistoryOperation): KeyState | undefin
   return { ...state, value: value ?? null, version, floor: version ?? state.floor }
 }
 
-/** A client read this value and possibly its version. */
+/**
+ * Checks a value that a client read, and possibly its version, against the state. Returns the state with that version,
+ * or undefined on a contradiction.
+ */
 function observe(state: KeyState, value: HistoryValue, version: string | undefined): KeyState | undefined {
   if (state.value !== value) return undefined
   if (version === undefined || state.version === version) return state
@@ -132,11 +138,11 @@ function observe(state: KeyState, value: HistoryValue, version: string | undefin
 function versionIs(state: KeyState, version: string): boolean | 'open' {
   if (state.value === null) return false
   if (state.version !== undefined) return state.version === version
-  // An entry written since cannot have a version assigned before.
+  // The entry's version is unknown but higher than `floor`, so only a `version` above `floor` can match.
   return rises(state.floor, version) ? 'open' : false
 }
 
-/** Whether `version` can follow `floor`. */
+/** Returns whether `version` is higher than `floor`, the highest version known so far. */
 function rises(floor: string | undefined, version: string): boolean {
   return floor === undefined || compareVersionTexts(floor, version) < 0
 }

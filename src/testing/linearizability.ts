@@ -1,14 +1,17 @@
 /**
- * Decides whether a history is linearizable: whether each operation can be assigned one moment between its call and its
- * return, so that every answer is correct for a single copy of the data that executes the operations in that order.
+ * Decides whether a history is linearizable. That is the case if each operation can be assigned one moment between its
+ * call and its return, such that a single copy of the data would give the same answers when it executes the operations
+ * in that order.
  *
- * Keys are independent (linearizability is local), so each is checked alone. The algorithm is that of Wing & Gong
- * (1993) with Lowe's cache of visited configurations (2017): try any operation that was called before the first return
- * among the remaining ones, and backtrack when none fits. Operations with unknown outcome never return, so they could
- * be tried everywhere. It suffices to try them right before an operation that does not fit without them; otherwise they
- * may as well come later. Reads that fit and change nothing are taken at once.
+ * Keys are independent (linearizability is local), so each key is checked separately. The checker uses the algorithm of
+ * Wing & Gong (1993) with Lowe's cache of visited configurations (2017). It tries any remaining operation that was
+ * called before the earliest remaining return, and backtracks when no operation fits.
  *
- * The problem is NP-complete. A search that exceeds its step budget ends `undecided`, which proves nothing and must
+ * Operations with unknown outcome never return, so they could be tried everywhere. It suffices to try them right before
+ * an operation that does not fit without them, since they can otherwise just as well come later. Reads that fit and
+ * change nothing are taken at once.
+ *
+ * The problem is NP-complete. A search that exceeds its step budget ends as `undecided`, which proves nothing and must
  * fail a test.
  */
 
@@ -20,12 +23,12 @@ import { EMPTY_KEY, type KeyState, stateText, step } from './key-model.ts'
 export type Verdict = 'linearizable' | 'violation' | 'undecided'
 
 export interface LinearizabilityOptions {
-  /** Search steps per key; one step applies one operation to one state. Default 2,000,000. */
+  /** The maximum number of search steps per key. One step applies one operation to one state. Default 2,000,000. */
   readonly stepsMax?: number
 }
 
 export interface LinearizabilityReport {
-  /** The worst verdict of all keys: a violation, else undecided, else linearizable. */
+  /** The worst verdict of any key. `violation` is worse than `undecided`, which is worse than `linearizable`. */
   readonly verdict: Verdict
   readonly keys: number
   readonly operations: number
@@ -41,7 +44,8 @@ export interface Violation {
   /** The first operation, by return time, that makes the history impossible. */
   readonly operation: HistoryOperation
   /**
-   * The concurrent operations and the last ones before, including the operation itself, in the order of their calls.
+   * The failing operation, the operations concurrent with it and a few preceding operations, in the order of their
+   * calls.
    */
   readonly around: readonly HistoryOperation[]
 }
@@ -77,7 +81,7 @@ export function checkLinearizability(
   return { verdict, keys: byKey.size, operations, steps, violations, undecided }
 }
 
-/** Formats a violation: the impossible operation, marked, among those around it. */
+/** Formats a violation as a list of the surrounding operations, with the impossible operation marked. */
 export function describeViolation(violation: Violation): string {
   const lines = violation.around.map(
     (operation) => `${operation === violation.operation ? '  > ' : '    '}${historyLine(operation)}`,
@@ -85,10 +89,15 @@ export function describeViolation(violation: Violation): string {
   return [`key ${JSON.stringify(violation.key)} can't be explained from here on:`, ...lines].join('\n')
 }
 
-/** A possible next step: operations with unknown outcome, then an answered one. */
+/**
+ * A possible next step of the search: zero or more operations with unknown outcome, followed by one answered operation.
+ */
 interface Move {
   readonly definite: number
-  /** Classes of `#unknowns`, one for each operation used. */
+  /**
+   * The operations with unknown outcome that this move uses, each given by the index of its class in
+   * `Search.#unknowns`.
+   */
   readonly classes: readonly number[]
   readonly after: KeyState
 }
@@ -101,7 +110,10 @@ interface Frame {
   widened: boolean
 }
 
-/** Operations with unknown outcome and the same effect are interchangeable: the one called first is used first. */
+/**
+ * A group of operations with unknown outcome and identical input. They are interchangeable, so the search uses them in
+ * the order of their calls.
+ */
 interface UnknownClass {
   readonly operations: readonly HistoryOperation[]
   used: number
@@ -113,7 +125,7 @@ class Search {
   readonly #unknowns: UnknownClass[] = []
   readonly #done: Uint8Array
   #doneCount = 0
-  /** The first answered operation without a moment. */
+  /** The index of the first answered operation that has not been linearized yet. */
   #frontier = 0
   readonly #seen = new Set<string>()
   readonly #stepsMax: number
@@ -169,7 +181,8 @@ class Search {
       const after = step(state, this.#definite[definite] as HistoryOperation)
       if (after === undefined) continue
       const move = { definite, classes: [], after }
-      // It fits and changes nothing, so every other operation can come after it.
+      // An operation that fits and leaves the state unchanged is the only move tried, because every other operation can
+      // just as well come after it.
       if (after === state) return { state, moves: [move], next: 0, widened: true }
       moves.push(move)
     }
@@ -185,7 +198,10 @@ class Search {
     return frame.moves[frame.next++]
   }
 
-  /** Operations that can come next: those called before the first return among the remaining ones. */
+  /**
+   * Returns the operations that can be linearized next, which are the remaining operations called before the earliest
+   * remaining return.
+   */
   #candidates(): number[] {
     const found: number[] = []
     let firstReturn = Number.POSITIVE_INFINITY
@@ -199,7 +215,7 @@ class Search {
     return found
   }
 
-  /** Moves to answered operations that fit only after some with unknown outcome. */
+  /** Returns the moves for answered operations that fit only after applying some operations with unknown outcome. */
   #wideMoves(state: KeyState): Move[] {
     const moves: Move[] = []
     const candidates = this.#candidates()
@@ -207,7 +223,8 @@ class Search {
     if (lost.length === 0) return moves
     let untilCall = Number.POSITIVE_INFINITY
     for (const i of candidates) untilCall = Math.min(untilCall, this.#definite[i]?.return ?? untilCall)
-    // Breadth first, because unused operations with unknown outcome may be needed later.
+    // The search is breadth first, so that it uses few operations with unknown outcome. The unused operations may be
+    // needed later.
     let chains: { classes: readonly number[]; state: KeyState }[] = [{ classes: [], state }]
     const reached = new Set<string>()
     while (chains.length > 0) {
@@ -217,7 +234,8 @@ class Search {
           const used = unknown.used + count(chain.classes, index)
           const operation = unknown.operations[used]
           if (operation === undefined || operation.call > untilCall) continue
-          // An operation that overwrites any state makes those before it useless.
+          // An unconditional write is tried only at the start of a chain, because it erases the effect of all earlier
+          // operations.
           if (chain.classes.length > 0 && overwrites(operation)) continue
           this.steps++
           if (this.steps > this.#stepsMax) return moves
@@ -254,7 +272,7 @@ class Search {
     for (const index of move.classes) (this.#unknowns[index] as UnknownClass).used--
   }
 
-  /** Identifies the operations with a moment and the resulting state. */
+  /** Returns the key for `#seen`, which encodes the operations linearized so far and the resulting state. */
   #configuration(state: KeyState): string {
     let name = `${this.#frontier}`
     let counted = this.#frontier
@@ -268,7 +286,7 @@ class Search {
   }
 }
 
-/** Whether the resulting state is independent of the previous one. */
+/** Returns whether the operation's resulting state is independent of the previous state. */
 function overwrites({ op, input }: HistoryOperation): boolean {
   if (op === 'set') return input.when === undefined
   return op === 'delete' && input.version === undefined

@@ -1,20 +1,23 @@
-/** A database in memory, for the tests of applications whose regions have a store. */
+/** An in-memory `DataStore`, for testing applications whose regions are backed by a database. */
 
 import { ValueCodec } from '../client/codecs/value-codec.ts'
 import { type DataStore, StoreRefusal } from '../client/stores/data-store.ts'
 import { quoteKey, throwIfAborted } from '../kernel/errors.ts'
 
 export interface MemoryDataStore<V> extends Required<DataStore<V>> {
-  /** The rows by key. The map stays up to date. */
+  /** A live view of the rows, by key. */
   readonly rows: ReadonlyMap<string, V>
-  /** Sets rows as a write that bypasses the cache does: their stamps stay as they are. `undefined` deletes a row. */
+  /**
+   * Sets rows directly and leaves their stamps unchanged, like a database write that bypasses the cache. `undefined`
+   * deletes a row.
+   */
   seed(rows: Readonly<Record<string, V | undefined>>): void
 }
 
 /**
- * Creates a store that compares stamps and counts generations. It keeps and returns copies of values, and refuses those
- * that the cache could not store.
- * @param initial the rows that it starts with
+ * Creates an in-memory store that implements `generation` and ignores writes with outdated stamps. The store keeps and
+ * returns copies of values, and refuses values that the cache could not store.
+ * @param initial the initial rows
  */
 export function memoryStore<V = unknown>(initial: Readonly<Record<string, V>> = {}): MemoryDataStore<V> {
   const rows = new Map<string, V>()
@@ -28,7 +31,7 @@ export function memoryStore<V = unknown>(initial: Readonly<Record<string, V>> = 
     } catch (cause) {
       throw new StoreRefusal(`the row ${quoteKey(key)} cannot be stored: ${String(cause)}`, { cause })
     }
-    // Decoding returns what was encoded.
+    // The cast is safe, because these bytes were just encoded from a `V`.
     return codec.decode(codec.codec, codec.bytes, codec.start, codec.end) as V
   }
 

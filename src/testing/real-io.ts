@@ -1,37 +1,48 @@
 /**
- * Notices loaders, stores and functions of `withLock` that wait for real I/O. Virtual time would otherwise
- * reach their timeouts within milliseconds.
+ * Detects loaders, stores and `withLock` callbacks that wait for real I/O. Virtual time would otherwise reach their
+ * timeouts within milliseconds.
  *
- * A promise does not tell what it waits for. So a call counts as real if the process gains a timer, a request or a handle
- * while it runs, or has an open TCP connection, as a database pool has. A call that begins by arming a virtual timer is not
- * judged before that timer is due. Other loaders that wait for virtual time, or hang on purpose, can be mistaken for real ones.
- * That changes no event of the run, and costs little time: after `DOUBT_MS`, a call is waited for only while the process still
- * has more resources than before it.
+ * A promise does not reveal what it waits for. A call is therefore assumed to do real I/O if the process gains a timer,
+ * a request or a handle during the call, or has an open TCP connection, as with a database pool. A call that begins by
+ * arming a virtual timer is not classified before that timer is due.
+ *
+ * Other loaders that wait for virtual time, or hang on purpose, can be misclassified. Such a mistake changes no event
+ * of the run and costs little time: after `DOUBT_MS`, a call is waited for only while the process has more active
+ * resources than before the call.
  */
 
 import type { Clock } from '../kernel/clock.ts'
 
-/** A test may replace the global function with a fake timer. */
+/** The real `setTimeout` is captured here, because a test may replace the global function with a fake timer. */
 const realTimeout: typeof setTimeout = setTimeout
 
-/** Below the default time limit of a test in Jest and Vitest. */
+/**
+ * How long a call that seems to do real I/O is waited for without further evidence. This is below the default test
+ * timeout of Jest and Vitest.
+ */
 const DOUBT_MS = 3000
 
 export class RealIo {
   readonly #virtualClock: Clock
-  /** Each with the virtual time from which it is judged. */
+  /**
+   * The running calls that are not yet known to do real I/O, each with the virtual time from which it may be
+   * classified.
+   */
   readonly #undecided = new Map<object, number>()
   readonly #real = new Map<object, { readonly sinceMs: number; readonly countBefore: number }>()
   #resourceCount = 0
   #waitedMs = 0
-  /** When the virtual timer that was armed last is due. */
+  /** The due time of the most recently armed virtual timer. */
   lastDueMs = 0
 
   constructor(virtualClock: Clock) {
     this.#virtualClock = virtualClock
   }
 
-  /** Call it after each event, because a loader may begin its I/O after a call of the cache. */
+  /**
+   * Returns whether any watched call is waiting for real I/O. Check this after each event, because a loader may call
+   * the cache before it begins its I/O.
+   */
   isAwaited(): boolean {
     this.#decide()
     for (const [call, { sinceMs, countBefore }] of this.#real)
@@ -39,17 +50,21 @@ export class RealIo {
     return this.#real.size > 0
   }
 
-  /** Lets real time pass. */
+  /** Waits for `ms` of real time. */
   wait(ms: number): Promise<void> {
     this.#waitedMs += ms
     return new Promise((resolve) => realTimeout(resolve, ms))
   }
 
-  /** Returns the promise of `run` itself, so that the order of continuations stays the same. */
+  /**
+   * Calls `run` and watches it for real I/O. The promise of `run` is returned unwrapped, so that the order of
+   * continuations stays the same.
+   */
   watch<T>(run: () => Promise<T>): Promise<T> {
     if (this.#undecided.size === 0) this.#resourceCount = resources().length
     let dueMs = 0
-    // A loader starts at once or in the next microtask. These two microtasks enclose that one, so they see only its timers.
+    // A loader starts either synchronously or in the next microtask. One microtask before it and one after it therefore
+    // capture only the virtual timers that this loader arms.
     void Promise.resolve().then(() => {
       this.lastDueMs = dueMs
     })
@@ -79,7 +94,7 @@ export class RealIo {
   }
 }
 
-/** Leaves out immediates, which virtual time uses itself. */
+/** Returns the active resources of the process, except immediates, which `VirtualTime` uses itself. */
 function resources(): string[] {
   return process.getActiveResourcesInfo().filter((kind) => kind !== 'Immediate')
 }

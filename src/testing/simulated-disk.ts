@@ -1,14 +1,15 @@
 /**
- * A simulated disk on virtual time, with a database that fails as LevelDB does. Writes take time. A crash may lose
- * unsynced data: of the batches written since the last sync, a random number of the first survive, each completely or
- * not at all (as in a log whose records have checksums). A batch that was being synced may or may not survive.
+ * A simulated disk on virtual time, with a database that fails as LevelDB does. Writes take time. A crash keeps only a
+ * random prefix of the batches written since the last sync. Each batch survives completely or not at all, as in a log
+ * whose records have checksums. A batch that was being synced may or may not survive.
  *
- * - A failed write leaves a gap in the log. Later writes report success, synced or not, but most are gone when the
- *   database is next opened.
- * - After a failed sync, the database refuses every write until it is reopened. The batch may or may not be there then.
- * - Opening reads the log up to the gap, syncs what it holds, and begins a new log.
+ * - A failed write leaves a gap in the log. Later writes report success, synced or not, but most of them are gone when
+ *   the database is next opened.
+ * - After a failed sync, the database refuses every write until it is reopened. The failed batch may or may not be
+ *   present afterwards.
+ * - Opening reads the log up to the gap, syncs that data, and begins a new log.
  *
- * The disk outlives the processes of its machine. It can be slow, full or hanging, or be replaced by an empty one.
+ * The disk outlives the processes of its machine. It can be slow, full or hanging, or be replaced by an empty disk.
  */
 
 import type { DurableChange, DurableStore } from '../kernel/durable-store.ts'
@@ -17,7 +18,10 @@ import { integerBetween, type Random, uniform } from '../kernel/random.ts'
 import type { SimulatedHost } from './simulated-host.ts'
 
 export interface DiskOptions {
-  /** Duration of a synced write in milliseconds, uniform between the two. Default 0.5 and 4. */
+  /**
+   * The duration of a synced write is uniformly distributed between `syncMinMs` (default 0.5) and `syncMaxMs` (default
+   * 4).
+   */
   readonly syncMinMs?: number
   readonly syncMaxMs?: number
 }
@@ -25,20 +29,26 @@ export interface DiskOptions {
 /** A batch that is written but not yet synced. */
 interface Pending {
   readonly changes: readonly DurableChange[]
-  /** Whether it follows a gap and will never be durable. */
+  /** Whether the batch will never be durable, because an earlier failed write has left a gap in the log. */
   readonly isLost: boolean
 }
 
-/** The database since it was last opened. */
+/** The state of the database that is reset each time it is opened. */
 interface Opened {
   readonly life: number
-  /** How many of the next batches are found despite a gap before them; undefined: there is no gap. */
+  /**
+   * The number of further batches that will survive although a failed write has left a gap in the log, or undefined if
+   * there is no gap.
+   */
   foundBehindHole: number | undefined
   /** Whether a sync failed, so that writes are refused. */
   refuses: boolean
 }
 
-/** Writes after a gap are at offsets where LevelDB does not look; the first few may be aligned by chance. */
+/**
+ * The maximum number of batches that survive after a failed write. Later writes land at offsets where LevelDB does not
+ * look, but the first few may be aligned by chance.
+ */
 const FOUND_BEHIND_HOLE_MAX = 3
 
 export class SimulatedDisk {
@@ -47,13 +57,13 @@ export class SimulatedDisk {
   readonly #options: Required<DiskOptions>
   #durable = new Map<string, Uint8Array>()
   #pending: Pending[] = []
-  /** The content as a process sees it: durable and pending. */
+  /** The content that a running process sees, including writes that are not synced yet. */
   #visible = new Map<string, Uint8Array>()
   #opened: Opened = { life: -1, foundBehindHole: undefined, refuses: false }
   #next: 'works' | 'write fails' | 'sync fails' = 'works'
   /** Factor by which operations take longer. */
   slowness = 1
-  /** How fast values are read and written, one after the other. */
+  /** The disk's throughput for reading and writing values. Transfers run one at a time. */
   bytesPerSecond: number = Number.POSITIVE_INFINITY
   /** Whether writes fail, as on a full disk. */
   full = false
@@ -74,7 +84,10 @@ export class SimulatedDisk {
     this.#options = { syncMinMs: 0.5, syncMaxMs: 4, ...options }
   }
 
-  /** Opens the database and waits for it, as a process does. @throws CacheError while the disk is full. */
+  /**
+   * Opens the database asynchronously, with the delay that a real process would see. @throws CacheError while the disk
+   * is full.
+   */
   mount(): Promise<DurableStore> {
     return this.#later(this.#syncMs(), () => {
       if (this.full) throw diskFull()
@@ -83,8 +96,9 @@ export class SimulatedDisk {
   }
 
   /**
-   * Opens the bare database: after a failure it loses what it confirmed (simulated-store.ts adds the protection of
-   * LevelStore). Each process opens its own. Unlike LevelDB, it can be opened by a test beside the node.
+   * Opens the raw database, which can lose acknowledged writes after a failure. simulated-store.ts adds the protection
+   * that `LevelStore` has against this. Each process must open its own handle. Unlike with LevelDB, a test can open the
+   * database while the node has it open.
    */
   open(): DurableStore {
     const { life } = this.host
@@ -117,7 +131,7 @@ export class SimulatedDisk {
           return this.#later(0.05, () => found)
         }),
       write: (changes, { sync }) => work(() => this.#write(changes, sync)),
-      // Finishes the requested operations.
+      // Closing waits for the operations in progress.
       close: async () => void (await Promise.allSettled([...working])),
     }
   }
@@ -133,8 +147,8 @@ export class SimulatedDisk {
   }
 
   /**
-   * Must be called when the process crashes. May lose unsynced batches.
-   * @param surviving how many of the unsynced batches are kept; random by default
+   * Simulates the effect of a crash, which may lose unsynced batches. Call this whenever the process crashes.
+   * @param surviving the number of unsynced batches that are kept, random by default
    */
   crash(surviving: number = integerBetween(this.#random, 0, this.unsynced)): void {
     const found = this.#pending.filter(({ isLost }) => !isLost)
@@ -240,7 +254,10 @@ export class SimulatedDisk {
     return (syncMinMs + uniform(this.#random) * (syncMaxMs - syncMinMs)) * this.slowness
   }
 
-  /** Settles on the machine's time, and never for a crashed process. The disk continues while the process is paused. */
+  /**
+   * Settles with the outcome of `result` after a delay, or never if the process crashes first. The disk keeps working
+   * while the process is paused.
+   */
   #later<T>(delayMs: number, result: () => T): Promise<T> {
     return new Promise((resolve, reject) => {
       const goOn = (): void =>

@@ -14,7 +14,10 @@ import type { Clock } from '../kernel/clock.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 import type { Runnable, VirtualTime } from './virtual-time.ts'
 
-/** Smaller delays vanish in floating-point sums: a timer rearmed for the rest of its delay would never end. */
+/**
+ * The minimum positive delay of a timer. Smaller delays vanish in floating-point addition, so a timer that rearms
+ * itself for its remaining delay would loop forever.
+ */
 const DELAY_MIN_MS = 1e-6
 
 type Phase = 'timers' | 'network' | 'turn'
@@ -22,7 +25,7 @@ type Phase = 'timers' | 'network' | 'turn'
 export class SimulatedHost implements Clock, Scheduler {
   readonly name: string
   readonly #time: VirtualTime
-  /** Incremented at each crash; tasks armed before do not run. */
+  /** The incarnation number of the process, which each crash increments. Tasks of an earlier incarnation never run. */
   #life = 0
   #paused = false
   #held: Record<Phase, HostTask[]> = { timers: [], network: [], turn: [] }
@@ -31,13 +34,13 @@ export class SimulatedHost implements Clock, Scheduler {
   #rateSinceMs = 0
   #monotonicThenMs = 0
   #wallOffsetMs = 0
-  /** In virtual time. */
+  /** The virtual time at which the machine was suspended, or undefined if it is not suspended. */
   #suspendedMs: number | undefined
-  /** Virtual time during which the clocks were stopped. */
+  /** The total virtual time for which the machine's clocks have been stopped. */
   #lostMs = 0
   /** Virtual time at which the clocks last resumed. */
   #wokeMs = Number.NEGATIVE_INFINITY
-  /** Set when something ran here. Reset by the reader. */
+  /** Set whenever a task runs on this host. The code that checks the flag must reset it. */
   active = false
 
   constructor(name: string, time: VirtualTime) {
@@ -56,7 +59,8 @@ export class SimulatedHost implements Clock, Scheduler {
 
   after(delayMs: number, task: () => void): Timer {
     const armed = new HostTask(this, 'timers', task)
-    // A timer fires by the machine's clock, and only after a delay that the clock can represent.
+    // The delay is converted from this machine's clock rate to virtual time, and is kept large enough for the clock to
+    // advance.
     armed.timer = this.#time.arm(delayMs > 0 ? Math.max(DELAY_MIN_MS, delayMs / this.#rate) : 0, armed)
     return armed
   }
@@ -77,8 +81,8 @@ export class SimulatedHost implements Clock, Scheduler {
   }
 
   /**
-   * Runs `work` after a delay even while the process is paused, then its result on the process. Neither runs if the
-   * process has ended.
+   * Simulates a device such as a disk. `work` runs after the delay, even while the process is paused, and returns a
+   * callback that is then delivered to the process. Neither function runs if the process has ended.
    */
   fromDevice(delayMs: number, work: () => () => void): void {
     const life = this.#life
@@ -116,8 +120,8 @@ export class SimulatedHost implements Clock, Scheduler {
   }
 
   /**
-   * Stops the whole machine, including its clocks, until `resume`. Use `jumpWallClock` afterwards to simulate a wall
-   * clock that is corrected at once, so that only the monotonic one has lost time.
+   * Stops the whole machine, including its clocks, until `resume`. Call `jumpWallClock` afterwards to simulate a wall
+   * clock that is corrected at once, so that only the monotonic clock has lost time.
    */
   suspend(): void {
     if (this.#suspendedMs !== undefined) return
@@ -127,8 +131,8 @@ export class SimulatedHost implements Clock, Scheduler {
   }
 
   /**
-   * Whether the clocks were stopped at any moment of the last `ms` milliseconds, so that conclusions from them may be
-   * wrong.
+   * Returns whether the machine's clocks were stopped at any moment of the last `ms` milliseconds, which makes their
+   * measurements unreliable.
    */
   lostTimeWithin(ms: number): boolean {
     return this.#suspendedMs !== undefined || this.#time.monotonicMs() - this.#wokeMs < ms
@@ -142,7 +146,7 @@ export class SimulatedHost implements Clock, Scheduler {
     const { timers, network, turn } = this.#held
     this.#held = { timers: [], network, turn: [] }
     for (const task of timers) {
-      // By the clock that was stopped, it is not due yet.
+      // After a suspension, a timer still has to wait for its remaining delay, because the machine's clock was stopped.
       const leftMs = suspendedMs === undefined ? 0 : task.dueMs - suspendedMs
       task.lostMs = this.#lostMs
       task.timer = this.#time.arm(leftMs, task)
@@ -156,7 +160,7 @@ export class SimulatedHost implements Clock, Scheduler {
     for (const task of turn) this.#time.arm(0, task)
   }
 
-  /** Ends the process; none of its tasks run any more. The host can then run another one. */
+  /** Ends the process and drops all its tasks. The host can then run a new process. */
   crash(): void {
     this.#startClocks()
     this.#life++
@@ -164,7 +168,7 @@ export class SimulatedHost implements Clock, Scheduler {
     this.#held = { timers: [], network: [], turn: [] }
   }
 
-  /** Runs the task of a live process, now or when it resumes. */
+  /** Runs a due task, or holds it until the process resumes. Tasks of a crashed process are dropped. */
   perform(armed: HostTask): void {
     if (armed.life !== this.#life || armed.cancelled) return
     if (this.#paused) {
@@ -179,7 +183,7 @@ export class SimulatedHost implements Clock, Scheduler {
     }
   }
 
-  /** Time that the machine's clocks have lost so far, in virtual time. */
+  /** The total virtual time for which the machine's clocks have been stopped. */
   get lostMs(): number {
     return this.#lostMs
   }
@@ -207,9 +211,9 @@ class HostTask implements Timer, Runnable {
   readonly life: number
   cancelled = false
   timer: Timer | undefined
-  /** Time that the clocks had lost when the task was armed. */
+  /** The host's `lostMs` (total time suspended) when the task was armed. */
   lostMs: number
-  /** Virtual time at which it became due while the process was paused. */
+  /** The virtual time at which the task became due while the process was paused. */
   dueMs = 0
 
   constructor(host: SimulatedHost, phase: Phase, task: () => void) {

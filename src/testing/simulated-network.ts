@@ -1,11 +1,11 @@
 /**
- * A simulated network of streams on virtual time. Frames of a stream arrive complete and in order, each after a random
- * latency; different streams overtake each other. A link between two hosts can be slow, or cut in either direction:
- * frames then wait, as TCP would retransmit them, until the link heals or the stream is reset. A process that does not
- * read, because it is paused or asks for it, fills the receiver's buffer and then the sender's.
+ * A simulated network of streams on virtual time. The frames of a stream arrive complete and in order, each after a
+ * random latency, while different streams can overtake each other. A link between two hosts can be slow, or cut in
+ * either direction. On a cut link, frames wait until the link heals or the stream is reset, as with TCP retransmission.
+ * If a process is paused or has paused a stream, its receive buffer fills, and then the sender's buffer.
  *
- * A crashed process resets its streams, which its peers notice, and its machine refuses connections. A machine without
- * power does neither: its peers receive nothing until it is back and rejects their streams as unknown.
+ * When a process crashes, its peers see their streams reset, and its machine refuses connections. A machine without
+ * power stays silent instead. Its peers receive nothing until it is back and rejects their streams as unknown.
  *
  * The loss of single frames inside a stream is not simulated, because TCP hides it. A reset loses the frames in flight.
  */
@@ -18,10 +18,13 @@ import type { SimulatedHost } from './simulated-host.ts'
 import type { VirtualTime } from './virtual-time.ts'
 
 export interface NetworkOptions {
-  /** Latency of a frame in milliseconds, uniform between the two. Default 0.2 and 2. */
+  /**
+   * The latency of a frame is uniformly distributed between `latencyMinMs` (default 0.2) and `latencyMaxMs` (default
+   * 2).
+   */
   readonly latencyMinMs?: number
   readonly latencyMaxMs?: number
-  /** Share of frames, 0..1, that take 10 to 50 times as long. Default 0.01. */
+  /** The fraction of frames, from 0 to 1, that take 10 to 50 times the normal latency. Default 0.01. */
   readonly slowShare?: number
   /** Size of a stream's send buffer, in bytes, above which `send` returns false. Default 64 KiB. */
   readonly bufferBytes?: number
@@ -53,14 +56,17 @@ export class SimulatedNetwork {
   readonly #cuts = new Set<string>()
   /** Additional latency per route, in milliseconds. */
   readonly #delays = new Map<string, number>()
-  /** By address: the machine of a process that has ended. */
+  /** Maps the listening address of each ended process to the name of its machine. */
   readonly #machines = new Map<string, string>()
   /** Machines without power. */
   readonly #dark = new Set<string>()
   readonly #holds = new Set<(frame: SimulatedFrame) => boolean>()
-  /** How long a new connection takes to open, in milliseconds, as with a slow resolver or a TLS handshake on a busy machine. */
+  /**
+   * How long a new connection takes to open, in milliseconds, as with a slow resolver or a TLS handshake on a busy
+   * machine.
+   */
   openingMs = 0
-  /** Called with every delivered frame, for traces: from, to, body. */
+  /** Called with the sender, receiver and body of every delivered frame, for tracing. */
   onDelivery: ((from: string, to: string, body: Uint8Array) => void) | undefined
 
   constructor(time: VirtualTime, random: Random, options: NetworkOptions = {}) {
@@ -84,7 +90,7 @@ export class SimulatedNetwork {
     this.#listeners.delete(address)
   }
 
-  /** The dialer of processes on this host. */
+  /** Returns the `Dialer` with which processes on `host` open streams. */
   dialer(host: SimulatedHost): Dialer {
     return {
       open: (address, options, handler) => this.#open(host, address, options, handler),
@@ -108,8 +114,8 @@ export class SimulatedNetwork {
   }
 
   /**
-   * Holds back each frame for which `isHeld` is true, and the rest of its stream. A frame is lost if `isHeld` resets its
-   * stream. @returns a function that ends the hold
+   * Holds back each frame for which `isHeld` is true, and the rest of its stream. A frame is lost if `isHeld` resets
+   * its stream. @returns a function that ends the hold
    */
   hold(isHeld: (frame: SimulatedFrame) => boolean): () => void {
     this.#holds.add(isHeld)
@@ -133,7 +139,7 @@ export class SimulatedNetwork {
     return this.isCutOff(`${from}>${to}`, from, to)
   }
 
-  /** Like `isCut`, for callers that already have the route's name. */
+  /** Works like `isCut`, for callers that have already built the route key `from>to`. */
   isCutOff(route: string, from: string, to: string): boolean {
     if (this.#cuts.size > 0 && this.#cuts.has(route)) return true
     return this.#dark.size > 0 && (this.#dark.has(from) || this.#dark.has(to))
@@ -145,19 +151,22 @@ export class SimulatedNetwork {
     else this.#delays.delete(`${from}>${to}`)
   }
 
-  /** Must be called with `host.crash()`, instead of `crash`: the machine disappears without closing its streams. */
+  /**
+   * Makes the machine disappear from the network without closing its streams. Call this together with `host.crash()`,
+   * as an alternative to this class's `crash`.
+   */
   powerOff(host: SimulatedHost): void {
     this.#unlistenAll(host)
     this.#dark.add(host.name)
   }
 
-  /** Restores power. The machine resets streams that it does not know. */
+  /** Restores power to a machine. Its earlier streams are reset, because the machine no longer knows them. */
   powerOn(host: SimulatedHost): void {
     if (!this.#dark.delete(host.name)) return
     for (const pipe of [...this.#streams]) if (pipe.from === host || pipe.to === host) pipe.reset()
   }
 
-  /** Resets every stream between the two hosts, or those of one lane. */
+  /** Resets the streams between two hosts. If `lane` is given, only the streams of that lane are reset. */
   reset(a: string, b: string, lane?: Lane): void {
     for (const pipe of [...this.#streams]) {
       if (lane !== undefined && pipe.lane !== lane) continue
@@ -166,7 +175,7 @@ export class SimulatedNetwork {
     }
   }
 
-  /** Must be called with `host.crash()`: removes the host's listeners and resets its streams. */
+  /** Removes the host's listeners and resets its streams. Call this together with `host.crash()`. */
   crash(host: SimulatedHost): void {
     this.#unlistenAll(host)
     for (const pipe of [...this.#streams]) if (pipe.from === host || pipe.to === host) pipe.reset()
@@ -267,7 +276,10 @@ class End implements FrameStream {
   queuedBytes = 0
   /** Bytes that arrived at the machine and were not yet read by the process. */
   unreadBytes = 0
-  /** The process that the stream belongs to. A crashed process receives nothing, not even the end of its streams. */
+  /**
+   * The incarnation of the process that owns this end. A crashed process receives nothing, not even the end of its
+   * streams.
+   */
   readonly #life: number
 
   constructor(host: SimulatedHost, bufferBytes: number) {
@@ -285,7 +297,7 @@ class End implements FrameStream {
     if (this.#pendingClose) pipe.finish()
   }
 
-  /** The accepting side has set its handler: delivers frames that arrived before. */
+  /** Delivers the frames that arrived before the accepting side had set its handler. */
   start(): void {
     this.resume()
   }
@@ -296,7 +308,7 @@ class End implements FrameStream {
     if (this.#pipe === undefined) this.#early.push(message)
     else this.#pipe.send(message)
     if (this.queuedBytes <= this.#bufferBytes) return true
-    // Remains set until `drained` was called, even if a later send is below the mark.
+    // The flag stays set until the handler is notified by `drained`, even if a later send fits the buffer.
     this.#full = true
     return false
   }
@@ -326,7 +338,7 @@ class End implements FrameStream {
     this.#drainSoon()
   }
 
-  /** A frame has reached the machine. */
+  /** Accepts a frame that has reached the machine, and queues it for the process. */
   arrive(body: Uint8Array): void {
     this.unreadBytes += body.length
     this.host.receive(() => {
@@ -345,7 +357,8 @@ class End implements FrameStream {
       const body = this.#inbox.shift()
       if (body === undefined) break
       this.unreadBytes -= body.length
-      // As on a real socket, a handler that keeps a lent frame finds other bytes in it later.
+      // Some frame types are valid only during the handler's call. They are overwritten afterwards, as a real socket's
+      // buffer would be, to expose handlers that keep them.
       const lent = isLent(body[0]) ? new Uint8Array(body) : undefined
       this.handler.frame(lent ?? body)
       lent?.fill(0xee)
@@ -362,7 +375,7 @@ class End implements FrameStream {
     this.host.nextTurn(() => this.#end(undefined))
   }
 
-  /** The stream was ended from outside. */
+  /** Closes this end because the peer or the network has ended the stream. */
   fail(error: CacheError | undefined): void {
     if (this.closed) return
     this.closed = true
@@ -418,7 +431,7 @@ class Pipe {
     this.#enqueue(openFrame(message).slice(), message.length)
   }
 
-  /** Sends an orderly end after the frames. */
+  /** Queues a graceful end of the stream after the frames in flight. */
   finish(): void {
     this.#enqueue(undefined, 0)
   }

@@ -1,4 +1,7 @@
-/** A snapshot store on a simulated disk. Use a separate disk, because nodes keep snapshots in a separate database. */
+/**
+ * A snapshot store on a simulated disk. Do not share this disk with the node's data directory, because nodes keep
+ * snapshots in a separate database.
+ */
 
 import { Reopenable } from '../kernel/reopenable.ts'
 import type { SnapshotStore } from '../snapshot/snapshot-store.ts'
@@ -8,7 +11,7 @@ import type { SimulatedDisk } from './simulated-disk.ts'
 const CLEARED_PER_BATCH = 64
 const TIMEOUT_MS = 30_000
 
-/** Opens the store for the current process. A later process must open its own. */
+/** Opens the store for the host's current process. A restarted process must open the store again. */
 export function simulatedSnapshotStore(disk: SimulatedDisk): SnapshotStore {
   const database = new Reopenable({
     scheduler: disk.host,
@@ -26,7 +29,7 @@ export function simulatedSnapshotStore(disk: SimulatedDisk): SnapshotStore {
     get,
     write,
     firstKey: async (from, to) => {
-      // Reads take time, as on a real disk.
+      // The result of this read is unused. It makes `firstKey` take time, as on a real disk.
       await get(from)
       return keys(from, to)[0]
     },

@@ -1,16 +1,19 @@
 /**
- * The store of a node's topology consensus on a simulated disk, with the same protection as on a real one
- * (adapters/level/level-store.ts).
+ * The store for a node's consensus state on a simulated disk. It has the same protection against disk failures as the
+ * real store (adapters/level/level-store.ts).
  */
 
 import { CheckedStore } from '../kernel/checked-store.ts'
 import type { DurableStore } from '../kernel/durable-store.ts'
 import type { SimulatedDisk } from './simulated-disk.ts'
 
-/** Shorter than on a real node, so that late completions are more frequent. */
+/**
+ * The timeout of disk operations. It is shorter than on a real node, so that operations more often complete after their
+ * timeout.
+ */
 const TIMEOUT_MS = 2000
 
-/** Opens the store for the current process. A later process must open its own. */
+/** Opens the store for the host's current process. A restarted process must open the store again. */
 export function simulatedStore(disk: SimulatedDisk): DurableStore {
   return new CheckedStore({
     scheduler: disk.host,

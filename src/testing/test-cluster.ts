@@ -37,38 +37,49 @@ import { WaitingCalls } from './waiting-calls.ts'
 export interface TestClusterOptions {
   /** Number of nodes, 1..100. Default 3. */
   readonly nodes?: number
-  /** Seed of every random choice of the run. Default 1, or one that follows from that of `beside`. */
+  /**
+   * The seed for every random choice of the run. The default is 1, or is derived from the seed of the `beside` cluster.
+   */
   readonly seed?: number
-  /** The name of the cluster's site, with which the names of its machines begin: `eu-node-1`, `eu-app`. Default: none. */
+  /**
+   * The name of the cluster's site, which prefixes its machine names, as in `eu-node-1` and `eu-app`. By default, there
+   * is no prefix.
+   */
   readonly site?: string
-  /** The cluster of another site, whose virtual time and network this one shares. Needs `site`. */
+  /** The test cluster of another site, with which this cluster shares its virtual time and network. Requires `site`. */
   readonly beside?: TestCluster
-  /** Regions in addition to `default`, such as `{ name: 'sessions', size: '64mb', ttl: '30m' }`. One named `default` replaces it. */
+  /**
+   * The regions to create besides `default`, such as `{ name: 'sessions', size: '64mb', ttl: '30m' }`. A region named
+   * `default` replaces the built-in region.
+   */
   readonly regions?: readonly TestRegion[]
-  /** Overrides for every node. */
+  /** Option overrides that apply to every node. */
   readonly node?: Partial<NodeOptions>
-  /** Overrides for single nodes, in addition. */
+  /** Returns option overrides for a single node, which are applied on top of `node`. */
   readonly eachNode?: (nodeId: string) => Partial<NodeOptions>
   readonly network?: NetworkOptions
-  /** The log of all nodes, or a function that returns one for each node. Default: no log. */
+  /** A log that all nodes share, or a function that returns the log for each node. By default, nothing is logged. */
   readonly log?: Log | ((nodeId: string) => Log)
   /**
-   * Tells the nodes who a client is: `remote.address` is the `host` with which it connected. Default: everybody may do
-   * everything.
+   * Authenticates clients for the nodes. `remote.address` is the `host` name that was passed to `connect`. By default,
+   * every client may do everything.
    */
   readonly authenticator?: Authenticator
-  /** Protocol rules that the nodes break, to check that tests detect it. */
+  /** Protocol rules that the nodes violate on purpose, to verify that tests detect the violation. */
   readonly brokenRules?: BrokenRules
-  /** Replaces the store of a node's topology consensus, to observe it or to remove its protection. */
+  /**
+   * Opens a custom store for a node's consensus state, to observe the store or to remove its protection against disk
+   * failures.
+   */
   readonly openStore?: (disk: SimulatedDisk) => DurableStore
-  /** How a node that starts proves that it belongs to the cluster. Default: not at all. */
+  /** Returns the means by which a starting node authenticates to its peers. By default, nodes do not authenticate. */
   readonly access?: (nodeId: string) => PeerAccess
 }
 
 /** How long an orderly stop waits for the streams to end. */
 const LAST_FRAMES_MS = 100
 
-/** One machine of the cluster, with the node process on it, if it runs. */
+/** One machine of the test cluster. `core` is the node process, or undefined while no process is running. */
 export interface TestNode {
   readonly nodeId: string
   readonly address: string
@@ -82,14 +93,15 @@ export interface TestNode {
 
 export interface KillOptions {
   /**
-   * `process` (default): like kill -9. Its connections are reset, and its machine refuses new ones. `power`: the whole
-   * machine disappears without closing connections, until a process is started on it again.
+   * The kind of failure. `process` (the default) acts like kill -9: connections are reset, and the machine refuses new
+   * connections. With `power`, the whole machine disappears without closing its connections, until a process is started
+   * on it again.
    */
   readonly what?: 'process' | 'power'
 }
 
 export interface StartOptions {
-  /** `empty`: the data directory was lost. Default `kept`. */
+  /** Use `empty` to simulate the loss of the node's data directory. Default `kept`. */
   readonly disk?: 'kept' | 'empty'
 }
 
@@ -224,7 +236,10 @@ export class TestCluster {
     core.start()
   }
 
-  /** Kills the process, which loses its memory. Returns the core with the data that it held, for checks. */
+  /**
+   * Kills the node's process, which loses its in-memory data. Returns the dead `NodeCore`, so that a test can inspect
+   * the data that it held.
+   */
   killNode(node: TestNode, options: KillOptions = {}): NodeCore | undefined {
     warnOfUnknown(options, ['what'], 'killNode')
     const { core } = node
@@ -237,7 +252,9 @@ export class TestCluster {
     return core
   }
 
-  /** Stops the process gracefully, as on SIGTERM. @returns the error with which it exits, if it could not save its data. */
+  /**
+   * Stops the process gracefully, as on SIGTERM. @returns the error with which it exits, if it could not save its data.
+   */
   async stopNode(node: TestNode): Promise<CacheError | undefined> {
     const { core, host } = node
     if (core === undefined) return undefined
@@ -249,7 +266,7 @@ export class TestCluster {
     return unsaved
   }
 
-  /** Returns a machine for clients. */
+  /** Returns the simulated client machine with this name, and creates it on first use. */
   clientHost(name: string): SimulatedHost {
     let host = this.#hosts.get(name)
     if (host === undefined) {

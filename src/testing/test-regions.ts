@@ -1,10 +1,16 @@
-/** The regions of a test cluster, from the options of an embedded cache or from settings as nodes hold them. */
+/**
+ * Resolves the regions of a test cluster. They may be given like the options of an embedded cache, or as the internal
+ * settings that nodes use.
+ */
 
 import { type BootstrapRegion, DEFAULT_REGION } from '../control/node-options.ts'
 import { mistakesIn, mistakeText, settingsFrom, warnOfMistake } from '../topology/region-checks.ts'
 import { type NewRegion, storeDefaults } from '../topology/region-settings.ts'
 
-/** A region as in `embedded.regions` of `connect`. Its name defaults to `default`. `sizeBytes` and `ttlMs` override `size` and `ttl`. */
+/**
+ * A region as in `embedded.regions` of `connect`. Its name defaults to `default`. `sizeBytes` and `ttlMs` override
+ * `size` and `ttl`.
+ */
 export interface TestRegion
   extends NewRegion,
     Partial<Pick<BootstrapRegion, 'name' | 'sites' | 'sizeBytes' | 'ttlMs'>> {}

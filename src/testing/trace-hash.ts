@@ -34,7 +34,7 @@ export class TraceHash {
     this.#high = high
   }
 
-  /** 16 hexadecimal digits. */
+  /** The hash as 16 hexadecimal digits. */
   get digest(): string {
     return hex(this.#high >>> 0) + hex(this.#low >>> 0)
   }
@@ -52,7 +52,7 @@ export class TraceHash {
   }
 }
 
-// All values are signed 32-bit integers, which V8 does not box.
+// Mixes a value into the low word of the hash. All values stay signed 32-bit integers, which V8 does not box.
 function mixLow(low: number, value: number): number {
   return Math.imul(low ^ value, 0x01000193)
 }

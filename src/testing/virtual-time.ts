@@ -15,9 +15,9 @@ import { RealIo } from './real-io.ts'
 /** Wall-clock time at which every run starts: 2024-01-01T00:00:00Z. */
 const VIRTUAL_EPOCH_MS = 1_704_067_200_000
 
-/** Events between two real turns of the event loop. */
+/** The number of simulated events between two real turns of the event loop. */
 const EVENTS_PER_TURN = 2000
-/** A shorter advance runs every event. */
+/** The duration from which `advance` may skip idle time. A shorter advance runs every event. */
 const LONG_ADVANCE_MS = 600_000
 /** How much virtual time passes at once while a loader waits for real I/O. */
 const REAL_STEP_MS = 5
@@ -46,7 +46,8 @@ class Task implements VirtualTimer {
 
   cancel(): void {
     this.cancelled = true
-    // It stays in the heap until it is due. Like a real timer, it keeps nothing in memory meanwhile.
+    // The callback is dropped so that it can be garbage collected, as with a real timer. The cancelled task itself
+    // stays in the heap until it is due.
     this.what = NOTHING
   }
 }
@@ -58,11 +59,11 @@ export class VirtualTime implements Clock, Scheduler {
   #endOfTurn: Runnable[] = []
   /** Number of events that ran. */
   events = 0
-  /** Called after each task and its consequences, to check invariants. */
+  /** A hook for checking invariants, called after each task and the promise continuations that the task caused. */
   afterEvent: (() => void) | undefined
-  /** Takes over long advances, unless `afterEvent` is set. */
+  /** Replaces `advance` for durations of at least LONG_ADVANCE_MS, unless `afterEvent` is set. */
   longAdvance: ((durationMs: number) => Promise<void>) | undefined
-  /** Observes the loaders of clients. */
+  /** Detects whether a client's loader is waiting for real I/O. */
   readonly realIo: RealIo = new RealIo(this)
 
   monotonicMs(): number {
@@ -97,12 +98,12 @@ export class VirtualTime implements Clock, Scheduler {
     this.after(0, task)
   }
 
-  /** Tasks that are armed and not cancelled. */
+  /** The number of tasks that are scheduled and not cancelled. */
   get pending(): number {
     return this.#heap.reduce((count, task) => count + (task.cancelled ? 0 : 1), 0)
   }
 
-  /** When the first matching task is due, or infinity. */
+  /** Returns the due time of the earliest matching task, or infinity if no task matches. */
   nextDueMs(matches: (what: Runnable) => boolean): number {
     return this.#heap.reduce(
       (firstMs, task) =>
@@ -113,7 +114,8 @@ export class VirtualTime implements Clock, Scheduler {
 
   /**
    * Runs everything that is due within the next `duration`, such as `'1h'` or a number of milliseconds, then sets the
-   * clock to exactly that time. In an advance of ten minutes or more, a test cluster skips the heartbeats of idle nodes.
+   * clock to exactly that time. In an advance of ten minutes or more, a test cluster skips the heartbeats of idle
+   * nodes.
    * @throws CacheError INVALID_ARGUMENT
    */
   advance(duration: Duration): Promise<void> {
@@ -123,7 +125,7 @@ export class VirtualTime implements Clock, Scheduler {
     return this.runTo(this.#nowMs + durationMs)
   }
 
-  /** Runs every task up to that moment. */
+  /** Runs every task that is due by `untilMs`, and then sets the clock to that time. */
   async runTo(untilMs: number): Promise<void> {
     await this.#settle()
     for (;;) {
@@ -137,7 +139,8 @@ export class VirtualTime implements Clock, Scheduler {
   }
 
   /**
-   * Runs until `promise` settles and returns its value. While a loader waits for real I/O, time passes no faster than real time.
+   * Runs until `promise` settles and returns its value. While a loader waits for real I/O, time passes no faster than
+   * real time.
    * @throws Error when `limitMs` of virtual time pass first, or no task is left that could settle it.
    */
   async until<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
@@ -168,7 +171,7 @@ export class VirtualTime implements Clock, Scheduler {
     return watched
   }
 
-  /** Runs the next task; its consequences still have to settle. @returns false when it was cancelled */
+  /** Runs the next task. The caller must then call `#settle`. @returns false if the task was cancelled */
   #runNext(): boolean {
     const task = this.#pop()
     if (task === undefined || task.cancelled) return false
@@ -226,7 +229,7 @@ export class VirtualTime implements Clock, Scheduler {
   }
 }
 
-/** `process.nextTick` runs when no promise continuation is left. */
+/** Resolves once all pending promise continuations have run, which is when `process.nextTick` fires. */
 function continuations(): Promise<void> {
   return new Promise((resolve) => process.nextTick(resolve))
 }

@@ -1,11 +1,15 @@
 /**
- * Explains why a test has ended early. A call that is awaited without `cluster.run` never settles, because virtual time
- * stands still. The process then runs out of work, and Node.js reports only that a promise is pending.
+ * Emits a warning that explains why a test has ended early. A cache call that is awaited without `cluster.run` never
+ * settles, because virtual time does not advance. The process then runs out of work, and Node.js reports only that a
+ * promise is pending.
  */
 
 import type { ProcessHold } from '../kernel/process-hold.ts'
 
-/** The open clusters that have waiting calls. They share one listener, because Node.js warns of more than ten. */
+/**
+ * The open test clusters that have unfinished calls. They share one `beforeExit` listener, because Node.js warns about
+ * more than ten listeners.
+ */
 const waiting = new Set<WaitingCalls>()
 
 /** Tracks whether the clients of one test cluster have calls under way. */

@@ -1,26 +1,35 @@
 /**
- * The parts of a partition's log that its start-overs went without (docs/internals/replication.md, R165).
+ * Tracks the ranges of a partition's log that were abandoned when the partition started over, that is, restarted from
+ * an incomplete copy (docs/internals/replication.md, R165).
  *
- * A copy that ends in such a range has entries that the partition has lacked since, and that may have been deleted. No later
- * start-over uses it. The copy that a start-over began with stays usable, and so do the earlier ones that led to it.
+ * A copy whose log ends in such a range has entries that the partition has lacked since, and that may have been
+ * deleted. No later start-over uses such a copy. The copy from which a start-over began stays usable, and so do its
+ * earlier states.
  *
- * Bounded: the oldest ranges are forgotten, which never rules out a usable copy.
+ * The list is bounded by dropping the oldest ranges, which never rules out a usable copy.
  */
 
 import { ABANDONED_MAX } from './record-codec.ts'
 import type { AbandonedRange, LogPosition, PartitionRecord } from './topology.ts'
 
-/** Of all partitions together, because the record has to fit in one frame. */
+/**
+ * The maximum number of abandoned ranges across all partitions. The limit keeps the topology record within one frame.
+ */
 const RANGES_MAX = 16_384
 
-/** Whether a copy whose log ends here has writes that a start-over went without. */
+/**
+ * Returns whether a copy whose log ends at `end` contains writes that were abandoned when the partition started over.
+ */
 export function isAbandoned(record: PartitionRecord | undefined, end: LogPosition): boolean {
   const contains = ({ after, untilEpoch }: AbandonedRange): boolean =>
     isBefore(after, end) && end.epoch < untilEpoch
   return record?.abandoned?.some(contains) === true
 }
 
-/** Notes that a partition has just started over with the copy that ends at `from`. */
+/**
+ * Records that a partition has just started over from a copy whose log ends at `from`, and has thus abandoned all later
+ * writes.
+ */
 export function withAbandoned(
   { abandoned: earlier = [], ...record }: PartitionRecord,
   from: LogPosition,
@@ -28,7 +37,7 @@ export function withAbandoned(
 ): PartitionRecord {
   const countMax = Math.min(ABANDONED_MAX, Math.floor(RANGES_MAX / partitionCount))
   if (countMax === 0) return record
-  // The new range includes the others.
+  // Earlier ranges that begin at or after `from` are dropped, because the new range contains them.
   const apart = earlier.filter(({ after }) => isBefore(after, from))
   return {
     ...record,

@@ -1,9 +1,14 @@
-/** Alert rules. The topology record holds those that were set at run time; they replace configured ones of the same name. */
+/**
+ * Defines alert rules. Rules that were set at run time are stored in the topology record, and override configured rules
+ * of the same name.
+ */
 
 import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
 import { checked, choice, flag, float64, type Layout, list, struct, text, varint } from '../wire/layouts.ts'
 
-/** Their positions are numbers in the record. */
+/**
+ * The metrics that an alert can watch. The topology record stores the index in this list, so the order must not change.
+ */
 export const ALERT_METRICS = [
   'memory',
   'evictionRate',
@@ -23,9 +28,11 @@ export interface AlertRule {
   readonly metric: AlertMetric
   readonly threshold: number
   readonly forMs: number
-  /** Empty: all regions together. */
+  /** The region to watch. An empty string means all regions combined. */
   readonly region: string
-  /** In the record, a rule that is not enabled hides a configured one. */
+  /**
+   * Whether the rule is active. A disabled rule in the topology record suppresses the configured rule of the same name.
+   */
   readonly isEnabled: boolean
 }
 
@@ -50,7 +57,7 @@ export const ALERT_RULE: Layout<AlertRule> = checked(
 )
 export const ALERT_RULES: Layout<readonly AlertRule[]> = list(ALERT_RULE, 'alerts', ALERTS_MAX)
 
-/** Why the rule is invalid, if it is. */
+/** Returns the reason why the rule is invalid, or undefined if it is valid. */
 export function alertProblem({ name, metric, threshold, forMs, region }: AlertRule): string | undefined {
   if (!isName(name)) return `its name must have ${NAME_ALLOWED}`
   if (!(Number.isFinite(threshold) && threshold >= 0)) return 'its threshold must be a number from 0 on'
@@ -62,7 +69,7 @@ export function alertProblem({ name, metric, threshold, forMs, region }: AlertRu
   return undefined
 }
 
-/** The rules that apply. */
+/** Returns the enabled alert rules. Rules from the topology record override configured rules of the same name. */
 export function alertsOf(
   configured: readonly AlertRule[],
   { alerts = [] }: { readonly alerts?: readonly AlertRule[] },

@@ -1,4 +1,4 @@
-/** Changes of the alerts in the record. */
+/** Applies changes of alert rules to the topology record. */
 
 import { ALERTS_MAX, type AlertChange } from './alerts.ts'
 import { type ChangeOutcome, refuse } from './outcome.ts'
