@@ -1,9 +1,9 @@
 /**
- * Applies named changes to a topology record. Pure and deterministic: the same changes applied to the same record give
- * the same record, byte for byte. So voters need to agree on the changes only.
+ * Applies changes to a topology record. The functions are pure and deterministic: the same changes applied to the same
+ * record give the same record, byte for byte. Voters therefore only need to agree on the changes.
  *
- * A change whose expectations do not hold is refused and leaves the record unchanged. A change of several partitions
- * applies to those where its expectations hold, and is refused if there are none.
+ * A change whose preconditions do not hold is refused, and leaves the record unchanged. A change to several partitions
+ * applies to each partition that meets its preconditions, and is refused if no partition does.
  */
 
 import type { Epoch } from '../kernel/ids.ts'
@@ -29,24 +29,25 @@ type Recovered = Extract<TopologyChange, { readonly kind: 'Recovered' }>
 
 /** The result of a commit: the new record, and the outcome of each change. */
 export interface Applied {
-  /** One epoch later, or the given record itself if nothing applied. */
+  /** The new record with its epoch raised by one, or the original record if no change applied. */
   readonly topology: Topology
-  /** How many of the changes applied. A commit in which none applies must not be proposed. */
+  /** The number of changes that applied. A commit in which no change applies must not be proposed. */
   readonly applied: number
   /** Why each change was refused, by its index in the list. Undefined for a change that applied. */
   readonly refused: readonly (string | undefined)[]
 }
 
 /**
- * The record after one change, with the same epoch: `applyAll` raises it.
- * @param broken rules of the protocol that a test breaks
+ * Applies one change, and returns the new record or a refusal. The epoch stays the same, because `applyAll` raises it.
+ * @param broken protocol rules that a test disables on purpose
  */
 export function applyChange(
   topology: Topology,
   transform: TopologyChange,
   broken?: BrokenRules,
 ): ChangeOutcome {
-  // Only the change that raises the level may come before the level is reached.
+  // A change is refused until the cluster has the feature level that the change needs. `LevelRaised` is exempt, since
+  // it raises that level.
   if (transform.kind !== 'LevelRaised' && levelOfChange(transform) > levelOf(topology))
     return refuse(`${transform.kind} waits for feature level ${levelOfChange(transform)}`)
   switch (transform.kind) {
@@ -99,10 +100,12 @@ export function applyChange(
 }
 
 /**
- * Applies the changes in order and raises the epoch by one if any applied. Only one voter changes per commit. A
- * partition is recovered only if it lacked a valid set before the first of the changes too: the proposer of the
- * recovery may not have known the other changes, and a partition that only now lost its set must first wait for its
- * members.
+ * Applies the changes in order, and raises the epoch by one if any change applied. At most one voter is added or
+ * removed per commit.
+ *
+ * `Recovered` applies to a partition only if the partition already lacked a valid in-sync set before this commit. The
+ * proposer of the recovery may not have known the other changes, and a partition that has only just lost its set must
+ * first wait for its members.
  */
 export function applyAll(
   topology: Topology,
@@ -135,7 +138,7 @@ export function applyAll(
   return { topology: { ...at, epoch: (topology.epoch + 1) as Epoch }, applied, refused }
 }
 
-/** Reduces the change to the partitions that lack a valid set in this record. */
+/** Restricts a `Recovered` change to the partitions that lack a valid in-sync set in `topology`. */
 function lackingIn(topology: Topology, transform: Recovered, broken: BrokenRules | undefined): Recovered {
   const partitions = transform.partitions.filter(({ partition }) => {
     const record = topology.partitions[partition]

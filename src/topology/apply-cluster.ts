@@ -1,4 +1,4 @@
-/** Changes of what belongs to the whole cluster: voters, the ring, placement groups and regions. */
+/** Applies changes to the cluster-wide parts of the topology: voters, the ring, placement groups and regions. */
 
 import type { RegionId } from '../kernel/ids.ts'
 import { alterGroup, createGroup } from './apply-groups.ts'
@@ -77,7 +77,10 @@ export function applyToCluster(topology: Topology, transform: ClusterChange): Ch
   }
 }
 
-/** Fixed settings never change: clients rely on them. Sites have their own change. */
+/**
+ * Returns the region with its new settings. FIXED_SETTINGS are preserved because clients rely on them, and the sites
+ * because only `SitesChanged` may alter them.
+ */
 function altered(given: Omit<RegionRecord, 'sites'>, known: RegionRecord): RegionRecord {
   const { regionId, name, group, sites } = known
   const fixed = Object.fromEntries(FIXED_SETTINGS.map((setting) => [setting, settingOf(known, setting)]))

@@ -1,6 +1,6 @@
 /**
- * Changes of placement groups. A group is never dropped and keeps its partitions, so the number of a partition stays
- * valid. Altering a group changes only the wanted placement. The rebalancer then adds copies before it removes any.
+ * Applies changes to placement groups. A group is never dropped and keeps its partitions, so partition numbers stay
+ * valid. Altering a group changes only the target placement. The rebalancer then adds copies before it removes any.
  */
 
 import type { TopologyChange } from './changes.ts'
@@ -42,7 +42,10 @@ export function alterGroup(
   return { ...topology, groups, ring: withGroup(topology.ring, group) }
 }
 
-/** Places the group on the previous ring too, so that a cancelled rebalance does not bring its earlier settings back. */
+/**
+ * Places the group's partitions on both the current and the previous ring, so that cancelling a rebalance does not
+ * restore the group's earlier settings.
+ */
 function withGroup(ring: RingRecord, group: GroupRecord): RingRecord {
   const { firstPartition, partitionCount } = group
   const place = (earlier: PlacedRing): RingRecord['placement'] => [

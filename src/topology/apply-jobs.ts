@@ -1,9 +1,9 @@
 /**
- * Changes of jobs and their runs. These rules alone ensure that a run belongs to exactly one process:
+ * Applies changes to jobs and their runs. Two rules suffice to ensure that a run belongs to exactly one process:
  *
- * - A scheduled time is assigned once. The time up to which a job's schedule is accounted for only rises, and each
- *   change names the value it expects.
- * - An open run changes its owner only if the record no longer has the owner as up.
+ * - Each scheduled time is assigned only once. A job's `accountedMs`, the time up to which its schedule has been
+ *   handled, only rises, and each change names the value that it expects.
+ * - An unfinished run gets a new owner only if the topology record no longer lists the current owner as up.
  */
 
 import type { ProcessName } from './changes.ts'
@@ -32,7 +32,10 @@ export type { JobChange } from './jobs-codec.ts'
 
 type JobOutcome = JobsRecord | Refused
 
-/** A schedule accounted for this far ahead of the local clock was accounted for by a wrong clock. */
+/**
+ * If a job's `accountedMs` is further than this ahead of the local clock, it is assumed to have been set by a wrong
+ * clock.
+ */
 const CLOCK_ERROR_MS = 60_000
 
 export function applyToJobs(topology: Topology, transform: JobChange): ChangeOutcome {
@@ -40,7 +43,7 @@ export function applyToJobs(topology: Topology, transform: JobChange): ChangeOut
   return isRefusedJob(changed) ? changed : { ...topology, jobs: changed }
 }
 
-/** Whether this process is up in the record. */
+/** Returns whether the topology lists this incarnation of a node as up. */
 export function isProcessUp({ nodes }: Topology, { nodeId, incarnation }: ProcessName): boolean {
   return nodes.some((node) => node.nodeId === nodeId && node.incarnation === incarnation && isUp(node.state))
 }
@@ -196,7 +199,7 @@ function miss(
     count,
     result: reason,
   }
-  // Consecutive times missed for the same reason share one entry.
+  // Consecutive scheduled runs that were missed for the same reason share one history entry.
   const isSame = last?.outcome === 'missed' && last.result === reason
   const next = isSame
     ? history.map((one) => (one === last ? { ...last, endedMs: toMs, count: last.count + count } : one))
@@ -206,8 +209,8 @@ function miss(
 }
 
 /**
- * Removes the oldest entry of the job with the most entries, so that a job that runs every second does not displace one
- * that runs every day.
+ * Appends an ended run to the history. If the history is full, the job with the most entries loses its oldest entry, so
+ * that a job that runs every second does not displace a daily job.
  */
 function withEnded(history: readonly EndedRun[], ended: EndedRun): readonly EndedRun[] {
   const all = [...history, ended]
@@ -247,7 +250,7 @@ export function isSameDefinition(a: JobDefinition, b: JobDefinition): boolean {
   )
 }
 
-/** The reason why no cluster accepts this definition, or undefined if the definition is valid. */
+/** Returns the reason why a job definition is invalid in any cluster, or undefined if it is valid. */
 export function wrongDefinition(job: JobDefinition): string | undefined {
   if (![job.timeLimitMs, job.startWithinMs].every(isCount))
     return `the job ${job.name} has an invalid time limit or start window`

@@ -1,6 +1,6 @@
 /**
- * Changes of the nodes. An index in `nodes` belongs to one process as long as any partition names it. A restarted
- * process gets another index, since its memory is lost.
+ * Applies changes to the nodes of the topology. An index in `nodes` belongs to one process for as long as any partition
+ * refers to it. A restarted node gets a new index, because it has lost its in-memory data.
  */
 
 import type { BrokenRules } from '../kernel/rule-switch.ts'
@@ -47,14 +47,17 @@ export function applyToNodes(topology: Topology, transform: NodeChange, broken?:
   }
 }
 
-/** The index of this process in the record; -1 if it is not there, or is gone. */
+/** Returns the index of a process in `topology.nodes`, or -1 if the process is unknown or has the state `gone`. */
 export function positionOf(topology: Topology, { nodeId, incarnation }: ProcessName): NodeIndex {
   return topology.nodes.findIndex(
     (node) => node.nodeId === nodeId && node.incarnation === incarnation && node.state !== 'gone',
   )
 }
 
-/** Whether any in-sync set, learner or unsettled set of a partition names the node. */
+/**
+ * Returns whether any partition refers to the node, as an in-sync member, a learner or a member of an unsettled earlier
+ * set.
+ */
 export function isNamed(partitions: readonly PartitionRecord[], node: NodeIndex): boolean {
   return partitions.some(
     ({ inSync, learners, unsettled }) =>
@@ -130,7 +133,7 @@ function remove(topology: Topology, process: ProcessName, broken: BrokenRules | 
   const stays = nodes.filter(isOther)
   if (stays.every(({ weight }) => weight === 0)) return refuse('the ring would be empty')
   if (stays.length === nodes.length && previous.every(isOther)) return left
-  // A rebalance cannot be cancelled back to a ring with a removed node.
+  // The previous ring is overwritten too, so that cancelling a rebalance cannot restore a ring with the removed node.
   const placement = placeOnRing(stays, topology.groups, { nodes, placement: ring.placement })
   return {
     ...left,
@@ -138,7 +141,7 @@ function remove(topology: Topology, process: ProcessName, broken: BrokenRules | 
   }
 }
 
-/** The record with a node in another state, and the in-sync sets that result. */
+/** Returns the topology with one node's state changed, and the in-sync sets updated accordingly. */
 function withState(
   topology: Topology,
   at: NodeIndex,
@@ -149,12 +152,15 @@ function withState(
   return { ...topology, nodes, partitions: withoutLost(topology.partitions, nodes, broken) }
 }
 
-/** Nothing waits for a process that is gone. */
+/**
+ * Returns the node record with a new state. The state `gone` also clears `kept`, because no partition waits for such a
+ * process.
+ */
 function inState(node: NodeRecord, state: NodeState): NodeRecord {
   return state === 'gone' ? withKept({ ...node, state }, []) : { ...node, state }
 }
 
-/** Puts a process at the first free index. */
+/** Adds a process to `topology.nodes` at the first free index. */
 function place(
   topology: Topology,
   node: Omit<NodeRecord, 'state'>,

@@ -1,5 +1,6 @@
 /**
- * Changes of single partitions: their replicas, in-sync sets and primaries (docs/internals/replication.md, "Changes").
+ * Applies changes to the replicas, in-sync sets and primaries of individual partitions (docs/internals/replication.md,
+ * "Changes").
  */
 
 import type { Epoch, PartitionEpoch } from '../kernel/ids.ts'
@@ -27,7 +28,7 @@ export type SetChange = Extract<
   }
 >
 
-/** Applies a change to one partition. Undefined if it does not apply there. */
+/** Applies a change to one partition. Returns undefined if the partition does not meet the change's preconditions. */
 type Change<Item> = (partition: PartitionRecord, items: readonly Item[]) => PartitionRecord | undefined
 
 export function applyToPartitions(
@@ -49,7 +50,8 @@ export function applyToPartitions(
         const added = items.map(({ node }): LearnerRecord => ({ node, session }))
         const held = [...partition.inSync, ...partition.learners.map(({ node }) => node)]
         if (added.some(({ node }) => held.includes(node) || !isActive(node))) return undefined
-        // A learner drops its data, and the data of these nodes may be needed until the earlier sets are settled.
+        // A member of an unsettled earlier in-sync set cannot become a learner. A learner discards its data, which a
+        // takeover may still need.
         if (added.some(({ node }) => isKept(partition, node))) return undefined
         if (hasTwice(added.map(({ node }) => node))) return undefined
         return { ...partition, learners: [...partition.learners, ...added] }
@@ -81,7 +83,8 @@ export function applyToPartitions(
         if (leave.includes(primary) || !leave.every((node) => inSync.includes(node)) || !isServing(primary))
           return undefined
         const members = inSync.filter((node) => !leave.includes(node))
-        // Only a serving primary proposes this change, and it holds all writes that earlier sets acknowledged.
+        // The current primary is recorded as the primary of all unsettled sets. This is safe because only a serving
+        // primary proposes this change, and it holds all writes that earlier sets acknowledged.
         const unsettled = partition.unsettled.map((set) => ({ ...set, primary }))
         const rebased = { ...partition, unsettled }
         if (!validInSync(setsToHold(rebased, broken), members)) return undefined
@@ -102,8 +105,9 @@ export function applyToPartitions(
         const to = items[0]?.node as NodeIndex
         const { inSync, primary } = partition
         if (items.length > 1 || to === primary || !inSync.includes(to) || !isServing(to)) return undefined
-        // The set does not change, and the new primary first receives all its writes. So this needs no settled sets: a
-        // takeover that cannot get the longest log hands over to the node that has it, and is never settled itself.
+        // The primary may move even while earlier sets are unsettled, because the in-sync set stays the same and the
+        // new primary first receives all writes of that set. A takeover relies on this: if it cannot fetch the longest
+        // log, it hands over to the node with that log, without ever settling.
         return validInSync(setsToHold(partition, broken), inSync)
           ? withSet(partition, inSync, to, broken)
           : undefined
@@ -126,9 +130,11 @@ export function applyToPartitions(
         const { inSync, primary } = partition
         if (items.length > 1 || !isServing(node) || !lacksValidSet(topology, partition, broken))
           return undefined
-        // The primary may have returned since the proposal, with data that no other node has.
+        // Recovery on another node is refused while the primary is up. The primary may have returned since the
+        // proposal, with data that no other node has.
         if (node !== primary && isServing(primary)) return undefined
-        // A surviving member has more data than any other node.
+        // Recovery on a node outside the in-sync set is refused while a member is up, because that member has more
+        // data.
         if (!inSync.includes(node) && inSync.some(isServing)) return undefined
         const partitionEpoch = (partition.partitionEpoch + 1) as PartitionEpoch
         const next = {
@@ -146,7 +152,7 @@ export function applyToPartitions(
   }
 }
 
-/** Applies a change to each partition it names whose epoch is as expected, with all items of a partition at once. */
+/** Groups `items` by partition, and calls `change` once for each partition that still has the expected epoch. */
 function each<Item extends PartitionAt>(
   topology: Topology,
   items: readonly Item[],
@@ -173,7 +179,10 @@ function each<Item extends PartitionAt>(
   return { ...topology, partitions }
 }
 
-/** For a test that breaks a rule: the present primaries, whoever was reported. */
+/**
+ * Replaces the reported nodes and epochs by each partition's current primary and epoch. This runs only in tests that
+ * disable the rule `silent-names-epoch`.
+ */
 function asOfNow({ partitions }: Topology, items: readonly NodeAt[]): NodeAt[] {
   return items.flatMap(({ partition }) => {
     const record = partitions[partition]

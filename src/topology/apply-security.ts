@@ -1,4 +1,4 @@
-/** Changes of the access rules and of the credentials in the record. */
+/** Applies changes of access rules and credentials to the topology record. */
 
 import { type ChangeOutcome, refuse } from './outcome.ts'
 import {

@@ -1,4 +1,4 @@
-/** Changes that link a region with those of other clusters. */
+/** Applies the changes that link a region with the same region in other clusters (sites). */
 
 import type { RegionId } from '../kernel/ids.ts'
 import type { TopologyChange } from './changes.ts'
@@ -8,7 +8,7 @@ import type { RegionRecord, Topology } from './topology.ts'
 
 type SitesChange = Extract<TopologyChange, { kind: 'SitesChanged' | 'RegionRenumbered' }>
 
-/** Nodes index tables by the numbers of regions, so a chosen number stays small. */
+/** The highest id that `RegionRenumbered` may assign. Ids must stay small, because nodes use them as table indexes. */
 const CHOSEN_NUMBER_MAX = 1_000_000
 
 export function applyToSites(topology: Topology, change: SitesChange): ChangeOutcome {

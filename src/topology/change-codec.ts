@@ -1,8 +1,8 @@
 /**
- * Encodes changes of the topology, for the disks and decisions of voters, and for proposals between nodes.
+ * Encodes topology changes, which voters decide on and store on disk, and which nodes send each other as proposals.
  *
- * Decoding is strict: it refuses unknown kinds, flags and weights, lists that are too long, and trailing bytes.
- * `applyChange` checks whether a change fits the record.
+ * Decoding is strict: it refuses unknown kinds and flags, invalid weights, lists that are too long, and trailing bytes.
+ * Whether a change fits the topology record is checked later, by `applyChange`.
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -56,7 +56,10 @@ type Extended<Kind, Suffix extends string> = Omit<Extract<TopologyChange, { kind
   readonly kind: `${Kind & string}+${Suffix}`
 }
 
-/** A change with a field that a later feature level added has a code of its own. */
+/**
+ * The encoded variants of a change. A change that uses a field from a later feature level is a separate variant with
+ * its own type code.
+ */
 type StoredChange =
   | TopologyChange
   | Extended<'NodeJoined', 'level'>
@@ -88,7 +91,10 @@ const SESSIONS_AT = items<NodeAt & { readonly session: Epoch }>({ ...NODE_AT, se
 const GROUP_FIELDS = { name: text(256), replicationFactor: varint, partitionCount: varint }
 const PLACING = struct<GroupPlacing>({ replicationFactor: varint, nodes: NODE_IDS })
 
-/** The codes are on the wire and on disk, and are never reused. A new one needs a feature level: see features.ts. */
+/**
+ * The type code and layout of each change. Codes are never reused, because they appear on the wire and on disk. A new
+ * code needs a feature level (features.ts).
+ */
 const STORED_CHANGE = union<StoredChange, 'kind'>('kind', 'kind of topology change', {
   NodeJoined: [0, { node: struct(NODE_FIELDS) }],
   NodeRestarted: [1, { old: PROCESS, node: struct(NODE_FIELDS) }],
@@ -200,7 +206,10 @@ function withLaterSettings<T extends LaterSettings>(region: Layout<T>): Layout<T
   }
 }
 
-/** The partitions of one change, counted once per node. */
+/**
+ * Returns the layout for the per-partition items of a change. The limit exceeds PARTITIONS_MAX, because a partition
+ * appears once for each affected node.
+ */
 function items<T>(fields: Fields<T>): Layout<readonly T[]> {
   return list(struct<T>(fields), 'partitions in a change', 4 * PARTITIONS_MAX)
 }

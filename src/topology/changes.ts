@@ -1,6 +1,6 @@
 /**
- * The named changes of the topology. Each names the state it expects (incarnations, partition epochs) and has no effect
- * if that no longer holds, so that a late change cannot affect a later state. A commit applies a list of changes in
+ * The kinds of topology change. Each change states its preconditions (incarnations, partition epochs) and has no effect
+ * if they no longer hold, so that a delayed change cannot affect a later state. A commit applies a list of changes in
  * order and raises the epoch by one. `partitionEpoch` rises for each partition whose primary or in-sync set changed.
  */
 
@@ -23,7 +23,7 @@ import type {
 
 export type { ProcessName } from './process-name.ts'
 
-/** A partition as the proposer knew it. */
+/** A partition, with the epoch that it had when the change was proposed. */
 export interface PartitionAt {
   readonly partition: number
   readonly partitionEpoch: PartitionEpoch
@@ -34,43 +34,66 @@ export interface NodeAt extends PartitionAt {
 }
 
 export interface StartOver extends NodeAt {
-  /** Where the node's copy ends. Undefined if a member survives, and below feature level 9. */
+  /**
+   * The log position at which the node's copy ends. It is undefined if an in-sync member has survived, and below
+   * feature level 9.
+   */
   readonly from?: LogPosition | undefined
 }
 
-/** A process that joins. */
+/** The feature level that a joining or restarted process announces. */
 interface Supporting {
-  /** The highest feature level it supports. Undefined: 1. Present from level 2 on. */
+  /**
+   * The highest feature level that the process supports. The field is present from level 2 on, and its absence means
+   * level 1.
+   */
   readonly levelMax?: number
 }
 
 export type TopologyChange =
-  /** A new node, or a `failed` one that returned with the same incarnation. It has no data yet. */
+  /**
+   * Adds a new node, or readmits a `failed` node that has returned with the same incarnation. The node has no data yet.
+   */
   | ({ readonly kind: 'NodeJoined'; readonly node: Omit<NodeRecord, 'state'> } & Supporting)
-  /** A new process of a known node. The old incarnation leaves all sets that are valid without it, and is gone. */
+  /**
+   * Registers a new process of a known node. The old incarnation becomes `gone`, and leaves every in-sync set that
+   * stays valid without it.
+   */
   | ({
       readonly kind: 'NodeRestarted'
       readonly old: ProcessName
       readonly node: Omit<NodeRecord, 'state'>
     } & Supporting)
-  /** Declared dead: it leaves all sets that are valid without it, and new primaries are chosen. */
+  /**
+   * Marks a process as dead. The process leaves every in-sync set that stays valid without it, and its partitions get
+   * new primaries.
+   */
   | { readonly kind: 'NodeFailed'; readonly process: ProcessName }
-  /** The node is to be emptied: the first step of drain and decommission. `leaving: false` undoes it. */
+  /**
+   * Marks a node whose data is to be moved away, as the first step of a drain or decommission. `leaving: false` undoes
+   * this.
+   */
   | { readonly kind: 'NodeLeaving'; readonly process: ProcessName; readonly leaving: boolean }
-  /** The node has no roles any more (or has failed and is given up), and leaves the record. */
+  /** Removes a node from the record, either after all its replicas have moved away or after it has failed for good. */
   | { readonly kind: 'NodeRemoved'; readonly process: ProcessName }
-  /** The process stops in order, and no node that stays has these partitions. They are to wait for its node. */
+  /**
+   * Records that a gracefully stopping process has the only copies of these partitions, which must therefore wait for
+   * its node to return.
+   */
   | { readonly kind: 'PartitionsKept'; readonly process: ProcessName; readonly partitions: readonly number[] }
-  /** The node of this failed process has not returned in time: the partitions that it has kept may start over. */
+  /**
+   * Ends the wait for a stopped node that has not returned in time. The partitions listed by `PartitionsKept` may then
+   * restart without its data.
+   */
   | { readonly kind: 'WaitEnded'; readonly process: ProcessName }
   | { readonly kind: 'LearnerAdded'; readonly learners: readonly NodeAt[] }
   | { readonly kind: 'LearnerDropped'; readonly learners: readonly (NodeAt & { readonly session: Epoch })[] }
   | { readonly kind: 'LearnerPromoted'; readonly learners: readonly (NodeAt & { readonly session: Epoch })[] }
-  /** Members that do not keep up leave the in-sync set. Proposed by a serving primary. */
+  /** Removes lagging followers from the in-sync set. A serving primary proposes this change. */
   | { readonly kind: 'InSyncShrunk'; readonly members: readonly NodeAt[] }
   /**
-   * Processes that other members have not heard for a while leave the in-sync set, as if they had failed. If the primary
-   * is among them, another member takes over.
+   * Removes processes from the in-sync set as if they had failed, because the other members have not heard from them
+   * for a while. If the primary is removed, another member takes over.
    */
   | { readonly kind: 'SilentRemoved'; readonly members: readonly NodeAt[] }
   | { readonly kind: 'PrimaryMoved'; readonly moves: readonly NodeAt[] }
@@ -78,29 +101,38 @@ export type TopologyChange =
   | { readonly kind: 'Settled'; readonly partitions: readonly PartitionAt[] }
   | { readonly kind: 'VoterAdded'; readonly voter: VoterRecord }
   | { readonly kind: 'VoterRemoved'; readonly nodeId: NodeId; readonly diskId: string }
-  /** These partitions have no valid set left: `node` restarts them with the data it has. */
+  /** Restarts partitions that have no valid in-sync set left, each from the data that its `node` has. */
   | { readonly kind: 'Recovered'; readonly partitions: readonly StartOver[] }
-  /** Placement is computed from these nodes from now on: a rebalance begins (or is reverted, if cancelled). */
+  /** Replaces the nodes from which placement is computed. This starts a rebalance, or reverts a cancelled rebalance. */
   | {
       readonly kind: 'RingChanged'
-      /** The ring that this change expects. */
+      /** The change applies only if the ring currently consists of these nodes. */
       readonly expected: readonly RingNode[]
       readonly nodes: readonly RingNode[]
     }
   | { readonly kind: 'RingPaused'; readonly paused: boolean }
-  /** `from` is to hand its primaries over, preferably to `to`, and to get none until FailoverEnded. */
+  /**
+   * Starts a manual failover. The node `from` hands over its primary roles, preferably to `to`, and gets no new primary
+   * roles until `FailoverEnded`.
+   */
   | { readonly kind: 'FailoverBegun'; readonly from: NodeId; readonly to: NodeId }
   | { readonly kind: 'FailoverEnded'; readonly from: NodeId }
-  /** Every process of the cluster supports this feature level: its features may be used from now on. */
+  /**
+   * Raises the cluster's feature level once every process supports the new level. Its features may be used from then
+   * on.
+   */
   | {
       readonly kind: 'LevelRaised'
       readonly from: number
       readonly to: number
-      /** The processes that announced it. */
+      /** The processes that have announced support for the new level. */
       readonly members: readonly ProcessName[]
     }
   | { readonly kind: 'GroupCreated'; readonly group: NewGroup }
-  /** The group gets another factor or other nodes. Its data follows as after a change of the ring. */
+  /**
+   * Changes the replication factor or the nodes of a placement group. The group's data then moves as it does after a
+   * change of the ring.
+   */
   | {
       readonly kind: 'GroupAltered'
       readonly name: string
@@ -110,21 +142,24 @@ export type TopologyChange =
   | { readonly kind: 'RegionCreated'; readonly region: Omit<RegionRecord, 'regionId' | 'sites'> }
   | { readonly kind: 'RegionAltered'; readonly region: Omit<RegionRecord, 'sites'> }
   | { readonly kind: 'RegionDropped'; readonly regionId: number }
-  /** Gives a region other sites. It applies only if their version is higher than `expectedVersion`, the present one. */
+  /**
+   * Replaces a region's list of sites. The current list must have `expectedVersion`, and the new list must have a
+   * higher version.
+   */
   | {
       readonly kind: 'SitesChanged'
       readonly regionId: number
       readonly expectedVersion: number
       readonly sites: RegionSites
     }
-  /** Replaces a region by an empty one with the same settings and a number that has not been used. */
+  /** Replaces a region by an empty region with the same settings and the unused id `to`. */
   | { readonly kind: 'RegionRenumbered'; readonly regionId: number; readonly to: number }
-  /** Adds a job. Scheduled times count from `sinceMs` on. */
+  /** Adds a job, whose schedule starts at `sinceMs`. */
   | { readonly kind: 'JobDefined'; readonly job: JobDefinition; readonly sinceMs: number }
-  /** Replaces the definition of a job. If the schedule changes, its times count from `sinceMs` on. */
+  /** Replaces the definition of a job. If the schedule changes, the new schedule starts at `sinceMs`. */
   | { readonly kind: 'JobAltered'; readonly job: JobDefinition; readonly sinceMs: number }
   | { readonly kind: 'JobDropped'; readonly name: string }
-  /** Assigns the first scheduled time after `after` to a run. */
+  /** Starts a run on `owner` for `atMs`, which is the job's first scheduled time later than `after`. */
   | {
       readonly kind: 'JobClaimed'
       readonly job: string
@@ -133,12 +168,12 @@ export type TopologyChange =
       readonly owner: ProcessName
       readonly startedMs: number
     }
-  /** Starts a manual run. The job need not exist. */
+  /** Starts a manual run, which does not need a stored job definition. */
   | {
       readonly kind: 'JobStarted'
       readonly run: Omit<OpenRun, 'attempt' | 'isCancelled' | 'isManual'>
     }
-  /** Moves an open run to another process, or restarts it in the same one. */
+  /** Moves an unfinished run to another process, or restarts the run in the same process. */
   | {
       readonly kind: 'JobTaken'
       readonly run: RunName
@@ -177,7 +212,7 @@ const MOVE_STEPS: ReadonlySet<TopologyChange['kind']> = new Set([
   'Settled',
 ])
 
-/** Whether the change is a step of moving or restoring copies. */
+/** Returns whether the change is one of the steps that move a replica or recreate a missing replica. */
 export function isMoveStep({ kind }: TopologyChange): boolean {
   return MOVE_STEPS.has(kind)
 }

@@ -1,6 +1,7 @@
 /**
- * The id of a cluster: 32 hex digits. From feature level 7 on it tells when the cluster was founded, so that a cluster that
- * replaces another one can give higher fencing tokens without knowing anything of it. Earlier ids are random throughout.
+ * The id of a cluster has 32 hex digits. From feature level 7 on, it contains the cluster's creation time. A cluster
+ * that replaces an earlier cluster can thus issue higher fencing tokens without knowing anything about its predecessor.
+ * Older ids are entirely random.
  *
  * id := random (12 digits), wall-clock milliseconds (12), MARK (8)
  */
@@ -8,10 +9,16 @@
 import type { ClusterId } from '../kernel/ids.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 
-/** A random id ends like this once in four billion times. */
+/**
+ * The suffix that marks an id as containing a creation time. One in four billion random ids has this suffix by chance.
+ */
 const MARK = '00000007'
 
-/** @param foundedMs undefined if some founder runs a release that would ignore it */
+/**
+ * Creates a cluster id.
+ * @param foundedMs the creation time to embed, or undefined if a founding node runs a release that would ignore that
+ * time
+ */
 export function newClusterId(random: Random, foundedMs: number | undefined): ClusterId {
   const digits = randomHex(random, 32)
   if (foundedMs === undefined) return digits as ClusterId
@@ -19,7 +26,7 @@ export function newClusterId(random: Random, foundedMs: number | undefined): Clu
   return `${digits.slice(0, 12)}${time}${MARK}` as ClusterId
 }
 
-/** Milliseconds since the Unix epoch; 0 if the id does not tell. */
+/** Returns the cluster's creation time in milliseconds since the Unix epoch, or 0 if the id contains no time. */
 export function foundedMsOf(clusterId: string): number {
   return clusterId.endsWith(MARK) ? Number.parseInt(clusterId.slice(12, 24), 16) || 0 : 0
 }

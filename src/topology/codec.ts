@@ -1,6 +1,7 @@
 /**
- * Encodes the topology record (docs/internals/replication.md, "Topology record"). Nodes exchange the whole record. Clients get
- * the part they need to route requests, without the hash key, the voters, the ring and the state of replicas.
+ * Encodes the topology record (docs/internals/replication.md, "Topology record"). Nodes exchange the whole record.
+ * Clients get the part they need to route requests, without the hash key, the voters, the ring and the state of
+ * replicas.
  *
  * Decoding checks every index, so that the result is always consistent.
  */
@@ -62,15 +63,24 @@ import {
 export { PARTITIONS_MAX } from './record-codec.ts'
 
 const FORMAT = 2
-/** Format of the record of nodes from feature level 2 on. The level follows the format. */
+/**
+ * The format number of the full topology record from feature level 2 on. In this format, the feature level is encoded
+ * right after the format number.
+ */
 const LEVELLED_FORMAT = 3
 
-/** What follows the epoch: no secrets, those of the nodes, or the name of a forced recovery before them. */
+/**
+ * The tag after the epoch, which says which fields follow. A `client` record has no secrets. A `whole` record has the
+ * nodes' secret hash key, and a `recovered` record has the name of a forced recovery before that key.
+ */
 const START = choice<'client' | 'whole' | 'recovered'>(['client', 'whole', 'recovered'], 'kind of record')
 const RECOVERY_BYTES_MAX = 24
 const STATE = choice<NodeRecord['state']>(['active', 'leaving', 'failed', 'gone'], 'state of a node')
 const NODE = struct<NodeRecord>({ state: STATE, ...NODE_FIELDS })
-/** A node with kept partitions starts with this byte, which is no state, and those partitions. */
+/**
+ * A marker byte that differs from every node state. A node with a `kept` list is encoded as this byte, the list, and
+ * then the usual fields.
+ */
 const HAS_KEPT = 0x80
 const NODE_WITH_KEPT: Layout<NodeRecord> = {
   write(w, node) {
@@ -87,7 +97,10 @@ const NODE_WITH_KEPT: Layout<NodeRecord> = {
     return NODE.read(r)
   },
 }
-/** Abandoned ranges follow this byte, in front of the number of unsettled sets, which is always lower. */
+/**
+ * A marker byte that introduces a partition's abandoned log ranges. It cannot be confused with the count of unsettled
+ * sets that otherwise comes here, because that count is always lower.
+ */
 const HAS_ABANDONED = 0x80
 const NODES = list(NODE_WITH_KEPT, 'nodes', NODES_MAX)
 const CLIENT_NODE = struct<NodeRecord>({
@@ -104,7 +117,10 @@ const GROUP = struct<Omit<GroupRecord, 'nodes'>>({
   firstPartition: varint,
   partitionCount: varint,
 })
-/** A group with nodes of its own starts with an empty name, which no group has, and its nodes. */
+/**
+ * The layout of a placement group. If the group is restricted to certain nodes, it is prefixed by an empty string and
+ * the list of nodes. The empty string works as a marker because no group has an empty name.
+ */
 const GROUP_WITH_NODES: Layout<GroupRecord> = {
   write(w, group) {
     if (group.nodes !== undefined) {
@@ -130,10 +146,12 @@ const GROUPS = list(
   GROUPS_MAX,
 )
 
-/** Nodes get the whole record, clients the part they need. */
+/** The recipient of an encoded topology. Nodes get the whole record, and clients get only the part that they need. */
 export type Audience = 'node' | 'client'
 
-/** A record without its hash key can only be encoded for clients. */
+/**
+ * Encodes a topology for nodes or clients. A topology without its hash key is always encoded in the form for clients.
+ */
 export function encodeTopology(topology: Topology, audience: Audience): Uint8Array {
   const w = new ByteWriter(4096 + topology.partitions.length * 10)
   writeHead(w, topology, audience)
@@ -149,8 +167,8 @@ export function isWhole(topology: Topology, audience: Audience): boolean {
 }
 
 /**
- * Writes everything before the first partition.
- * @param ring the encoded ring, if it is known
+ * Writes all parts of the record that precede the first partition.
+ * @param ring the already encoded ring, if the caller has cached it
  */
 export function writeHead(w: ByteWriter, topology: Topology, audience: Audience, ring?: Uint8Array): void {
   const whole = isWhole(topology, audience)
@@ -172,7 +190,7 @@ export function writeHead(w: ByteWriter, topology: Topology, audience: Audience,
   w.varint(topology.partitions.length)
 }
 
-/** Writes the fields of the record itself. */
+/** Writes the record's scalar fields, such as the cluster id, the epoch and the hash key. */
 export function writeStart(w: ByteWriter, topology: Topology, audience: Audience = 'node'): void {
   w.text(topology.clusterId)
   w.text(topology.clusterName)
@@ -187,10 +205,10 @@ export function writeStart(w: ByteWriter, topology: Topology, audience: Audience
   w.varint(topology.nextRegionId)
 }
 
-/** Parts of the record beside its partitions. */
+/** The parts of the topology record other than its partitions. */
 export type HeadPart = 'voters' | 'ring' | 'nodes' | 'groups' | 'regions' | 'jobs' | 'security' | 'alerts'
 
-/** Writes one part of the record as nodes hold it. */
+/** Writes one part of the topology record, in the full form that nodes use. */
 export function writeHeadPart(w: ByteWriter, part: HeadPart, topology: Topology): void {
   switch (part) {
     case 'voters':
@@ -219,7 +237,11 @@ export function writeHeadPart(w: ByteWriter, part: HeadPart, topology: Topology)
   }
 }
 
-/** Clients learn from the answers whether a region is coherent. They never use its policy, and older ones know only two. */
+/**
+ * Writes the regions. For clients, the `coherent` flag is omitted here, because they learn it from responses. Newer
+ * eviction policies are sent to clients as `lru`, because clients never use the policy and older clients know only two
+ * policies.
+ */
 function writeRegions(w: ByteWriter, topology: Topology, whole: boolean): void {
   const hasFlags = whole && isSupported(topology, 'coherentRegions')
   w.varint(topology.regions.length)
@@ -230,17 +252,21 @@ function writeRegions(w: ByteWriter, topology: Topology, whole: boolean): void {
 }
 
 /**
- * Writes what follows the partitions in the record of nodes. At level 1 a cluster without jobs has nothing there. From
- * level 2 on a flag shows whether there are jobs, so that later levels can add fields.
+ * Writes the parts that follow the partitions in the full record. At feature level 1, a cluster without jobs writes
+ * nothing here. From level 2 on, a flag shows whether there are jobs, so that later levels can add fields.
  */
 export function writeTail(w: ByteWriter, topology: Topology): void {
   writeJobsPart(w, topology)
   if (isSupported(topology, 'security')) SECURITY.write(w, topology.security ?? NO_SECURITY)
-  // A level that adds a field after them must write them even if there are none.
+  // The alerts can be omitted only because they come last. A feature level that adds a field after them must always
+  // write the list, even if it is empty.
   if (topology.alerts !== undefined) ALERT_RULES.write(w, topology.alerts)
 }
 
-/** Writes the later settings of all regions, if one has a write mode or sites. Clients of earlier releases ignore them. */
+/**
+ * Appends the `LaterSettings` of all regions to a client's record, if any region has a write mode or sites. Clients of
+ * earlier releases ignore these bytes.
+ */
 export function writeClientTail(w: ByteWriter, { regions }: Topology): void {
   if (regions.some(needsClientTail)) for (const region of regions) LATER_SETTINGS.write(w, forClients(region))
 }
@@ -279,7 +305,7 @@ function readTail(
   }
 }
 
-/** Flags of the ring. With the second, a list of failovers follows. */
+/** The flag bits of the encoded ring. If RING_FAILOVERS is set, a list of failovers follows. */
 const RING_PAUSED = 1
 const RING_FAILOVERS = 2
 
@@ -293,8 +319,9 @@ export function writeRing(w: ByteWriter, ring: RingRecord): void {
 }
 
 /**
- * @param before an earlier record of the same cluster. A client's new record mostly repeats it, and unchanged
- * partitions stay the same objects, so that a new record costs little time and garbage.
+ * Decodes and validates a topology record.
+ * @param before an earlier record of the same cluster. A client's new record mostly repeats it, so the objects of
+ * unchanged partitions are reused, which saves time and garbage.
  * @throws CacheError PROTOCOL_ERROR if the bytes are not a consistent topology of a known format, VERSION_MISMATCH if
  * its feature level is not supported
  */
@@ -350,7 +377,7 @@ function readLevel(r: ByteReader): number {
   return level
 }
 
-/** Checks that need the complete record. */
+/** Runs the consistency checks that need the fully decoded record. */
 function checkWhole(topology: Topology, whole: boolean): void {
   const { groups, partitions, regions, nodes, voters, nextRegionId, ring } = topology
   for (const group of groups) {
@@ -412,7 +439,7 @@ export function writePartition(w: ByteWriter, partition: PartitionRecord, whole:
   w.varint(partition.recoveredAt)
 }
 
-/** @returns `before` itself if it is the same */
+/** Reads a partition in the form for clients. Returns the object `before` if the partition is unchanged. */
 export function readClientPartition(
   r: ByteReader,
   nodeCount: number,
@@ -496,7 +523,7 @@ function readIndexes(r: ByteReader, nodeCount: number): number[] {
   return readList(r, nodeCount, 'replicas', (reader) => readIndex(reader, nodeCount))
 }
 
-/** @returns `before` itself if they are the same */
+/** Reads a list of node indexes. Returns the array `before` if the list is unchanged. */
 function readIndexesLike(r: ByteReader, nodeCount: number, before: readonly number[]): readonly number[] {
   const count = r.varint()
   if (count > nodeCount) check(false, `${count} replicas on ${nodeCount} nodes`)

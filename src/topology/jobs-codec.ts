@@ -1,4 +1,7 @@
-/** The layouts of jobs, their runs and their changes. The record of a cluster without jobs contains none of this. */
+/**
+ * The binary layouts of jobs, their runs and their changes. The topology record of a cluster without jobs omits this
+ * part.
+ */
 
 import {
   checked,
@@ -32,7 +35,10 @@ import { check, distinct, PROCESS } from './record-codec.ts'
 
 export type JobChange = Extract<TopologyChange, { kind: `Job${string}` }>
 
-/** Numbers in the record; never reused. `missed` follows them: it is not the end of a run. */
+/**
+ * The ways in which a run can end. Their indexes are stored in the topology record and must never be reused. `missed`
+ * is not the end of a run, so only ENDED_RUN appends it to this list.
+ */
 const ENDS = ['done', 'failed', 'cancelled'] as const
 
 const NAME = characters(JOB_NAME_MAX)
@@ -88,7 +94,7 @@ const ENDED_RUN = struct<EndedRun>({
   result: RESULT,
 })
 
-/** A manual run is written like an open run in its first attempt. */
+/** A manual run is encoded with the layout OPEN_RUN, as a first attempt that is not cancelled. */
 const MANUAL_RUN: Layout<Omit<OpenRun, 'attempt' | 'isCancelled' | 'isManual'>> = {
   write: (w, run) => OPEN_RUN.write(w, { ...run, isManual: true, attempt: 1, isCancelled: false }),
   read(r) {
@@ -119,7 +125,7 @@ export const JOB_CHANGES: Variants<JobChange, 'kind'> = {
   JobMissed: [29, { job: NAME, after: varint, fromMs: varint, toMs: varint, count: varint, reason: RESULT }],
 }
 
-/** UTF-8 needs at most four bytes per character. */
+/** Returns the layout of a string with at most `max` characters, each of which takes up to four bytes in UTF-8. */
 function characters(max: number): Layout<string> {
   return checked(
     text(4 * max),

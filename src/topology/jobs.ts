@@ -1,40 +1,41 @@
 /**
- * The jobs in the topology record: their definitions and schedules, the open runs with their owners, and the results of
- * the last runs. So consensus decides which node runs a job, and the loss of a node loses no job state.
+ * The jobs in the topology record: their definitions and schedules, the open (unfinished) runs with their owners, and
+ * the results of recent runs. Because this state is in the record, consensus decides which node runs a job, and losing
+ * a node loses no job state.
  *
- * Invariants, kept by apply-jobs.ts:
+ * Invariants, maintained by apply-jobs.ts:
  * 1. A job has at most one open run, and an open run has one owner.
- * 2. `accountedMs` of a job only rises while its schedule is unchanged: each scheduled time is assigned to one run, or
- *    reported missed, once.
- * 3. An open run changes its owner only if the owner is no longer up. Until then only the owner can restart it.
- * 4. A run ends once, by its owner, and leaves one entry of history. The history is bounded.
+ * 2. A job's `accountedMs` only rises while its schedule is unchanged. Each scheduled time is thus either assigned to a
+ *    run or reported as missed, exactly once.
+ * 3. An open run gets a new owner only if its owner is no longer up. Until then, only the owner can restart the run.
+ * 4. A run is ended once, by its owner, and leaves one entry in the history. The history is bounded.
  *
- * A record without jobs contains none of this, and has the same bytes as a record of a release without jobs.
+ * A record without jobs omits this part, and has the same bytes as in a release that does not support jobs.
  */
 
 import type { ProcessName } from './process-name.ts'
 
-/** The definition of a job by an operator. */
+/** A job as an operator has defined it. */
 export interface JobDefinition {
   readonly name: string
-  /** The kind of work. */
+  /** The kind of work that the job performs. */
   readonly kind: string
-  /** A cron expression. Empty: it runs only on request. */
+  /** The schedule as a cron expression. With an empty string, the job runs only on request. */
   readonly schedule: string
-  /** Of the schedule: a name in the IANA database. */
+  /** The IANA name of the time zone in which `schedule` is interpreted. */
   readonly timeZone: string
-  /** A run that takes longer is stopped. */
+  /** The maximum duration of a run, after which the run is stopped. */
   readonly timeLimitMs: number
-  /** A run that is later than this is missed. */
+  /** How long after its scheduled time a run may still start. After that, the run counts as missed. */
   readonly startWithinMs: number
-  /** Parameters for the kind of work, as JSON. */
+  /** The job's parameters as JSON. Their meaning depends on `kind`. */
   readonly spec: string
 }
 
 export interface JobRecord extends JobDefinition {
-  /** Every scheduled time up to this one was assigned to a run or reported missed. Wall clock. */
+  /** The wall-clock time up to which every scheduled time has been assigned to a run or reported as missed. */
   readonly accountedMs: number
-  /** End of its last run, by the owner's wall clock. 0: there was none. */
+  /** The time at which the job's last run ended, by its owner's wall clock, or 0 if no run has ended yet. */
   readonly busyUntilMs: number
   readonly doneCount: number
   readonly failedCount: number
@@ -46,7 +47,7 @@ export interface RunName {
   readonly job: string
   /** The scheduled time, or the time of the request for a manual run. */
   readonly atMs: number
-  /** The run was requested by an operator. */
+  /** Whether an operator requested the run. */
   readonly isManual: boolean
 }
 
@@ -54,52 +55,52 @@ export interface OpenRun extends RunName {
   readonly kind: string
   readonly spec: string
   readonly timeLimitMs: number
-  /** The run only reports what it would do. */
+  /** Whether the run only reports what it would do. */
   readonly isDryRun: boolean
   readonly owner: ProcessName
-  /** From 1; rises with each owner. */
+  /** The number of the attempt, which starts at 1 and rises each time the run is taken over. */
   readonly attempt: number
   readonly startedMs: number
-  /** The run must end. */
+  /** Whether the run was cancelled, so that its owner must end it. */
   readonly isCancelled: boolean
 }
 
 export type RunOutcome = 'done' | 'failed' | 'cancelled' | 'missed'
 
-/** A run that ended, or scheduled times that were missed. */
+/** An entry of the job history, which describes either an ended run or a series of missed scheduled runs. */
 export interface EndedRun extends RunName {
   readonly kind: string
   readonly isDryRun: boolean
   readonly outcome: RunOutcome
-  /** The last owner. Empty: the run had none. */
+  /** The node that last owned the run, or an empty string if the run never had an owner. */
   readonly nodeId: string
   readonly attempt: number
   readonly startedMs: number
-  /** For missed times: the last of them. */
+  /** The time at which the run ended. If the outcome is `missed`, this is the last missed scheduled time. */
   readonly endedMs: number
-  /** Number of missed times, at least; otherwise 1. */
+  /** A lower bound on the number of missed runs if the outcome is `missed`, and otherwise 1. */
   readonly count: number
-  /** One line: the result of the run, or why there was none. */
+  /** A line of text with the result of the run, or the reason why the run did not happen. */
   readonly result: string
 }
 
 export interface JobsRecord {
   readonly jobs: readonly JobRecord[]
   readonly runs: readonly OpenRun[]
-  /** Oldest first. */
+  /** The ended and missed runs, oldest first. */
   readonly history: readonly EndedRun[]
 }
 
 export const NO_JOBS: JobsRecord = { jobs: [], runs: [], history: [] }
 
 export const JOBS_MAX: number = 32
-/** Maximum number of open runs: one per job, and as many manual ones. */
+/** The maximum number of unfinished runs. It allows one run per job, and the same number of manual runs. */
 export const RUNS_MAX: number = 64
 export const HISTORY_MAX: number = 64
 export const JOB_NAME_MAX: number = 64
 export const SPEC_LENGTH_MAX: number = 2048
 export const RESULT_LENGTH_MAX: number = 512
-/** Attempts of one run. After that many owners it has failed. */
+/** The maximum number of attempts of one run. A run that has lost this many owners counts as failed. */
 export const ATTEMPTS_MAX: number = 5
 
 export function isSameRun(a: RunName, b: RunName): boolean {

@@ -1,10 +1,11 @@
 /**
- * The partitions that a node has taken with it at an orderly stop, so that only its snapshot has them
+ * Tracks *kept* partitions, whose only copy is in the snapshot of a node that has stopped gracefully
  * (docs/internals/replication.md, R160).
  *
- * The record of the node lists them. While that node is failed, they wait for it instead of starting over. A partition leaves
- * the list when it starts over, from that snapshot or without it, so no snapshot is waited for that a start-over has outdated.
- * The next process of the node inherits the list, because it may fail before its partitions serve.
+ * The node's record lists these partitions. While the node is marked as failed, they wait for it instead of starting
+ * over without its data. A partition leaves the list when it starts over, with or without that snapshot, so it never
+ * waits for an outdated snapshot. The node's next process inherits the list, because that process may fail before the
+ * partitions serve.
  */
 
 import type { TopologyChange } from './changes.ts'
@@ -14,7 +15,7 @@ import { lacksValidSet } from './validity.ts'
 
 export type KeptChange = Extract<TopologyChange, { kind: 'PartitionsKept' | 'WaitEnded' }>
 
-/** How long kept partitions wait for their node, from the end of its process. */
+/** How long partitions wait for the stopped node that has their only copy, counted from the end of its process. */
 export const KEPT_WAIT_MS: number = 300_000
 
 export function applyToKept(topology: Topology, change: KeptChange): ChangeOutcome {
@@ -35,12 +36,12 @@ export function applyToKept(topology: Topology, change: KeptChange): ChangeOutco
   return listing([...all].sort((a, b) => a - b))
 }
 
-/** The node with this list. An empty one is left out. */
+/** Returns the node record with a new `kept` list. The property is omitted if the list is empty. */
 export function withKept({ kept: _, ...node }: NodeRecord, kept: readonly number[]): NodeRecord {
   return kept.length === 0 ? node : { ...node, kept }
 }
 
-/** Takes the partitions that have started over since `before` off the lists. */
+/** Removes the partitions that have been recovered since `before` from the `kept` lists of all nodes. */
 export function withoutStartedOver(before: Topology, after: Topology): Topology {
   if (after.nodes.every(({ kept }) => kept === undefined)) return after
   const isLeft = (partition: number): boolean =>
@@ -48,7 +49,7 @@ export function withoutStartedOver(before: Topology, after: Topology): Topology 
   return { ...after, nodes: after.nodes.map((node) => withKept(node, node.kept?.filter(isLeft) ?? [])) }
 }
 
-/** Those of the node's kept partitions that the nodes which are up cannot serve. */
+/** Returns the partitions in the node's `kept` list that the live nodes cannot serve. */
 export function unservedOf(topology: Topology, { kept = [] }: NodeRecord): number[] {
   return kept.filter((partition) => {
     const record = topology.partitions[partition]

@@ -5,7 +5,7 @@
 import type { Topology } from './topology.ts'
 
 export interface Refused {
-  /** Which expectation does not hold. */
+  /** The reason for the refusal, which names the precondition that does not hold. */
   readonly refused: string
 }
 

@@ -2,23 +2,24 @@
  * Defines the features of each feature level of a cluster.
  *
  * Nodes of several releases work together while a cluster is upgraded. The cluster has one level, which every member
- * supports. Whatever a release adds to the changes, the record, the log or the frames between nodes belongs to a level,
- * and is not used before the record has that level. A commit raises the level once every member has announced the new
- * one (control/level-watch.ts). The level never falls.
+ * supports. Whatever a release adds to the topology changes, the topology record, the log or the frames between nodes
+ * belongs to a level, and is not used before the record has that level. A commit raises the level once every member has
+ * announced the new level (control/level-watch.ts). The level never falls.
  *
- * Invariant: every process in the record, unless it is gone, supports the record's level.
+ * Invariant: every process in the record supports the record's level, unless its state is `gone`.
  *
  * **To add a feature**, name it in `LEVEL_OF` under the next level that has not been released (the first such feature
- * raises `SUPPORTED_LEVELS.max` in wire/feature-levels.ts). Then:
- * - *a kind of change*: append it to `KINDS` in change-codec.ts, and name its feature in `FEATURE_OF_CHANGE` here. The
- *   record refuses it before its level; propose it once `isSupported` is true.
- * - *a field of the record*: write and read it at the end of the tail in codec.ts, from its level on.
- * - *a setting of a region*: add it to `LATER_SETTINGS` in record-codec.ts, and to `FEATURE_OF_SETTING` here.
- * - *a kind of effect*: add it to `EffectKind`, and have the primary log it only if `isSupported` is true for its
+ * raises `SUPPORTED_LEVELS.max` in wire/feature-levels.ts). The next step depends on what the feature adds:
+ * - *A kind of change*: add it to `STORED_CHANGE` in change-codec.ts, and name its feature in `FEATURE_OF_CHANGE` here.
+ *   The change is refused below its level, so propose it only once `isSupported` is true.
+ * - *A field of the record*: write and read it at the end of `writeTail` and `readTail` in codec.ts, from its level on.
+ * - *A setting of a region*: add it to `LATER_SETTINGS` in record-codec.ts, and to `FEATURE_OF_SETTING` here.
+ * - *A kind of effect*: add it to `EffectKind`, and have the primary log it only if `isSupported` is true for its
  *   topology.
- * - *a type of frame between nodes*, or a field of one: add it to `FrameType`; send it only if `isSupported` is true.
+ * - *A type of frame between nodes*, or a field of a frame: add it to `FrameType`, and send it only if `isSupported` is
+ *   true.
  *
- * Readers need no such check: a node that receives data of a later level reports that it must be upgraded.
+ * Readers need no such check, because a node that receives data of a later level reports that it must be upgraded.
  */
 
 import type { TopologyChange } from '../changes.ts'
@@ -27,62 +28,93 @@ import type { Topology } from '../topology.ts'
 
 /** The level from which a feature may be used. */
 const LEVEL_OF = {
-  /** The record of nodes contains its level, and a joining process announces the highest level it supports. */
+  /**
+   * The topology record contains its feature level, and a joining process announces the highest level that it supports.
+   */
   levelInRecord: 2,
   /** Entries have a grace period, in which they are stale. */
   grace: 3,
   /** Invalidations of tags are logged and copied with the data. */
   tagInvalidations: 3,
-  /** A process that is only silent leaves single partitions (change SilentRemoved, frames SILENCE and SILENT). */
+  /**
+   * An unresponsive process can be removed from individual partitions without being declared dead (change
+   * SilentRemoved, frames SILENCE and SILENT).
+   */
   silentRemoved: 4,
-  /** The record is hashed, and its changes are kept on disks, by partition. */
+  /** The topology record is hashed per partition, and its changes are stored on disk per partition. */
   recordInParts: 4,
-  /** Regions may be coherent: the record says so, and primaries wait for clients with near caches. */
+  /**
+   * The topology can mark a region as coherent, which makes writes wait for the clients that have the entry in a near
+   * cache.
+   */
   coherentRegions: 5,
-  /** Copies of entries include the version of the value if only the expiry changed since. */
+  /**
+   * A copied entry includes the separate version of its value, if only the expiry has changed since the value was
+   * written.
+   */
   valueVersions: 5,
   /** Locks are entries of hidden regions (replication/state/regions/hidden-regions.ts). */
   locks: 5,
-  /** The record has access rules and revoked credentials (security-record.ts). */
+  /** The topology record holds access rules and revoked credentials (security-record.ts). */
   security: 6,
-  /** The record names its last forced recovery, and so do the greetings of nodes (control/recovery/lineage.ts). */
+  /**
+   * The topology record and the handshakes between nodes name the cluster's last forced recovery
+   * (control/recovery/lineage.ts).
+   */
   forcedRecovery: 7,
-  /** Nodes tell primaries how much of their memory these may fill (frame MEMORY_QUOTA). */
+  /** Each node announces how much of its memory each primary may fill (frame MEMORY_QUOTA). */
   allowances: 7,
   /** The ring names the nodes that an operator has failed over. */
   failovers: 7,
-  /** A placement group may have nodes of its own, and its factor and nodes may change. */
+  /** A placement group can be restricted to certain nodes, and its replication factor and nodes can be changed. */
   groupPlacing: 7,
   /**
-   * Nodes order invalidations of tags by invalidation stamps, which they tell each other, and entries have write
-   * stamps.
+   * Nodes order tag invalidations by logical timestamps (invalidation stamps), which they exchange. Entries carry write
+   * stamps for comparison.
    */
   tagMarks: 7,
-  /** A key holds a state for each of its rate limits (replication/primary/key-limits.ts). */
+  /** A key can have several rate limits, each with its own state (replication/primary/key-limits.ts). */
   severalLimits: 7,
-  /** Regions may write to a database: the record says how, and the log has pending records and staged batches. */
+  /**
+   * Regions can write to a database. The topology holds the write mode, and the log holds pending records and staged
+   * batches.
+   */
   stores: 7,
-  /** The id of a cluster founded at this level tells when that was, and fencing tokens start from there (cluster-id.ts). */
+  /**
+   * The id of a cluster created at this level contains its creation time, from which fencing tokens start
+   * (cluster-id.ts).
+   */
   foundingTime: 7,
   /** The entry of a lock has the name and address of its holder. */
   lockHolders: 7,
-  /** The record has the alerts that were set at run time (alerts.ts). */
+  /** The topology record holds the alert rules that were set at run time (alerts.ts). */
   alerts: 7,
-  /** Regions may be linked with those of other clusters: the record names the sites (sites.ts), and the log has imports. */
+  /**
+   * A region can be linked with the same region in other clusters. The topology lists these sites (sites.ts), and the
+   * log holds imported changes.
+   */
   sites: 7,
-  /** Regions may have the policies s3-fifo and w-tinylfu, and a largest entry. */
+  /** Regions can use the eviction policies s3-fifo and w-tinylfu, and can limit the size of an entry. */
   admission: 7,
   /** Replicas compare their values on request (frames VERIFY and VERIFIED). */
   contentCheck: 8,
-  /** A clear may hide its entries, which further records remove (replication/primary/clear-steps.ts). */
+  /**
+   * A clear can first hide its entries, and leave their removal to later log records
+   * (replication/primary/clear-steps.ts).
+   */
   clearSteps: 8,
-  /** A medium value travels with its record (frame RECORD_VALUE). */
+  /** A medium-sized value is sent to followers together with its log record (frame RECORD_VALUE). */
   recordValues: 8,
   /** The log may hold the answer of an operation that changed nothing (replication/primary/recorded-answers.ts). */
   recordedAnswers: 9,
-  /** The record of a node lists the partitions that wait for it after its orderly stop (kept-partitions.ts). */
+  /**
+   * A node's record lists the partitions that wait for the node to return after a graceful stop (kept-partitions.ts).
+   */
   keptPartitions: 9,
-  /** The record of a partition lists the parts of its log that start-overs went without (abandoned-ranges.ts). */
+  /**
+   * A partition's record lists the log ranges that were abandoned when it restarted from an incomplete copy
+   * (abandoned-ranges.ts).
+   */
   abandonedRanges: 9,
   /** Nodes tell each other how long a client session has been idle (replication/followers/session-watermarks.ts). */
   sessionIdleTimes: 9,
@@ -90,7 +122,7 @@ const LEVEL_OF = {
 
 export type Feature = keyof typeof LEVEL_OF
 
-/** Kinds of changes that some releases do not know. */
+/** The feature that each newer kind of change requires. */
 const FEATURE_OF_CHANGE: Partial<Record<TopologyChange['kind'], Feature>> = {
   SilentRemoved: 'silentRemoved',
   GroupAltered: 'groupPlacing',
@@ -108,7 +140,7 @@ const FEATURE_OF_CHANGE: Partial<Record<TopologyChange['kind'], Feature>> = {
   WaitEnded: 'keptPartitions',
 }
 
-/** Settings of a region that some releases do not know. */
+/** The feature that each newer region setting requires. */
 const FEATURE_OF_SETTING: Partial<Record<SettingName, Feature>> = {
   coherent: 'coherentRegions',
   write: 'stores',

@@ -1,7 +1,7 @@
 /**
- * Raises the feature level (features.ts). The change names the processes that announced the new level, and applies only
- * if the record contains no others. So it is refused if a process has joined or restarted since, or has failed and may
- * return as an older release.
+ * Raises the feature level (features.ts). The change lists the processes that have announced the new level, and applies
+ * only if the topology contains no other process. It is therefore refused if a process has since joined or restarted,
+ * or has failed and might return with an older release.
  */
 
 import type { TopologyChange } from '../changes.ts'
