@@ -1,9 +1,9 @@
 /**
- * Encodes the step from one topology to a later one in which only partitions changed, as nearly all commits do. Clients
- * receive such steps, and nodes keep them on their disks.
+ * Encodes the delta between two topologies that differ only in their partitions, as is the case after nearly all
+ * commits. Clients receive such deltas, and nodes store them on disk.
  *
- * A step applies to every topology from `fromEpoch` on. A partition that differs from an intermediate topology has
- * changed since `fromEpoch` too, because its epoch never falls.
+ * A delta can be applied to any topology from `fromEpoch` on. Partition epochs never fall, so a partition that differs
+ * from an intermediate topology has also changed since `fromEpoch`, and is in the delta.
  */
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -20,8 +20,9 @@ const KEPT_BY_NODES = [
 ] as const
 
 /**
- * The partitions that differ for this audience. Clients see only the primary and the in-sync set.
- * @returns undefined if more than partitions changed: then the whole topology is needed
+ * Returns the partitions that have changed in a way that `audience` can see. Clients see only the primary and the
+ * in-sync set.
+ * @returns undefined if other parts have changed too, in which case the whole topology is needed
  */
 export function changedPartitions(
   before: Topology,
@@ -42,7 +43,7 @@ export function changedPartitions(
   return changed
 }
 
-/** @param changed as `changedPartitions` returned it */
+/** Writes the delta from `before` to `after`. @param changed the result of `changedPartitions` */
 export function writePartitionChanges(
   w: ByteWriter,
   before: Topology,
@@ -60,9 +61,9 @@ export function writePartitionChanges(
 }
 
 /**
- * The topology after the step, or the given one if it is as new.
- * @throws CacheError PROTOCOL_ERROR if the step is malformed, steps between the topology and it are missing, or it
- * disproves the topology of a client. A new stream then brings the whole topology.
+ * Reads a delta and applies it to `topology`. Returns `topology` unchanged if it is at least as new as the delta.
+ * @throws CacheError PROTOCOL_ERROR if the delta is malformed, if earlier deltas are missing, or if the delta
+ * contradicts a client's topology. A new stream then delivers the whole topology.
  */
 export function readPartitionChanges(r: ByteReader, topology: Topology, audience: Audience): Topology {
   const fromEpoch = r.varint()
@@ -91,12 +92,18 @@ export function readPartitionChanges(r: ByteReader, topology: Topology, audience
   return { ...topology, epoch, partitions }
 }
 
-/** Whether a topology that claims to be no later knows a later epoch of a partition. One of the two is false (R101). */
+/**
+ * Returns whether `earlier` has a higher epoch for some partition than `later`. In that case, one of the two topologies
+ * must be wrong (R101).
+ */
 export function disproves(earlier: Topology, later: Topology): boolean {
   return earlier.partitions.some((record, p) => isAhead(record, later.partitions[p]))
 }
 
-/** As `disproves`, for the partitions of an earlier step. */
+/**
+ * Checks that an outdated delta has no partition epoch ahead of the known topology, as `disproves` does for whole
+ * topologies.
+ */
 function checkIncluded(r: ByteReader, { partitions }: Topology): void {
   for (let left = r.varint(); left > 0; left--) {
     const known = partitions[r.varint()]

@@ -1,5 +1,6 @@
 /**
- * Identifies a process. A node's name alone may refer to an earlier process that has died.
+ * Identifies one process of a node. The node id alone is ambiguous, because it could refer to an earlier process that
+ * has died.
  */
 
 import type { Incarnation, NodeId } from '../kernel/ids.ts'

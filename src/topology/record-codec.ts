@@ -28,13 +28,15 @@ import type {
   VoterRecord,
 } from './topology.ts'
 
-/** Maximum length of `Topology.nodes`, including gone nodes. */
+/** The maximum length of `Topology.nodes`, including nodes in the state `gone`. */
 export const NODES_MAX = 1000
 export const GROUPS_MAX = 100
 export const REGIONS_MAX = 10_000
 /** Maximum number of partitions in all groups together. */
 export const PARTITIONS_MAX: number = 65_536
-/** At most five are wanted. There may briefly be more while they change. */
+/**
+ * The maximum number of voters. A cluster aims for at most five, but may briefly have more while voters are replaced.
+ */
 export const VOTERS_MAX = 7
 export const UNSETTLED_MAX = 64
 export const ABANDONED_MAX = 4
@@ -124,8 +126,9 @@ const HAS_MAX_ENTRY = 0x40
 const HAS_SITES = 0x80
 
 /**
- * A byte, with `coherent` in bit 0, the write mode above it, and HAS_MAX_ENTRY and HAS_SITES on top. Then `maxPendingBytes`
- * if there is a write mode, and `maxEntryBytes` and the sites if the region has them.
+ * The layout of `LaterSettings`. The first byte has `coherent` in bit 0, the write mode in the next bits, and
+ * HAS_MAX_ENTRY and HAS_SITES in the top two bits. It is followed by `maxPendingBytes` if there is a write mode, and by
+ * `maxEntryBytes` and the sites if their bits are set.
  */
 export const LATER_SETTINGS: Layout<LaterSettings> = {
   write(w, { coherent, write, maxPendingBytes = 0, maxEntryBytes, sites }) {
@@ -150,12 +153,18 @@ export const LATER_SETTINGS: Layout<LaterSettings> = {
   },
 }
 
-/** Whether a change of the region needs LATER_SETTINGS. `coherent` alone has a kind of change of its own. */
+/**
+ * Returns whether a change of this region must be encoded with LATER_SETTINGS. `coherent` does not count, because it
+ * has its own variant, `RegionCreated+coherent`.
+ */
 export function hasLaterSettings({ write, maxEntryBytes }: LaterSettings): boolean {
   return write !== undefined || maxEntryBytes !== undefined
 }
 
-/** Clients of earlier releases refuse a flag that they do not know, so this list must not grow. */
+/**
+ * Selects the settings that are sent to clients. Do not add to this list, because clients of earlier releases refuse
+ * unknown flags.
+ */
 export function forClients({
   coherent,
   write,
@@ -166,7 +175,7 @@ export function forClients({
   return { coherent, write, maxPendingBytes, maxEntryBytes, sites } as LaterSettings
 }
 
-/** A region without its number and its later settings. */
+/** The layouts of a region's fields, except its id and its `LaterSettings`. */
 export const REGION_FIELDS: Fields<Omit<RegionRecord, 'regionId' | keyof LaterSettings>> = {
   name: text(256),
   group: text(256),

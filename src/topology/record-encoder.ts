@@ -1,10 +1,10 @@
 /**
- * Encodes successive records to the bytes of `encodeTopology`, faster. A commit changes few partitions and seldom the
- * ring, and unchanged parts stay the same objects (apply-change.ts). Their bytes are copied from the previous record in
- * long runs. Writing each field would take ten times as long.
+ * Encodes successive topology records to the same bytes as `encodeTopology`, but faster. A commit changes few
+ * partitions and seldom the ring, and unchanged parts keep their object identity (apply-change.ts). The bytes of these
+ * parts are copied in bulk from the previous encoding. Writing each field would take ten times as long.
  *
- * Any topology may follow any other: parts that are not the same object are encoded again. The encoder keeps one
- * record, and the bytes of its partitions.
+ * Topologies may be encoded in any order, because a part that is a different object is always encoded again. The
+ * encoder retains one record and the bytes of its partitions.
  */
 
 import { ByteWriter } from '../kernel/bytes.ts'
@@ -33,9 +33,9 @@ export class RecordEncoder {
   #tailBytes: Uint8Array = new Uint8Array(0)
   #whole = false
   #partitions: readonly PartitionRecord[] = []
-  /** The last record written. */
+  /** The encoding of the previous topology. */
   #bytes: Uint8Array = new Uint8Array(0)
-  /** The end of each of its partitions, relative to the start of the first. */
+  /** The offsets of the partitions in `#bytes`. Partition `p` spans from `#bounds[p]` to `#bounds[p + 1]`. */
   #bounds = new Uint32Array(1)
 
   constructor(audience: Audience) {

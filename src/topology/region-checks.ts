@@ -1,7 +1,8 @@
 /**
- * What is wrong with the settings of a region. cluster.yaml, the admin service and embedded nodes share these rules.
+ * Validates the settings of a region. cluster.yaml, the admin service and embedded nodes share these rules.
  *
- * Each of the three refuses a mistake, unless a release has accepted it there: then it warns, and programs keep working.
+ * An invalid setting is refused, unless an earlier release accepted it in the same place. In that case it only causes a
+ * warning, so that existing programs keep working.
  */
 
 import { durationIn, integerIn } from '../kernel/option-checks.ts'
@@ -19,16 +20,20 @@ import {
 export interface Mistake {
   readonly setting: SettingName
   readonly found: unknown
-  /** Completes "size is 9". */
+  /** The rest of the error message, which is appended to a beginning such as "size is 9". */
   readonly message: string
 }
 
-/** Further ways to write a duration without limit. `ttl()` returns Infinity for an entry without expiry. */
+/**
+ * The values besides 0 and 'none' that mean an unlimited duration. Infinity is included because `ttl()` returns it for
+ * an entry without expiry.
+ */
 const NEVER: readonly unknown[] = ['never', Number.POSITIVE_INFINITY]
 
 /**
- * Turns options into settings: renames them, and converts amounts to integers. `mistakesIn` checks the rest.
- * @throws CacheError INVALID_ARGUMENT for an amount that cannot be read
+ * Converts user-facing options to settings by renaming them and parsing sizes, durations and counts into integers.
+ * `mistakesIn` does the remaining validation.
+ * @throws CacheError INVALID_ARGUMENT for a value that cannot be parsed
  */
 export function settingsFrom(
   options: { readonly [Option in keyof NewRegion]?: unknown },
@@ -43,9 +48,10 @@ export function settingsFrom(
 }
 
 /**
- * Looks only at the given settings, so that an old mistake in a region does not prevent other changes.
+ * Returns the mistakes in the given settings. The region's other settings are not checked, so that an old mistake does
+ * not block unrelated changes.
  * @param write the write mode of the region
- * @param factor the replication factor of its group
+ * @param factor the replication factor of the region's placement group
  */
 export function mistakesIn(given: GivenSettings, write: unknown, factor: number): Mistake[] {
   return REGION_SETTINGS.flatMap((setting) => {
@@ -56,7 +62,10 @@ export function mistakesIn(given: GivenSettings, write: unknown, factor: number)
   })
 }
 
-/** Whether it is a limit out of range that releases have accepted from the admin service and in embedded nodes. */
+/**
+ * Returns whether the mistake is an out-of-range limit that earlier releases accepted from the admin service and in
+ * embedded nodes.
+ */
 export function isOddLimit({ setting, found }: Mistake): boolean {
   if (!Number.isSafeInteger(found) || Number(found) < 0) return false
   if (setting === 'maxEntryBytes') return Number(found) >= 4096
@@ -68,7 +77,7 @@ export function mistakeText({ setting, found, message }: Mistake, region: string
   return `${SETTINGS[setting].option} of region ${region} is ${shown}${message}`
 }
 
-/** Tells a program of a mistake that is not refused. */
+/** Emits a process warning about an invalid setting that is accepted anyway. */
 export function warnOfMistake(text: string): void {
   process.emitWarning(text, { type: 'CacheWarning', code: 'RINGCACHE_REGION_SETTING' })
 }

@@ -1,6 +1,7 @@
 /**
- * The settings of a region. `SETTINGS` describes each one once. The schema of cluster.yaml, the options of programs and
- * commands, their checks (region-checks.ts), the columns of `region list` and all comparisons are derived from it.
+ * The settings of a region, each described once in `SETTINGS`. That table is the source for the schema of cluster.yaml,
+ * the options of the API and the CLI, their validation (region-checks.ts), the columns of `region list`, and all
+ * comparisons of settings.
  */
 
 import { typedDuration, typedSize } from '../kernel/unit-text.ts'
@@ -12,7 +13,10 @@ export type ReadKind = 'primary' | 'replica' | 'nearest' | 'majority' | 'lineari
 export type EvictionPolicyName = 'lru' | 'fifo' | 's3-fifo' | 'w-tinylfu'
 export type WriteMode = 'through' | 'behind'
 
-/** The positions in these lists are stored in the topology. A new value needs a feature level. */
+/**
+ * The topology stores values by their index in the following lists, so the order must not change. A new value needs a
+ * feature level.
+ */
 export const DURABILITIES: readonly Durability[] = ['one', 'quorum', 'all']
 export const READ_KINDS: readonly ReadKind[] = ['primary', 'replica', 'nearest', 'majority', 'linearizable']
 export const POLICIES: readonly EvictionPolicyName[] = ['lru', 'fifo', 's3-fifo', 'w-tinylfu']
@@ -22,40 +26,63 @@ const BYTES_MAX = 2 ** 50
 const STORE_TTL_MS = 3_600_000
 const PENDING_BYTES_MAX = 64 * 1024 * 1024
 
-/** As the topology, backups and exports hold them. An optional one is missing rather than 0 or false. */
+/**
+ * A region's settings in the form in which the topology, backups and exports store them. An unset optional setting is
+ * omitted, instead of being 0 or false.
+ */
 export interface RegionSettings {
-  /** Maximum bytes in the whole cluster (keys, values and bookkeeping), each entry counted once. 0: no limit. */
+  /**
+   * The region's cluster-wide size limit, or 0 for no limit. It counts keys, values and bookkeeping, but not replicas.
+   */
   readonly sizeBytes: number
-  /** Maximum number of entries in the whole cluster, each counted once. 0: no limit. */
+  /** The region's cluster-wide limit on entries, not counting replicas, or 0 for no limit. */
   readonly maxEntries: number
-  /** Default time to live of entries, in milliseconds. 0: they do not expire. */
+  /** The default time to live of entries, in milliseconds. With 0, entries do not expire. */
   readonly ttlMs: number
   readonly policy: EvictionPolicyName
-  /** An entry with more bytes of key and stored value is evicted as soon as it is written. Missing: no limit. */
+  /**
+   * The maximum size of an entry's key plus stored value. A larger entry is evicted as soon as it is written. If this
+   * is absent, there is no limit.
+   */
   readonly maxEntryBytes?: number
   readonly durability: Durability
   readonly read: ReadKind
   /** Quorum writes are refused while fewer replicas than this are in sync. */
   readonly minInSync: number
-  /** Whether near caches of clients never differ from the cluster. Fixed when the region is created. */
+  /**
+   * Whether the near caches of clients are guaranteed to agree with the cluster. This cannot change after the region is
+   * created.
+   */
   readonly coherent?: boolean
-  /** How writes reach the database behind the region. Missing: there is none. Fixed when the region is created. */
+  /**
+   * How writes reach the database behind the region. The setting is absent for a region without a database, and cannot
+   * change after the region is created.
+   */
   readonly write?: WriteMode
-  /** With `write`: maximum bytes of writes that the database does not have yet, in the whole cluster. */
+  /**
+   * The cluster-wide limit on the bytes of writes that have not reached the database yet. It applies only if `write` is
+   * set.
+   */
   readonly maxPendingBytes?: number
 }
 
-/** Limits apply to the whole cluster, and 0 removes one. */
+/**
+ * The region settings that can be changed after creation. Limits apply to the whole cluster, and the value 0 removes a
+ * limit.
+ */
 export interface RegionChanges
   extends Partial<Pick<RegionSettings, 'policy' | 'durability' | 'read' | 'minInSync'>> {
-  /** Such as `'64mb'`. */
+  /** The size limit of the region, such as `'64mb'`. */
   readonly size?: Bytes
   readonly maxEntries?: number
-  /** An entry with more bytes of key and stored value is evicted as soon as it is written. At least `'4kb'`. */
+  /**
+   * The maximum size of an entry's key plus stored value, at least `'4kb'`. A larger entry is evicted as soon as it is
+   * written.
+   */
   readonly maxEntryBytes?: Bytes
   /** The default time to live, such as `'30m'`, or `'never'`. */
   readonly ttl?: Duration
-  /** With `write`: the limit on writes that the database does not have yet. Default 64 MiB. */
+  /** The size limit for writes that have not reached the database yet, in a region with `write`. Default 64 MiB. */
   readonly maxPendingBytes?: Bytes
 }
 
@@ -65,10 +92,10 @@ export interface NewRegion extends RegionChanges, Pick<RegionSettings, 'coherent
 }
 
 export type SettingName = keyof RegionSettings
-/** Settings that may be unchecked, such as those of a message. */
+/** Region settings that may not have been validated yet, for example from a request. */
 export type GivenSettings = { readonly [Name in SettingName]?: unknown }
 
-/** With `isLimit`, 0 is allowed too and means no limit. */
+/** The allowed range of a numeric setting. With `isLimit`, 0 is allowed too and means no limit. */
 export interface Range {
   readonly kind: 'size' | 'duration' | 'count'
   readonly min: number
@@ -77,18 +104,21 @@ export interface Range {
 }
 
 export interface Setting {
-  /** Its name in cluster.yaml and in programs. */
+  /** The setting's name in cluster.yaml and in the API. */
   readonly option: keyof NewRegion
-  /** Its option of `region create`, and its title in `region list`. */
+  /** The setting's command-line flag for `region create`. `column` is its heading in `region list`. */
   readonly flag: string
   readonly column: string
   readonly values:
     | Range
     | { readonly kind: 'choice'; readonly choices: readonly string[] }
     | { readonly kind: 'flag' }
-  /** It cannot change after the region is created. */
+  /** Set if the setting cannot change after the region is created. */
   readonly isFixed?: true
-  /** The help of the flag. The reference of cluster.yaml adds the details, and the default unless it is `none`. */
+  /**
+   * The help text of the command-line flag. The reference of cluster.yaml also shows `details`, and the default
+   * (`otherwise`) unless that is `none`.
+   */
   readonly summary: string
   readonly details?: string
   readonly otherwise?: string
@@ -132,7 +162,7 @@ export const SETTINGS: Readonly<Record<SettingName, Setting>> = {
     option: 'maxEntryBytes',
     flag: '--max-entry-bytes',
     column: 'LARGEST ENTRY',
-    // Counters and the states of rate limits are entries too, and must stay.
+    // The minimum ensures that counters and rate-limit states, which are entries too, are never evicted for their size.
     values: { kind: 'size', min: 4096, max: BYTES_MAX, isLimit: true },
     summary: 'largest entry that is kept',
     details:
@@ -209,29 +239,32 @@ export const DEFAULT_SETTINGS: RegionSettings = {
   minInSync: 1,
 }
 
-/** What a missing setting stands for. */
+/** The value that is equivalent to an omitted setting, for each kind of setting. */
 const UNSET = { size: 0, duration: 0, count: 0, choice: '', flag: false } as const
 
-/** The value of a setting, in a form that can be compared: records, messages and files leave out different ones. */
+/**
+ * Returns the value of a setting, or its UNSET value if it is omitted. This makes records, messages and files
+ * comparable, although they omit different settings.
+ */
 export function settingOf(region: GivenSettings, name: SettingName): unknown {
   return region[name] ?? UNSET[SETTINGS[name].values.kind]
 }
 
-/** A value as it is written in cluster.yaml and in commands. */
+/** Formats a setting's value as a user would write it in cluster.yaml or on the command line. */
 export function typedValue(name: SettingName, value: unknown): string {
   const { kind } = SETTINGS[name].values
   if (kind === 'size') return typedSize(Number(value))
   return kind === 'duration' ? typedDuration(Number(value)) : String(value)
 }
 
-/** The settings of `region`, with the checked ones of `given` in their place. */
+/** Returns the settings of `region`, overridden by `given`, which must already be validated. */
 export function withSettings(region: RegionSettings, given: GivenSettings): RegionSettings {
   const all = REGION_SETTINGS.map((name) => [name, given[name] ?? region[name]] as const)
   const kept = all.filter(([name, value]) => value || name in DEFAULT_SETTINGS)
   return { ...DEFAULT_SETTINGS, ...Object.fromEntries(kept) }
 }
 
-/** The settings of a new region: the checked ones of `given`, and defaults. */
+/** Returns the settings of a new region by adding defaults to `given`, which must already be validated. */
 export function newSettings(
   given: GivenSettings,
   replicationFactor: number,
@@ -243,14 +276,15 @@ export function newSettings(
   return withSettings({ ...defaults, ...store, minInSync }, { ...given, ttlMs: given.ttlMs || undefined })
 }
 
-/** Whether releases before the feature `admission` know the policy. */
+/** Returns whether the eviction policy already existed before the feature `admission` added more policies. */
 export function isEarlyPolicy(policy: EvictionPolicyName): boolean {
   return policy === 'lru' || policy === 'fifo'
 }
 
 /**
- * What a region with `write` has unless it says otherwise. Its entries must expire. A write-behind that one node alone
- * acknowledges would die with that node.
+ * Returns the default settings of a region that writes to a database. Such a region gets a time to live, because its
+ * entries must expire. Write-behind requires two in-sync replicas, because a write acknowledged by a single node would
+ * be lost with that node.
  */
 export function storeDefaults(
   write: WriteMode,
@@ -260,7 +294,10 @@ export function storeDefaults(
   return { write, ttlMs: STORE_TTL_MS, minInSync, maxPendingBytes: PENDING_BYTES_MAX }
 }
 
-/** The properties of an object that are settings and have the right type. Their values are not checked. */
+/**
+ * Extracts the properties of an object that are region settings and have the right type. Their values are not validated
+ * further.
+ */
 export function settingsIn(given: GivenSettings): Partial<RegionSettings> {
   const names = REGION_SETTINGS.filter((name) => typeof given[name] === typeof settingOf({}, name))
   return Object.fromEntries(names.map((name) => [name, given[name]]))

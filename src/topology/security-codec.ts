@@ -13,9 +13,9 @@ import {
   type SecurityRecord,
 } from './security-record.ts'
 
-/** Numbers in the record; never reused. */
+/** The topology record stores a permission by its index in this list, so an index must never be reused. */
 const PERMISSIONS: readonly Permission[] = ['read', 'write', 'delete', 'admin', 'monitor']
-/** Regions, channels or roles of one rule. */
+/** The layout of a rule's list of regions, channels or roles. */
 const NAMES = list(text(256), 'names in a rule', 100)
 
 const RULE = struct<AccessRule>({
@@ -39,7 +39,7 @@ const RECORD = struct<Required<SecurityRecord>>({
   callerKey: checked(text(64), (key) => key === '' || isKey(key), keyProblem),
 })
 
-/** An empty string stands for a missing key. */
+/** The layout of the security record. A missing `callerKey` is encoded as an empty string. */
 export const SECURITY: Layout<SecurityRecord> = {
   write: (w, record) => RECORD.write(w, { ...record, callerKey: record.callerKey ?? '' }),
   read(r) {

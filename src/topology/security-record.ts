@@ -1,22 +1,22 @@
 /**
- * What the topology record holds for security: the access rules, and the credentials that were revoked. Every node
- * learns both with the topology, so they take effect everywhere without a restart. Clients never receive them.
+ * The security part of the topology record, which holds the access rules and the revoked credentials. Every node
+ * receives both with the topology, so they take effect everywhere without a restart. Clients never receive them.
  *
- * A record without rules and revocations has no such part.
+ * A record without rules and revocations omits this part.
  */
 
 export type Permission = 'read' | 'write' | 'delete' | 'admin' | 'monitor'
 
 /**
- * Grants permissions on keys and channels. A pattern is a name, or the start of names followed by `*`; every other character
- * stands for itself.
+ * Grants permissions on keys and channels. A pattern is either an exact name or a prefix followed by `*`. No other
+ * character is special.
  */
 export interface AccessRule {
-  /** Of keys. Empty: none. */
+  /** The pattern of keys that the rule covers. An empty pattern covers no key. */
   readonly pattern: string
-  /** Names. Empty: every region. */
+  /** The names of the regions to which the rule applies. An empty list means every region. */
   readonly regions: readonly string[]
-  /** Patterns of channels. Empty: none. */
+  /** The patterns of the channels that the rule covers. An empty list covers no channel. */
   readonly channels: readonly string[]
   readonly permissions: readonly Permission[]
   readonly roles: readonly string[]
@@ -26,7 +26,9 @@ export interface AccessRule {
 export interface Revocation {
   /** The name of the caller, the id of a token (`jti`) or the SHA-256 of a certificate. */
   readonly id: string
-  /** When the credential ends on its own, in milliseconds since the Unix epoch. 0: never. */
+  /**
+   * The time at which the credential expires anyway, in milliseconds since the Unix epoch, or 0 if it never expires.
+   */
   readonly untilMs: number
 }
 
@@ -34,8 +36,8 @@ export interface SecurityRecord {
   readonly rules: readonly AccessRule[]
   readonly revoked: readonly Revocation[]
   /**
-   * 64 hexadecimal digits that only nodes know: with it a node vouches for a caller to the others. Undefined until a node that asks
-   * for credentials has made one.
+   * The key with which a node signs tokens that vouch for a caller to other nodes. It has 64 hexadecimal digits, and
+   * only nodes know it. The key is undefined until a node that requires credentials has generated it.
    */
   readonly callerKey?: string
 }
@@ -51,15 +53,15 @@ export type SecurityChange =
   /** Replaces all rules. */
   | {
       readonly kind: 'AccessRulesChanged'
-      /** The rules that this change expects. */
+      /** The change applies only if the current rules equal this list. */
       readonly expected: readonly AccessRule[]
       readonly rules: readonly AccessRule[]
     }
-  /** Refuses a credential. Revocations that ended before `nowMs` leave the record. */
+  /** Revokes a credential, and removes the revocations that expired before `nowMs` from the record. */
   | { readonly kind: 'CredentialRevoked'; readonly revocation: Revocation; readonly nowMs: number }
   /** Accepts a revoked credential again. */
   | { readonly kind: 'CredentialRestored'; readonly id: string }
-  /** There is one from then on. */
+  /** Sets the cluster's `callerKey`, which can be set only once. */
   | { readonly kind: 'CallerKeyMade'; readonly key: string }
 
 export function isEmpty({ rules, revoked, callerKey }: SecurityRecord): boolean {

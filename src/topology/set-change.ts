@@ -1,6 +1,6 @@
 /**
- * Changes of one partition's primary and in-sync set. Each keeps the replaced set in `unsettled` and raises the
- * partition's epoch, so that writes ordered before the change are never mistaken for later ones.
+ * Changes the primary and in-sync set of a partition. Each change records the replaced set in `unsettled` and raises
+ * the partition's epoch, so that writes ordered before the change are never mistaken for later writes.
  */
 
 import type { PartitionEpoch } from '../kernel/ids.ts'
@@ -10,8 +10,8 @@ import { isUp, type NodeIndex, type NodeRecord, type PartitionRecord, type Unset
 import { setsToHold, takeoverSet, validInSync } from './validity.ts'
 
 /**
- * The partition with this in-sync set, the primary first.
- * @returns undefined if the partition has too many unsettled sets to keep another
+ * Returns the partition with a new in-sync set, in which the primary comes first.
+ * @returns undefined if recording the replaced set would exceed UNSETTLED_MAX
  */
 export function withSet(
   partition: PartitionRecord,
@@ -34,9 +34,9 @@ export function withSet(
 }
 
 /**
- * Removes nodes that are not up from every in-sync set that stays valid without them, and from all learners. If the
- * remaining members would not be a valid set, even with former members from unsettled sets, the set does not change: a
- * member that returns with its memory then still has its place.
+ * Removes the nodes that are down from all learner lists, and from every in-sync set that stays valid without them. A
+ * set is valid if it certainly holds all acknowledged writes. If no valid set can be formed, even with former members
+ * from unsettled sets, the in-sync set stays unchanged, so that a node that returns with its data is still a member.
  * @returns the same list if nothing changes
  */
 export function withoutLost(
@@ -69,7 +69,7 @@ function withoutLostIn(
   if (partition.inSync.every(isNodeUp)) return kept
   const members = takeoverSet(kept, isNodeUp, broken)
   if (members === undefined) return kept
-  // Members that were in sync until now lack the fewest writes.
+  // Current in-sync members are preferred as the new primary, because they lack the fewest writes.
   const present = members.filter((node) => partition.inSync.includes(node))
   const candidates = present.length > 0 ? present : members
   const stays = isNodeUp(partition.primary)
@@ -81,10 +81,11 @@ function withoutLostIn(
 }
 
 /**
- * Removes members that are up but silent. Members that are not up leave with them. Earlier members do not return for it:
- * if the others are no valid set, the death verdict decides.
- * @param primaries number of partitions each node is primary of; updated
- * @returns undefined if the others are no valid set
+ * Removes the unresponsive members `silent` from the in-sync set, along with any members that are down. Unlike in
+ * `withoutLost`, former members are not brought back. If the remaining members are not a valid set, nothing changes
+ * until a node is declared dead.
+ * @param primaries the number of partitions of which each node is the primary, updated in place
+ * @returns undefined if the remaining members are not a valid set
  */
 export function withoutSilent(
   partition: PartitionRecord,
@@ -109,8 +110,8 @@ function countMove(primaries: number[], from: NodeIndex, to: NodeIndex): void {
 }
 
 /**
- * The member that is primary of the fewest partitions for its weight, which spreads the load of a dead node. Leaving
- * nodes come last.
+ * Chooses the member with the fewest primary roles relative to its weight, which spreads the load of a dead node.
+ * Leaving nodes are chosen last.
  */
 function choosePrimary(
   members: readonly NodeIndex[],

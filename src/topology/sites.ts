@@ -1,18 +1,21 @@
 /**
- * The sites of a region: independent clusters that send each other its changes. Each site keeps its own copy of the list
- * in its own topology, so no site needs another one to decide anything. `ringcache/admin` keeps the copies alike.
+ * The sites of a region are independent clusters that send each other the region's changes. Each site stores its own
+ * copy of the site list in its topology, so no site depends on another site for any decision. `ringcache/admin` keeps
+ * the copies consistent.
  */
 
 import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
 import type { SitesMessage } from '../wire/admin.ts'
 import { checked, choice, type Layout, list, struct, text, varint } from '../wire/layouts.ts'
 
-/** `copy`: values travel. `invalidate`: a set travels as a delete. */
+/**
+ * How writes are replicated to other sites. `copy` sends the values, whereas `invalidate` sends each set as a delete.
+ */
 export type SiteMode = 'copy' | 'invalidate'
-/** What a site does with a partition of which it has missed changes. */
+/** Whether a site clears or keeps a partition after it has missed some of that partition's changes. */
 export type GapPolicy = 'clear' | 'keep'
 
-/** The positions in these lists are stored in the topology. */
+/** The topology stores values by their index in these two lists, so the order must not change. */
 export const SITE_MODES: readonly SiteMode[] = ['copy', 'invalidate']
 export const GAP_POLICIES: readonly GapPolicy[] = ['clear', 'keep']
 const SITES_MAX = 8
@@ -21,25 +24,28 @@ const SITE_ADDRESS_BYTES_MAX = 1024
 export interface SiteMember {
   readonly name: string
   readonly clusterId: string
-  /** Above every `version` before it was added, and the same in every site. A site that is added again gets a new id, and so new cursors. */
+  /**
+   * The id of this membership, which is the same in every site and higher than every earlier `version` of the site
+   * list. A site that is added again gets a new id, and therefore new replication cursors.
+   */
   readonly id: number
-  /** Its nodes, such as `us1:7401,us2:7401`. Empty: unknown. */
+  /** The addresses of the site's nodes, such as `us1:7401,us2:7401`, or an empty string if they are unknown. */
   readonly address: string
 }
 
 export interface SiteSettings {
   readonly mode: SiteMode
-  /** The only site that sends. Empty: all do. */
+  /** The name of the only site that sends changes, or an empty string if all sites send. */
   readonly source: string
   readonly onGap: GapPolicy
 }
 
 export interface RegionSites extends SiteSettings {
-  /** The name of this site. Empty: it is not a member. */
+  /** The name of the local site, or an empty string if this cluster is not a member. */
   readonly site: string
-  /** Includes this site. Empty if it is not a member. */
+  /** All sites, including the local site. The list is empty if this cluster is not a member. */
   readonly members: readonly SiteMember[]
-  /** Rises with each change, and is never below the id of a member. */
+  /** The version of the site list. It rises with each change, and is never below the id of a member. */
   readonly version: number
 }
 
@@ -53,22 +59,25 @@ export const NO_SITES: RegionSites = {
   version: 0,
 }
 
-/** Whether the region has other sites. Only then does anything travel. */
+/** Returns whether the region has other sites, and so takes part in cross-site replication. */
 export function isLinked(sites: RegionSites | undefined): sites is RegionSites {
   return sites !== undefined && sites.members.length > 1
 }
 
-/** Whether the changes of that site travel to the others. */
+/** Returns whether `site` sends its changes to the other sites. */
 export function isSender({ source }: Pick<SiteSettings, 'source'>, site: string): boolean {
   return source === '' || source === site
 }
 
-/** Whether this site is being added: a finished list has a version above all ids. Its clears do not travel yet. */
+/**
+ * Returns whether this site is still being added, during which its clears are not replicated. Once the site is fully
+ * added, the list's version is higher than all member ids.
+ */
 export function isJoining({ members, version }: SitesMessage): boolean {
   return members.some(({ id }) => id === version)
 }
 
-/** Why the record cannot hold these sites, or undefined. */
+/** Returns the reason why a site list is invalid, or undefined if it is valid. */
 export function problemOfSites({ site, source, members, version }: SitesMessage): string | undefined {
   const names = members.map(({ name }) => name)
   const invalid = [...names, ...(source === '' ? [] : [source])].find((name) => !isName(name))

@@ -1,12 +1,12 @@
 /**
- * The topology record: the nodes and, for each partition, its primary and its replicas. It is the only source of
- * ownership. Membership and the ring only lead to proposals that change it.
+ * The topology record lists the nodes and, for each partition, its primary and its replicas. The record alone
+ * determines who owns a partition. Gossip membership and the hash ring only lead to proposals that change the record.
  *
  * Partitions are numbered across the whole cluster: a placement group owns `partitionCount` consecutive numbers from
  * `firstPartition` on, so that one number identifies a partition everywhere. A region belongs to one group.
  *
- * Inside the record, a node is identified by its index in `nodes`. An index belongs to one (nodeId, incarnation): a
- * restarted process is another node to the record until a committed change readmits it.
+ * Inside the record, a node is identified by its index in `nodes`. An index belongs to one (nodeId, incarnation), so a
+ * restarted process counts as an unknown node until a committed change readmits it.
  */
 
 import type { HashKey } from '../kernel/hash.ts'
@@ -22,18 +22,23 @@ import type { RegionSites } from './sites.ts'
 export type NodeIndex = number
 
 /**
- * - `active`: has roles and may get more.
- * - `leaving`: keeps its roles until they have moved away, and gets no new ones.
- * - `failed`: declared dead. It stays in sets that are not valid without it (blocked partitions), and may return with
- *   the same incarnation.
- * - `gone`: restarted, removed or left. Its record stays only while an unsettled set names it; then its index is free.
+ * The state of a node in the topology.
+ * - `active`: the node holds replicas and may get more.
+ * - `leaving`: the node keeps its replicas until they have moved away, and gets no new replicas.
+ * - `failed`: the node was declared dead, but may return with the same incarnation. It stays in the in-sync sets that
+ *   are not valid without it (blocked partitions).
+ * - `gone`: the process has restarted, was removed or has left. Its index becomes free once no unsettled set refers to
+ *   it.
  */
 export type NodeState = 'active' | 'leaving' | 'failed' | 'gone'
 
 export interface NodeRecord {
   readonly nodeId: NodeId
   readonly incarnation: Incarnation
-  /** Random id of the data directory: a voter is (nodeId, diskId). Empty for a node without durable state. */
+  /**
+   * The random id of the node's data directory, or an empty string for a node without durable state. A voter is
+   * identified by (nodeId, diskId).
+   */
   readonly diskId: string
   /** Address for clients and peers, `host:port`. */
   readonly address: string
@@ -41,7 +46,10 @@ export interface NodeRecord {
   /** Share of the data, relative to the other nodes. Default 1, range 0.1–100. */
   readonly weight: number
   readonly state: NodeState
-  /** The partitions that it has kept at an orderly stop, ascending (kept-partitions.ts). Undefined: none. Not sent to clients. */
+  /**
+   * The partitions whose only copy this node held when it stopped gracefully, in ascending order (kept-partitions.ts).
+   * An empty list is omitted. Not sent to clients.
+   */
   readonly kept?: readonly number[]
 }
 
@@ -55,43 +63,49 @@ export interface VoterRecord {
 /** A replica that is catching up. It never counts for a quorum. */
 export interface LearnerRecord {
   readonly node: NodeIndex
-  /** The epoch of the commit that added it. Identifies the sync session. */
+  /** Identifies the learner's sync session by the epoch of the commit that added the learner. */
   readonly session: Epoch
 }
 
 /** One node on the hash ring. */
 export interface RingNode {
   readonly nodeId: NodeId
-  /** 0.1–100, or 0: drained, gets no data until the operator undoes the drain. */
+  /**
+   * The node's relative share of the data, 0.1–100. A drained node has weight 0, and gets no data until the operator
+   * undoes the drain.
+   */
   readonly weight: number
   readonly zone: string
 }
 
 /**
- * The nodes from which placement is computed. The table of partitions is authoritative. Where it differs from the
- * placement, replicas must move.
+ * The hash ring, with the target placement computed from its nodes. `Topology.partitions` says where the replicas
+ * actually are. Where the two differ, replicas must move.
  */
 export interface RingRecord {
   readonly nodes: readonly RingNode[]
-  /** By partition: indexes in `nodes` of the wanted replicas, the primary's first. */
+  /** The target replicas of each partition, as indexes into `nodes` with the primary first. */
   readonly placement: readonly (readonly number[])[]
-  /** `nodes` before the last change. Cancelling a rebalance restores it. */
+  /** The value of `nodes` before the last change of the ring. Cancelling a rebalance restores this list. */
   readonly previous: readonly RingNode[]
   readonly previousPlacement: readonly (readonly number[])[]
-  /** No new move begins. */
+  /** Whether rebalancing is paused, so that no new move of a replica begins. */
   readonly paused: boolean
-  /** Undefined: there are none. */
+  /** The manual failovers that are in effect. An empty list is omitted. */
   readonly failovers?: readonly Failover[]
 }
 
-/** `from` keeps its copies, but is primary only where no other node can be (placement/failovers.ts). */
+/**
+ * A manual failover. The node `from` keeps its copies, but is primary only where no other node can be
+ * (placement/failovers.ts).
+ */
 export interface Failover {
   readonly from: NodeId
-  /** Takes the role wherever it holds a copy. */
+  /** The node that takes over the primary role from `from`, for each partition of which it holds a copy. */
   readonly to: NodeId
 }
 
-/** The ring of a topology without one, as clients receive it. */
+/** The empty ring, used in the topology of clients, which do not receive the ring. */
 export const NO_RING: RingRecord = {
   nodes: [],
   placement: [],
@@ -107,7 +121,7 @@ export interface RegionRecord extends RegionSettings {
   readonly name: string
   /** The placement group of the region. */
   readonly group: string
-  /** Undefined: the region was never meant for several sites. */
+  /** The region's cross-site configuration, or undefined if sites were never configured for the region. */
   readonly sites?: RegionSites
 }
 
@@ -117,13 +131,16 @@ export interface UnsettledSet {
   readonly members: readonly NodeIndex[]
 }
 
-/** The last record of a partition's log. Both are 0 for an empty log. */
+/** The position of the last record in a partition's log. Both fields are 0 for an empty log. */
 export interface LogPosition {
   readonly epoch: number
   readonly sequence: number
 }
 
-/** The log records that a start-over went without. Both ends are exclusive. */
+/**
+ * A range of log records that was abandoned when a partition restarted from an incomplete copy. Both ends are
+ * exclusive.
+ */
 export interface AbandonedRange {
   readonly after: LogPosition
   readonly untilEpoch: number
@@ -132,13 +149,19 @@ export interface AbandonedRange {
 export interface PartitionRecord {
   readonly partitionEpoch: PartitionEpoch
   readonly primary: NodeIndex
-  /** Includes the primary, which is first. */
+  /** The in-sync replicas, beginning with the primary. */
   readonly inSync: readonly NodeIndex[]
   readonly learners: readonly LearnerRecord[]
   readonly unsettled: readonly UnsettledSet[]
-  /** The partition epoch of its last recovery after the loss of its sets. 0: never. Not sent to clients. */
+  /**
+   * The partition epoch at which the partition was last recovered after losing its in-sync set, or 0 if that never
+   * happened. Not sent to clients.
+   */
   readonly recoveredAt: number
-  /** Oldest first (abandoned-ranges.ts). Undefined: none. Not sent to clients. */
+  /**
+   * The log ranges that recoveries have abandoned, oldest first (abandoned-ranges.ts). An empty list is omitted. Not
+   * sent to clients.
+   */
   readonly abandoned?: readonly AbandonedRange[]
 }
 
@@ -147,7 +170,10 @@ export interface GroupRecord {
   readonly replicationFactor: number
   readonly firstPartition: number
   readonly partitionCount: number
-  /** The nodes that hold its partitions (placement/groups.ts). Undefined: all. Not sent to clients. */
+  /**
+   * The nodes that hold the group's partitions (placement/groups.ts), or undefined if the group uses all nodes. Not
+   * sent to clients.
+   */
   readonly nodes?: readonly NodeId[]
 }
 
@@ -156,7 +182,7 @@ export type NewGroup = Omit<GroupRecord, 'firstPartition'>
 /** The settings of a group that can change. */
 export interface GroupPlacing {
   readonly replicationFactor: number
-  /** Empty: all. */
+  /** The nodes that hold the group's partitions. An empty list means all nodes. */
   readonly nodes: readonly NodeId[]
 }
 
@@ -164,39 +190,51 @@ export interface Topology {
   readonly clusterId: ClusterId
   readonly clusterName: string
   readonly epoch: Epoch
-  /** Names the last forced recovery; a later one sorts higher. Undefined: there was none. Not sent to clients. */
+  /**
+   * The name of the last forced recovery, if there was any. The names of later recoveries sort higher. Not sent to
+   * clients.
+   */
   readonly recovery?: string
-  /** Seeds key indexes and digests. Secret of the nodes: undefined in what clients receive. */
+  /**
+   * The secret that seeds the hashes of key indexes and digests. It is known only to nodes, and undefined in a client's
+   * topology.
+   */
   readonly hashKey: HashKey | undefined
   readonly nodes: readonly NodeRecord[]
-  /** The voters that decide the next epoch. Empty in what clients receive. */
+  /** The voters that decide the next epoch. The list is empty in a client's topology. */
   readonly voters: readonly VoterRecord[]
   readonly ring: RingRecord
   readonly groups: readonly GroupRecord[]
   readonly regions: readonly RegionRecord[]
-  /** The number of the next new region: numbers are never reused. 0 in what clients receive. */
+  /** The id that the next new region gets, since ids are never reused. It is 0 in a client's topology. */
   readonly nextRegionId: number
-  /** Indexed by the cluster-wide partition number. */
+  /** All partitions, indexed by their cluster-wide number. */
   readonly partitions: readonly PartitionRecord[]
-  /** Undefined: the cluster has never had jobs. Not sent to clients. */
+  /** The jobs and their runs, or undefined if the cluster has never had jobs. Not sent to clients. */
   readonly jobs?: JobsRecord
-  /** Undefined: no access rules, and nothing is revoked. Not sent to clients. */
+  /** The access rules and revoked credentials. An empty security record is omitted. Not sent to clients. */
   readonly security?: SecurityRecord
-  /** Undefined: no alert was set at run time. Not sent to clients. */
+  /** The alert rules that were set at run time. An empty list is omitted. Not sent to clients. */
   readonly alerts?: readonly AlertRule[]
   /**
-   * The level of the messages and stored data of its nodes (features.ts). It never falls. Undefined: 1. Not sent to
-   * clients.
+   * The feature level, which determines the messages and stored formats that nodes may use (features.ts). It never
+   * falls, and is 1 if omitted. Not sent to clients.
    */
   readonly featureLevel?: number
 }
 
-/** Whether a node in this state may have roles: it counts as alive, and is still the process in the record. */
+/**
+ * Returns whether a node in this state is alive and has not been replaced by a newer process, so that it may serve as a
+ * replica.
+ */
 export function isUp(state: NodeState | undefined): boolean {
   return state === 'active' || state === 'leaving'
 }
 
-/** The number of voters: one per node up to three, and five from five nodes on. */
+/**
+ * Returns the target number of voters. Clusters of up to three nodes have one voter per node, four nodes have three
+ * voters, and larger clusters have five.
+ */
 export function wantedVoterCount(nodes: number): number {
   return nodes >= 5 ? 5 : Math.min(nodes, 3)
 }
@@ -217,7 +255,7 @@ export function groupOf(topology: Topology, region: RegionRecord): GroupRecord {
   return group
 }
 
-/** The cluster-wide number of the partition of a key in this region. */
+/** Returns the cluster-wide number of the partition that holds a key of this region. */
 export function locate(
   group: GroupRecord,
   regionId: number,

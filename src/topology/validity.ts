@@ -1,10 +1,10 @@
 /**
- * Determines which in-sync sets may take over (docs/internals/replication.md, R28).
+ * Determines which in-sync sets may take over a partition (docs/internals/replication.md, R28).
  *
- * A write is acknowledged once a majority of the set holds it, including the primary. So a new set holds all
- * acknowledged writes of an old one if it contains the old primary, or so many old members that every majority includes
- * one of them: `|members| − majority + 1`. This must be true for the current set and for each earlier one that is not
- * settled, since no other node may hold the writes that it acknowledged.
+ * A write is acknowledged once a majority of the in-sync set holds it, including the primary. A new set therefore holds
+ * all acknowledged writes of an old set if it contains the old primary, or enough old members to intersect every
+ * majority, namely `|members| − majority + 1`. A new set is *valid* if this holds for the current set and for every
+ * earlier set that is not settled, because the writes of such a set may exist on no other node.
  */
 
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
@@ -30,8 +30,8 @@ function holds(primary: NodeIndex, set: readonly NodeIndex[], members: readonly 
 }
 
 /**
- * Whether `newSet` may be the next in-sync set.
- * @param unsettledAndCurrent the earlier sets that are not settled, and the current one
+ * Returns whether `newSet` certainly holds all acknowledged writes, and so may become the next in-sync set.
+ * @param unsettledAndCurrent the current in-sync set, and the earlier sets that are not settled
  */
 export function validInSync(
   unsettledAndCurrent: readonly UnsettledSet[],
@@ -40,25 +40,25 @@ export function validInSync(
   return newSet.length > 0 && unsettledAndCurrent.every((set) => holdsAll(set, newSet))
 }
 
-/** The sets whose writes a new in-sync set of this partition must hold. */
+/** Returns the current and unsettled in-sync sets of a partition. A new set must hold the writes of all these sets. */
 export function setsToHold(partition: PartitionRecord, broken?: BrokenRules): UnsettledSet[] {
   const current: UnsettledSet = { primary: partition.primary, members: partition.inSync }
   return keeps(broken, 'unsettled-sets') ? [...partition.unsettled, current] : [current]
 }
 
 /**
- * Whether no node may serve the partition: its primary is declared dead or has lost its memory, and no valid set has
- * replaced it.
+ * Returns whether no node may serve the partition. That happens if its primary was declared dead or has lost its data,
+ * and no valid in-sync set has taken over.
  */
 export function isBlocked(topology: Topology, partition: PartitionRecord): boolean {
   return !isUp(topology.nodes[partition.primary]?.state)
 }
 
 /**
- * The set that takes over without the nodes that are not up: the remaining in-sync members if they are a valid set.
- * Otherwise members of unsettled earlier sets are added, since such a process keeps the data it had
- * (docs/internals/replication.md, "Failover").
- * @returns undefined if even all of them together may lack acknowledged writes
+ * Returns the in-sync set that takes over when some members are down. The surviving members are used if they certainly
+ * hold all acknowledged writes. Otherwise, members of unsettled earlier sets are added, since these nodes retain their
+ * data (docs/internals/replication.md, "Failover").
+ * @returns undefined if even all these nodes together may lack acknowledged writes
  */
 export function takeoverSet(
   partition: PartitionRecord,
@@ -66,14 +66,14 @@ export function takeoverSet(
   broken?: BrokenRules,
 ): readonly NodeIndex[] | undefined {
   const members = partition.inSync.filter(isNodeUp)
-  // A failure affects all partitions of a node at once, and nearly all are settled. This path allocates no lists for
-  // them.
+  // This fast path avoids allocations for partitions without unsettled sets. A node failure affects many partitions at
+  // once, and nearly all of them take this path.
   if (partition.unsettled.length === 0)
     return members.length > 0 && holds(partition.primary, partition.inSync, members) ? members : undefined
   const sets = setsToHold(partition, broken)
   if (validInSync(sets, members)) return members
   const named = new Set(sets.flatMap((set) => [set.primary, ...set.members]))
-  // The data of a learner is incomplete.
+  // Learners are excluded, because their data is incomplete.
   for (const { node } of partition.learners) named.delete(node)
   for (const node of partition.inSync) named.delete(node)
   const all = [...members, ...[...named].filter(isNodeUp)]
@@ -86,12 +86,13 @@ export function isKept(partition: PartitionRecord, node: NodeIndex): boolean {
 }
 
 /**
- * Whether the nodes that are up may lack acknowledged writes. Then only the return of other nodes, the current primary
- * if it serves, or Recovered can help.
+ * Returns whether the live nodes may lack acknowledged writes of the partition. This can be resolved only by the return
+ * of other nodes, by the current primary if it still serves, or by a `Recovered` change.
  */
 export function lacksValidSet(topology: Topology, partition: PartitionRecord, broken?: BrokenRules): boolean {
   const { nodes } = topology
-  // Fast path: this is called often for all partitions, and nearly all are complete.
+  // This fast path handles the usual case in which all in-sync members are up, because the function is often called for
+  // every partition.
   let complete = true
   for (const node of partition.inSync) if (!isUp(nodes[node]?.state)) complete = false
   if (complete) return false

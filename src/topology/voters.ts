@@ -1,11 +1,11 @@
 /**
- * Chooses the voters: all nodes of a cluster of up to three, three of four nodes, and five from five nodes on. They are
- * spread over the zones first, so that the loss of a zone costs as few voters as possible.
+ * Chooses the voters. In a cluster of up to three nodes, all nodes vote. Four nodes have three voters, and larger
+ * clusters have five. Voters are spread over the zones, so that the loss of a zone costs as few voters as possible.
  *
- * One voter changes per commit. A voter whose disk is lost (its node returned with another one) can never vote again
- * and is removed first. A voter whose node has failed stays until the node has been absent for long, and three others
- * vote. Two voters would need each other, even after that node has returned. So only an operator takes a cluster below
- * three, by having a node leave.
+ * One voter changes per commit. A voter whose node has returned with a different disk can never vote again, and is
+ * removed first. A voter whose node has failed is removed only after a long absence, and only if three other voters
+ * remain. With two voters, both would be needed for every decision, even after the failed node has returned. A cluster
+ * therefore drops below three voters only if an operator makes a node leave.
  */
 
 import type { NodeId } from '../kernel/ids.ts'
@@ -22,10 +22,13 @@ import {
 
 type Voter = Pick<VoterRecord, 'nodeId' | 'diskId'>
 
-/** The fewest that can lose one. */
+/** The smallest number of voters that tolerates the loss of one voter. */
 const VOTERS_MIN = 3
 
-/** The name of a voter in consensus. The disk's id shows that the node still has its promises. */
+/**
+ * Returns the name of a voter in the consensus protocol. The name includes the disk id, which proves that the node
+ * still has its stored Paxos promises.
+ */
 export function voterName(nodeId: string, diskId: string): string {
   return `${nodeId}/${diskId}`
 }
@@ -34,7 +37,7 @@ export function voterNames(topology: Topology): string[] {
   return topology.voters.map((voter) => voterName(voter.nodeId, voter.diskId))
 }
 
-/** The nodes that should be voters. Those in `kept` are preferred. */
+/** Returns the nodes that should be voters, preferring the nodes in `kept`. */
 export function votersWanted(nodes: readonly NodeRecord[], kept: readonly NodeId[] = []): NodeRecord[] {
   const count = wantedVoterCount(nodes.length)
   const candidates = [...nodes].sort(
@@ -73,7 +76,7 @@ export function nextVoterChange(
   const { voters } = topology
   const stays = nodes.filter((node) => node.state === 'active')
   const pool = stays.length > 0 ? stays : nodes
-  // A failed voter counts as a node until it may be replaced.
+  // A failed voter remains a candidate until it has been absent long enough to be replaced.
   const away = topology.nodes.filter(
     (node) =>
       node.state === 'failed' &&
@@ -85,7 +88,7 @@ export function nextVoterChange(
     voters.filter((voter) => [...pool, ...away].some((node) => isVoter(voter, node))).map((v) => v.nodeId),
   )
   const lacking = wanted.find((node) => !voters.some((voter) => isVoter(voter, node)))
-  // A voter that is up goes only after its successor has come.
+  // A live voter is removed only after its replacement has been added.
   const superfluous = voters.find(
     (voter) =>
       !wanted.some((node) => isVoter(voter, node)) &&
@@ -100,8 +103,8 @@ export function nextVoterChange(
 }
 
 /**
- * Whether the other voters can do without this one. Whoever has a removal decided asks this again, because the proposal may
- * come from an older record, or from an earlier release.
+ * Returns whether a voter can be removed safely. The node that puts a removal to the vote checks this again, because
+ * the proposal may be based on an older record or come from an earlier release.
  */
 export function mayLoseVote(topology: Topology, voter: Voter): boolean {
   const left = topology.voters.filter(({ nodeId }) => nodeId !== voter.nodeId)
@@ -110,7 +113,7 @@ export function mayLoseVote(topology: Topology, voter: Voter): boolean {
   return left.length >= VOTERS_MIN || state === 'leaving' || state === 'gone'
 }
 
-/** `gone` also if its node has another disk. */
+/** Returns the state of a voter's node. A voter whose node now has a different disk counts as `gone`. */
 function stateOf({ nodes }: Topology, voter: Voter): NodeState {
   return nodes.find((node) => node.state !== 'gone' && isVoter(voter, node))?.state ?? 'gone'
 }

@@ -1,6 +1,7 @@
 /**
- * Warming of other sites with the entries of this one. It chooses the keys, and a synchronizer sends their entries as copies.
- * A copy goes through the log like any change and loses against every other, so it replaces no newer value and undoes no delete.
+ * Warms other sites with the entries of this site. This module chooses the keys, and a synchronizer sends their entries
+ * as copies. A copy goes through the log like any change, but loses every conflict, so it never replaces a newer value
+ * or undoes a delete.
  */
 
 import type { Cache } from '../client/cache.ts'
@@ -10,20 +11,20 @@ import { refuseUnknown } from '../kernel/option-checks.ts'
 import type { Synchronizer } from '../sites/synchronizer-types.ts'
 import { CountedItems, type Plan, planOf, type WarmOptions, type WarmSource } from './options.ts'
 
-/** Give `keys`, `hotKeys` or both. */
+/** The options of `warmAcrossRegions`. At least one of `keys` and `hotKeys` is required. */
 export interface AcrossRegionsOptions extends Pick<WarmOptions<string>, 'rate' | 'onProgress' | 'signal'> {
-  /** Glob patterns, such as `['config:*']`. A key that matches two of them is sent twice. */
+  /** Glob patterns for the keys to send, such as `['config:*']`. A key that matches two patterns is sent twice. */
   readonly keys?: string | readonly string[]
-  /** An admin client of any site. The 1,000 keys of the region that are used most there are sent first. */
+  /** An admin client of any site. The region's 1,000 most used keys at that site are sent first. */
   readonly hotKeys?: HotKeyFinder
   /**
-   * Its bus is used to ask the sites what has arrived. Default: they are asked at the addresses that `ringcache site add` has
-   * recorded, without credentials.
+   * A synchronizer whose bus is used to ask the other sites which entries have arrived. By default, the sites are asked
+   * without credentials, at the addresses that `ringcache site add` has recorded.
    */
   readonly synchronizer?: Copier
 }
 
-/** The `Admin` of `ringcache/admin`. */
+/** The part of the `Admin` client of `ringcache/admin` that finds hot keys. */
 export interface HotKeyFinder {
   getHotKeys(options: {
     readonly region: string
@@ -34,10 +35,16 @@ export interface HotKeyFinder {
 export type Copier = Pick<Synchronizer, 'syncAcrossRegions'>
 
 const HOT_KEYS_MAX = 1000
-/** A call has at most 16 MiB of values under way, so two of them fill half of the synchronizer's queue. */
+/**
+ * The batch size and concurrency for sending. A batch has at most 16 MiB of values in flight, so two batches fill half
+ * of the synchronizer's queue.
+ */
 const PACE = { batchSize: 256, concurrency: 2 }
 
-/** @throws CacheError INVALID_ARGUMENT */
+/**
+ * Validates the options of `warmAcrossRegions`, and returns the plan and the source of keys for the run.
+ * @throws CacheError INVALID_ARGUMENT
+ */
 export function acrossSites(
   cache: Cache,
   copier: Copier,
@@ -70,7 +77,7 @@ export function acrossSites(
         copier.syncAcrossRegions({ keys: batch }, { signal, ...(regions && { regions }) }),
     },
     source: async ({ signal }) => {
-      // Wrong names fail also if no key matches.
+      // This call without keys validates the site names, so that a wrong name fails even if no key matches.
       await copier.syncAcrossRegions({ keys: [] }, { signal, ...(regions && { regions }) })
       const hot = hotKeys === undefined ? new Set<string>() : await hottest(cache, hotKeys)
       async function* matches(): AsyncGenerator<string> {
@@ -81,7 +88,8 @@ export function acrossSites(
         yield* hot
         yield* matches()
       }
-      // A scan of its own gives the time left, and holds no list of all keys.
+      // The keys are counted in a separate scan. This allows an estimate of the remaining time without holding all keys
+      // in memory.
       let count = hot.size
       for await (const _ of matches()) count++
       return new CountedItems(all(), count)
@@ -89,7 +97,10 @@ export function acrossSites(
   }
 }
 
-/** Nodes name keys with their prefix, and the client takes them without. */
+/**
+ * Returns the region's hottest keys without the client's key prefix. Nodes report keys with the prefix, but the
+ * client's methods expect keys without it.
+ */
 async function hottest(cache: Cache, finder: HotKeyFinder): Promise<Set<string>> {
   const prefix = cache instanceof CacheClient ? cache.handle.prefix : ''
   const found = await finder.getHotKeys({ region: cache.regionName, limit: HOT_KEYS_MAX })

@@ -1,10 +1,11 @@
 /**
- * Assigns keys to the members of a ring with bounded loads: first by the ring, then by levelling. It keeps as much of
- * an earlier placement as the bounds allow, so that few keys move when a member joins or leaves.
+ * Assigns keys to the members of a hash ring with bounded loads. Keys are first assigned in ring order, and then moved
+ * to even out the loads. As much of an earlier placement is kept as the bounds allow, so that few keys move when a
+ * member joins or leaves.
  *
  * Zones take precedence over loads: the copies of a key are in as many zones as possible, whatever the effect on the
- * balance. The first copy of a key is its primary. Primaries are levelled separately, among the members that hold the
- * key.
+ * balance. The first copy of a key is its primary. Primary roles are balanced separately, among the members that hold
+ * the key.
  */
 
 import { boundsOf, level, type Movable } from './levelling.ts'
@@ -14,15 +15,16 @@ import { type RingMember, zoneOf } from './ring-member.ts'
 /** The part of a hash ring that placement needs. */
 export interface Circle {
   readonly members: readonly RingMember[]
-  /** Maximum load of a member, relative to its share. */
+  /** The maximum load of a member, as a multiple of its fair share. */
   readonly loadFactor: number
-  /** All members by number, in the order of the circle from the key's position on. */
+  /** Returns the indexes of all members in ring order, starting at the key's position. */
   walk(key: string): number[]
 }
 
 /**
- * Members by number, for each key; the primary first.
- * @param earlier the placement to keep: members by number, without those that the ring does not have
+ * Returns, for each key, the indexes of the members that hold its `count` copies, with the primary first.
+ * @param earlier the placement to preserve where possible, in the same form. It must omit members that have left the
+ * ring.
  */
 export function placeBounded(
   ring: Circle,
@@ -47,7 +49,7 @@ class Placing {
   readonly #ring: Circle
   readonly #keys: readonly string[]
   readonly #copies: number
-  /** Zones by number. */
+  /** The zone index of each member. */
   readonly #zones: readonly number[]
   /** Number of zones that should hold a copy of each key. */
   readonly #spread: number
@@ -73,7 +75,9 @@ class Placing {
     this.members = keys.map(() => [])
   }
 
-  /** Keeps earlier holders of the key, up to the number of copies and spread over the required number of zones. */
+  /**
+   * Assigns the key to its earlier holders, as far as the number of copies and the required spread over zones allow.
+   */
   keep(key: number, earlier: readonly number[]): void {
     const kept = this.members[key] as number[]
     for (const member of earlier)
@@ -100,7 +104,8 @@ class Placing {
     const movable: Movable = {
       moves: (from, wanted, best) => {
         const found: (number | undefined)[] = wanted.map(() => undefined)
-        // Continues where the last search ended: members skipped before are unlikely to fit now.
+        // The search resumes at the key where the last search ended, because the keys skipped then are unlikely to be
+        // movable now.
         const start = cursors[from] as number
         for (let i = 0; i < this.members.length; i++) {
           const key = (start + i) % this.members.length
@@ -124,7 +129,10 @@ class Placing {
     level(this.#loads, this.#shares, this.#ring.loadFactor, movable, 4 * this.#keys.length * this.#copies)
   }
 
-  /** Keeps the first member of each key as primary where possible, and moves the role where a member has too many. */
+  /**
+   * Balances the primary roles. The first holder of each key stays its primary, unless that member is primary of too
+   * many keys.
+   */
   choosePrimaries(): void {
     const held = this.#loads
     const shares = divide(
@@ -169,8 +177,8 @@ class Placing {
   }
 
   /**
-   * Whether a member may be added, instead of `leaving` if that is given: it does not hold the key, and enough copies
-   * are left to reach all zones.
+   * Returns whether `member` may get a copy of a key, optionally replacing the holder `leaving`. The member must not
+   * hold the key yet, and the remaining copies must still be able to cover the required number of zones.
    */
   #fits(held: readonly number[], member: number, leaving = -1): boolean {
     const zones = this.#zones

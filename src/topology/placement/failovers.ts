@@ -1,7 +1,7 @@
 /**
- * Manual failovers: nodes that an operator has relieved of the primary role. They are part of the ring's record, so the
- * rebalancer works towards them, and they outlast restarts and changes of the ring. They only reorder the wanted
- * replicas of a partition, so no data moves.
+ * Manual failovers, in which an operator takes the primary roles away from a node. Failovers are stored in the ring's
+ * record, so the rebalancer carries them out, and they survive restarts and changes of the ring. A failover only
+ * reorders the target replicas of a partition, so no data moves.
  */
 
 import type { NodeId } from '../../kernel/ids.ts'
@@ -12,8 +12,9 @@ export function failoverOf({ nodes, ring }: Topology, node: NodeIndex): Failover
 }
 
 /**
- * Which of these replicas should be primary in place of `node`: the target of its failover, or else the first that can.
- * @returns undefined if the node is not failed over, or no replica can
+ * Returns the replica that should be primary instead of the failed-over `node`. This is the failover's target if
+ * possible, and otherwise the first eligible replica.
+ * @returns undefined if the node is not failed over, or if no replica is eligible
  */
 export function standIn(
   topology: Topology,
@@ -27,7 +28,7 @@ export function standIn(
   return able.find((one) => nodes[one]?.nodeId === failover.to) ?? able[0]
 }
 
-/** @param to undefined ends the failover of `from` */
+/** Returns the ring with a failover from `from` to `to`. If `to` is undefined, the failover of `from` is removed. */
 export function withFailover(ring: RingRecord, from: NodeId, to: NodeId | undefined): RingRecord {
   const { failovers: known = [], ...rest } = ring
   const failovers = [...known.filter((one) => one.from !== from), ...(to === undefined ? [] : [{ from, to }])]

@@ -1,24 +1,30 @@
-/** Which nodes hold the partitions of a placement group. */
+/** Determines which nodes hold the partitions of a placement group. */
 
 import type { GroupPlacing, GroupRecord, RingNode, Topology } from '../topology.ts'
 
-/** The most copies of a partition that an operator may ask for. */
+/** The highest replication factor that an operator may configure. */
 export const FACTOR_MAX = 7
-/** The partitions of a group that does not say how many. */
+/** The default number of partitions of a placement group. */
 export const GROUP_PARTITIONS = 128
 
-/** The nodes of this ring that take data and belong to the group. */
+/** Returns the ring nodes that belong to the group and accept data, meaning that their weight is above 0. */
 export function ownTakersOf(ring: readonly RingNode[], { nodes }: Pick<GroupRecord, 'nodes'>): RingNode[] {
   return ring.filter(({ nodeId, weight }) => weight > 0 && (nodes === undefined || nodes.includes(nodeId)))
 }
 
-/** The nodes on which the group is placed. If none of its own takes data, all stand in, so that its keys stay available. */
+/**
+ * Returns the nodes on which the group is placed. If none of the group's own nodes accepts data, the whole ring is
+ * used, so that its keys stay available.
+ */
 export function takersOf(ring: readonly RingNode[], group: GroupRecord): RingNode[] {
   const own = ownTakersOf(ring, group)
   return own.length > 0 ? own : ownTakersOf(ring, {})
 }
 
-/** A group that would lose nodes to this ring, and have too few for its copies. */
+/**
+ * Returns a group that would lose nodes if the ring changed to `next`, and then have fewer nodes than its replication
+ * factor.
+ */
 export function starvedGroup({ groups, ring }: Topology, next: readonly RingNode[]): GroupRecord | undefined {
   return groups.find((group) => {
     const left = ownTakersOf(next, group).length
@@ -43,7 +49,7 @@ export function isSamePlacing(a: GroupPlacing, b: GroupPlacing): boolean {
   return a.replicationFactor === b.replicationFactor && isSameNodes(a.nodes, b.nodes)
 }
 
-/** In any order. */
+/** Returns whether both lists contain the same node ids, in any order. */
 export function isSameNodes(a: readonly string[], b: readonly string[]): boolean {
   return a.length === b.length && a.every((nodeId) => b.includes(nodeId))
 }

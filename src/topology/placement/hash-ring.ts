@@ -2,14 +2,14 @@
  * A consistent hash ring (Karger et al., STOC 1997) with virtual nodes, weights and zones.
  *
  * Each member has `virtualNodes` points per unit of weight on a circle of 2^48 positions. A key belongs to the member
- * whose point follows the key's position. A new member takes keys from the others, and no keys move between those.
- * Further owners of a key are the next members on the circle, one of each zone first.
+ * whose point follows the key's position. A new member takes keys from the existing members, and no keys move between
+ * existing members. Further owners of a key are the next members on the circle, preferring zones that have no owner
+ * yet.
  *
- * `place` bounds the load as well (Mirrokni, Thorup & Zadimoghaddam, "Consistent hashing with bounded loads", SODA
- * 2018): no member gets more than `loadFactor` times its share of the keys. The excess goes to the next member with
- * room.
+ * `place` also bounds the load (Mirrokni, Thorup & Zadimoghaddam, "Consistent hashing with bounded loads", SODA 2018):
+ * no member gets more than `loadFactor` times its share of the keys. The excess goes to the next member with room.
  *
- * Building the ring costs one hash per point, adding a node one per point of the node, and a look-up a binary search.
+ * Building the ring or adding a node costs one hash per new point. A lookup is a binary search.
  */
 
 import { hash as digestOf } from 'node:crypto'
@@ -24,15 +24,15 @@ export type { RingMember } from './ring-member.ts'
 export type RingHash = (text: string) => number
 
 export interface RingOptions {
-  /** Points per unit of weight, 150–256. Default 200. */
+  /** The number of points on the ring per unit of a member's weight, 150–256. Default 200. */
   readonly virtualNodes?: number
-  /** How much more than its share a member may get in `place`, 1.01–2. Default 1.05. */
+  /** The maximum load that `place` gives a member, as a multiple of its fair share, 1.01–2. Default 1.05. */
   readonly loadFactor?: number
-  /** Default: the first 48 bits of SHA-256. */
+  /** The hash function that positions keys and members on the ring. The default takes the first 48 bits of SHA-256. */
   readonly hash?: RingHash
 }
 
-/** Hexadecimal digits of a position: 48 bits. */
+/** The number of hexadecimal digits in a 48-bit ring position. */
 const PLACE_DIGITS = 12
 
 export class ConsistentHashRing implements Circle {
@@ -42,13 +42,16 @@ export class ConsistentHashRing implements Circle {
   #members: readonly RingMember[] = []
   /** Positions of each member's points. */
   #places: readonly (readonly number[])[] = []
-  /** Positions of the points, ascending, and next to them the number of each point's member. */
+  /**
+   * The ring positions of all points in ascending order. The parallel array `#owners` holds the member index of each
+   * point.
+   */
   #points: Float64Array = new Float64Array(0)
   #owners: Uint32Array = new Uint32Array(0)
   #zones: readonly string[] = []
 
   /**
-   * @param members a string is the id of a member with weight 1
+   * @param members the initial members. A string denotes a member with that id and weight 1.
    * @throws CacheError CONFIGURATION if an option or a weight is out of range or two members share an id
    */
   constructor(members: readonly (RingMember | string)[] = [], options: RingOptions = {}) {
@@ -76,8 +79,8 @@ export class ConsistentHashRing implements Circle {
   }
 
   /**
-   * Adds a node. It takes its share of the keys from the others; no keys move between those.
-   * @param weight its share relative to the others, above 0 and at most 1000. Default: that of `node`, else 1
+   * Adds a node, which takes its share of the keys from the existing nodes. No keys move between existing nodes.
+   * @param weight the node's relative share, above 0 and at most 1000. Defaults to `node.weight`, or else 1.
    * @throws CacheError CONFIGURATION if the weight is out of range or the ring has a node with this id
    */
   addNode(node: RingMember | string, weight?: number): void {
@@ -91,8 +94,8 @@ export class ConsistentHashRing implements Circle {
   }
 
   /**
-   * Removes a node. Its keys go to the others; theirs stay.
-   * @returns whether the ring had it
+   * Removes a node. Its keys go to the remaining nodes, and no other keys move.
+   * @returns whether the node was on the ring
    */
   removeNode(node: RingMember | string): boolean {
     const { id } = memberOf(node)
@@ -110,14 +113,14 @@ export class ConsistentHashRing implements Circle {
     return (this.#members[owner] as RingMember).id
   }
 
-  /** The same as `owners`: the node of `getNode` first, then those for further copies. */
+  /** An alias of `owners`. Returns the node that `getNode` returns, followed by the nodes for further copies. */
   getNodes(key: string, count: number): string[] {
     return this.owners(key, count)
   }
 
   /**
-   * The ids of the first `count` owners of a key, in distinct zones as far as there are enough. Fewer if the ring is
-   * smaller.
+   * Returns the ids of the first `count` owners of a key, from distinct zones where possible. The list is shorter if
+   * the ring has fewer than `count` members.
    */
   owners(key: string, count = 1): string[] {
     checkCount(count)
@@ -138,9 +141,9 @@ export class ConsistentHashRing implements Circle {
   }
 
   /**
-   * Owners of each key, the primary first. No member has more than `loadFactor` times its share of all copies, nor of
-   * the primaries, as far as zones allow.
-   * @param keys 65,536 at most
+   * Returns the owners of each key, with the primary first. As far as zones allow, no member gets more than
+   * `loadFactor` times its fair share of the copies or of the primaries.
+   * @param keys at most 65,536 keys
    */
   place(keys: readonly string[], count: number): string[][] {
     if (!Array.isArray(keys)) throw invalidArgument('the keys to place must be an array')
@@ -150,7 +153,7 @@ export class ConsistentHashRing implements Circle {
     return placed.map((members) => members.map((member) => (this.members[member] as RingMember).id))
   }
 
-  /** All members by number, in the order of the circle from the key's position on. */
+  /** Returns the indexes of all members in ring order, starting at the key's position. */
   walk(key: string): number[] {
     const points = this.#points
     const order: number[] = []
@@ -178,7 +181,8 @@ export class ConsistentHashRing implements Circle {
 
   #set(members: readonly RingMember[], places: readonly (readonly number[])[]): void {
     const points = places.flatMap((list, owner) => list.map((place) => [place, owner] as const))
-    // If two points have the same position, the member that is first in the list owns it, whatever the sort order.
+    // Ties between points at the same position go to the member that is listed first, so the result does not depend on
+    // the sort algorithm.
     points.sort((a, b) => a[0] - b[0] || a[1] - b[1])
     this.#points = Float64Array.from(points, ([place]) => place)
     this.#owners = Uint32Array.from(points, ([, owner]) => owner)

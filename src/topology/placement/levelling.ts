@@ -1,19 +1,24 @@
 /**
- * Balances loads towards their shares with few moves. Keys move from members above their bounds to members below them,
- * directly or along the shortest chain of members (breadth first, like an augmenting path of a flow).
+ * Brings the load of each ring member close to its fair share, with few moves. Keys move from overloaded to underloaded
+ * members, either directly or along the shortest chain of members. The chain is found breadth first, like an augmenting
+ * path in a flow network.
  */
 
-/** What can be moved between members. */
+/** The operations with which `level` finds and moves keys between members. */
 export interface Movable {
   /**
-   * A key that `from` could hand to each of these members, by number. Undefined where there is none.
-   * @param wanted members to search for; the search may stop once one of `best` is found
+   * Returns, by member index, a key that `from` could hand to that member, or undefined if there is no such key.
+   * @param wanted flags the members to consider. The search may stop once it finds a key for a member flagged in
+   * `best`.
    */
   moves(from: number, wanted: readonly boolean[], best: readonly boolean[]): readonly (number | undefined)[]
   move(key: number, from: number, to: number): void
 }
 
-/** Bounds around a share: it is met within 5 %, or to the next whole number. */
+/**
+ * Returns the acceptable range of loads around a fair share. The tolerance is given by `factor` (5 % for 1.05), but
+ * always reaches the neighbouring whole numbers.
+ */
 export function boundsOf(share: number, factor: number): { readonly low: number; readonly high: number } {
   const exact = Math.round(share * 1e6) / 1e6
   return {
@@ -24,7 +29,7 @@ export function boundsOf(share: number, factor: number): { readonly low: number;
 
 /**
  * Moves keys until every load lies within its bounds, or no move helps.
- * @param loads changed in place
+ * @param loads the load of each member, which is updated in place
  */
 export function level(
   loads: number[],
@@ -44,7 +49,8 @@ export function level(
   for (let moved = 0; moved < movesMax; ) {
     const over = most(all, (i) => (isOver(i) && !stuckOver.has(i) ? relative(i) : undefined))
     if (over !== undefined) {
-      // To a member below its bounds, or else to one with room within its bounds.
+      // A key is preferably moved to a member that is below its fair share, and otherwise to any member below its upper
+      // bound.
       const path =
         findPath(over, (i) => excess(i) <= -0.5, all.length, movable) ??
         findPath(over, (i) => (loads[i] as number) < (bounds[i]?.high as number), all.length, movable)
@@ -69,7 +75,7 @@ export function level(
   }
 }
 
-/** The first of the members with the highest measure. Undefined if none has one. */
+/** Returns the first member with the highest `measure`, or undefined if `measure` is undefined for every member. */
 function most(
   members: readonly number[],
   measure: (member: number) => number | undefined,
@@ -87,7 +93,7 @@ function most(
 
 type Step = readonly [key: number, from: number, to: number]
 
-/** The shortest chain of moves from a member to one for which `ends` is true. */
+/** Finds the shortest chain of moves from the member `start` to any member for which `ends` is true. */
 function findPath(
   start: number,
   ends: (member: number) => boolean,
@@ -96,7 +102,7 @@ function findPath(
 ): Step[] | undefined {
   const best = Array.from({ length: members }, (_, i) => i !== start && ends(i))
   if (!best.includes(true)) return undefined
-  // Most moves need no chain.
+  // A direct move is tried first, because a chain of moves is rarely needed.
   for (const [to, key] of movable.moves(start, best, best).entries())
     if (key !== undefined) return [[key, start, to]]
   const unseen = best.map((_, i) => i !== start)
@@ -119,7 +125,7 @@ function findPath(
   return undefined
 }
 
-/** @returns how many moves it took */
+/** Performs the moves of `path` and updates `loads`. @returns the number of moves */
 function follow(path: readonly Step[], start: number, loads: number[], movable: Movable): number {
   for (const [key, from, to] of path) movable.move(key, from, to)
   const end = (path.at(-1) as Step)[2]

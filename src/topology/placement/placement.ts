@@ -1,9 +1,9 @@
 /**
- * The placement of each partition's replicas on the hash ring. It is computed when the ring changes, and kept in the
- * record next to the previous placement. So all nodes use the same placement, a change of the ring moves no more than
- * necessary, and a cancelled change restores the exact earlier placement.
+ * Places each partition's replicas on the hash ring. The placement is computed when the ring changes, and stored in the
+ * topology record next to the previous placement. As a result, all nodes use the same placement, a change of the ring
+ * moves no more data than necessary, and a cancelled change restores the exact earlier placement.
  *
- * The first table of a cluster matches its ring, so that a new cluster has nothing to move.
+ * A cluster's initial partition table matches its ring, so that a new cluster has nothing to move.
  */
 
 import type { PartitionEpoch } from '../../kernel/ids.ts'
@@ -13,23 +13,26 @@ import { standIn } from './failovers.ts'
 import { takersOf } from './groups.ts'
 import { ConsistentHashRing } from './hash-ring.ts'
 
-/** By cluster-wide partition: indexes in the list of ring nodes, the primary's first. */
+/**
+ * The replicas of each partition, as indexes into the ring's node list with the primary first. The outer index is the
+ * cluster-wide partition number.
+ */
 export type RingPlacement = RingRecord['placement']
 
-/** An earlier ring, of which as much as possible is kept. */
+/** An earlier ring with its placement, which a new placement preserves as far as possible. */
 export interface PlacedRing {
   readonly nodes: readonly RingNode[]
   readonly placement: RingPlacement
 }
 
-/** Places the partitions of each group on its share of these nodes. Nodes of weight 0 get none. */
+/** Places the partitions of each group on the nodes that belong to the group. Nodes of weight 0 get no partitions. */
 export function placeOnRing(
   nodes: readonly RingNode[],
   groups: readonly GroupRecord[],
   earlier?: PlacedRing,
 ): number[][] {
   const placeOf = new Map(nodes.map(({ nodeId }, place) => [nodeId, place]))
-  // Groups with the same nodes share a hash ring, which takes long to build.
+  // Groups with the same nodes share one hash ring, because building a ring is slow.
   const rings = new Map<string, ConsistentHashRing>()
   const placement: number[][] = []
   for (const group of groups) {
@@ -56,8 +59,8 @@ export function placeOnRing(
 }
 
 /**
- * The same placement for another list of the same nodes. Nodes without replicas are ignored.
- * @returns undefined if the nodes with replicas differ in name, weight or zone
+ * Translates an earlier placement to a new list of the same nodes. Nodes of weight 0 are ignored in the comparison.
+ * @returns undefined if the other nodes differ in name, weight or zone
  */
 export function placeAsBefore(nodes: readonly RingNode[], earlier: PlacedRing): number[][] | undefined {
   const takers = (ring: readonly RingNode[]): Set<string> =>
@@ -75,7 +78,7 @@ export function placeAsBefore(nodes: readonly RingNode[], earlier: PlacedRing): 
   )
 }
 
-/** The placement computed last for the change of a ring. */
+/** Caches the latest result of `nextPlacement` for each ring. */
 const NEXT = new WeakMap<
   RingRecord,
   {
@@ -86,8 +89,9 @@ const NEXT = new WeakMap<
 >()
 
 /**
- * The placement once the ring has these nodes. Computing it takes many milliseconds, so the last one is remembered: a
- * node can compute it before the change is decided (src/control/foreseen-ring.ts), and the coordinator needs it twice.
+ * Returns the placement that results from changing the ring to `nodes`. The computation takes many milliseconds, so the
+ * latest result is cached. This helps the coordinator, which needs the result twice, and lets a node compute it before
+ * the change is decided (src/control/foreseen-ring.ts).
  */
 export function nextPlacement(
   { ring, groups }: Pick<Topology, 'ring' | 'groups'>,
@@ -95,7 +99,8 @@ export function nextPlacement(
 ): RingPlacement {
   const known = NEXT.get(ring)
   if (known?.groups === groups && isSameRing(known.nodes, nodes)) return known.placement
-  // A cancelled rebalance must restore the exact earlier placement.
+  // The previous placement is reused if it has the same nodes, because a cancelled rebalance must restore that
+  // placement exactly.
   const placement =
     placeAsBefore(nodes, { nodes: ring.previous, placement: ring.previousPlacement }) ??
     placeOnRing(nodes, groups, { nodes: ring.nodes, placement: ring.placement })
@@ -113,13 +118,19 @@ export function isSameRing(a: readonly RingNode[], b: readonly RingNode[]): bool
   )
 }
 
-/** The placement computed last for a ring. Nearly all commits leave both the ring and the nodes as they are. */
+/**
+ * Caches the latest result of `wantedPlacement` for each ring, because nearly all commits change neither the ring nor
+ * the nodes.
+ */
 const WANTED = new WeakMap<RingRecord, { readonly nodes: Topology['nodes']; readonly placement: Wanted }>()
 
-/** By partition: indexes in `Topology.nodes` of the wanted replicas, the primary's first. -1: a node that is gone. */
+/**
+ * The target replicas of each partition, as indexes into `Topology.nodes` with the primary first. The index -1 denotes
+ * a node that is gone.
+ */
 export type Wanted = readonly (readonly NodeIndex[])[]
 
-/** The placement of the ring, in terms of `topology.nodes` and with its failovers. */
+/** Returns the ring's target placement as indexes into `topology.nodes`, with manual failovers applied. */
 export function wantedPlacement(topology: Topology): Wanted {
   const { nodes, ring } = topology
   const known = WANTED.get(ring)
@@ -136,13 +147,13 @@ export function wantedPlacement(topology: Topology): Wanted {
   return placement
 }
 
-/** The ring of these nodes with its placement. */
+/** Creates the initial ring record of a cluster, including its placement. */
 export function firstRing(nodes: readonly RingNode[], groups: readonly GroupRecord[]): RingRecord {
   const placement = placeOnRing(nodes, groups)
   return { nodes, placement, previous: nodes, previousPlacement: placement, paused: false }
 }
 
-/** The records of new, empty partitions, placed on these nodes. */
+/** Creates the records of new, empty partitions with the given placement. */
 export function firstPartitions(placement: readonly (readonly NodeIndex[])[]): PartitionRecord[] {
   return placement.map((inSync) => ({
     partitionEpoch: 1 as PartitionEpoch,

@@ -11,9 +11,9 @@ export interface Allotted {
 }
 
 /**
- * Divides `total` in proportion to the weights, with no part below `low` or above `high`: each gets `clamp(level ·
- * weight)`, with the one level at which the parts add up to `total`. If the bounds allow no such sum, all get the
- * nearest bound.
+ * Divides `total` in proportion to the weights, keeping each part between its `low` and `high`. Each part is
+ * `clamp(level · weight)`, where `level` is chosen so that the parts add up to `total`. If the bounds allow no such
+ * sum, every part gets its nearest bound.
  */
 export function divide(total: number, parts: readonly Allotted[]): number[] {
   const at = (level: number): number[] =>
@@ -37,7 +37,7 @@ export interface Sharer {
   readonly zone: string
 }
 
-/** The share of each member in `count` copies of each of `keys` keys. */
+/** Returns the number of copies that each member should hold, given `keys` keys with `count` copies each. */
 export function allotCopies(members: readonly Sharer[], keys: number, count: number): number[] {
   const copies = Math.min(count, members.length)
   const zones = [...new Set(members.map(({ zone }) => zone))]
@@ -47,7 +47,8 @@ export function allotCopies(members: readonly Sharer[], keys: number, count: num
     zones.map((name) => {
       const inside = members.filter(({ zone }) => zone === name)
       const weight = inside.reduce((sum, member) => sum + member.weight, 0)
-      // With fewer zones than copies each key is in every zone; with more, at most once in each.
+      // With fewer zones than copies, every zone holds every key. With more zones than copies, a zone holds each key at
+      // most once.
       const most = zones.length >= copies ? 1 : Math.min(inside.length, copies - (spread - 1))
       return { weight, low: zones.length <= copies ? keys : 0, high: keys * most }
     }),

@@ -1,11 +1,12 @@
 /**
- * Whether a partition has all its copies. If so, changes of its replicas only move copies, and restore none.
+ * Checks whether a partition has its full number of copies. If it does, a change of its replicas is a mere move and not
+ * a repair.
  */
 
 import { isUp, type PartitionRecord, type Topology } from '../topology.ts'
 import { groupOfPartition } from './groups.ts'
 
-/** Whether as many in-sync members are up as the group requires. */
+/** Returns whether the number of live in-sync members reaches the replication factor of the partition's group. */
 export function hasAllCopies(topology: Topology, partition: number): boolean {
   const record = topology.partitions[partition]
   if (record === undefined) return false
@@ -14,7 +15,7 @@ export function hasAllCopies(topology: Topology, partition: number): boolean {
   return copies >= (groupOfPartition(topology, partition)?.replicationFactor ?? Number.POSITIVE_INFINITY)
 }
 
-/** Whether fewer nodes than the group requires are replicas or learners of the partition. */
+/** Returns whether the partition's in-sync members and learners together are fewer than its replication factor. */
 export function lacksReplica(topology: Topology, record: PartitionRecord, partition: number): boolean {
   const group = groupOfPartition(topology, partition)
   return record.inSync.length + record.learners.length < (group?.replicationFactor ?? 0)

@@ -3,15 +3,18 @@
  */
 
 export interface RingMember {
-  /** Unique on its ring. */
+  /** The member's id, which must be unique within the ring. */
   readonly id: string
-  /** Share of the keys relative to the others, above 0. Default 1. */
+  /** The member's share of the keys relative to the other members. It must be above 0. Default 1. */
   readonly weight?: number
-  /** Owners of a key are taken from distinct zones as long as there are some left. Default: a zone of its own. */
+  /**
+   * The member's zone. The owners of a key are taken from distinct zones where possible. By default, each member forms
+   * its own zone.
+   */
   readonly zone?: string
 }
 
-/** The zone of a member: one of its own if it names none. */
+/** Returns the zone of a member. A member without a zone gets a unique zone derived from its id. */
 export function zoneOf(member: RingMember): string {
   return member.zone === undefined || member.zone === '' ? `\0${member.id}` : member.zone
 }
