@@ -5,7 +5,7 @@ import { callMethod } from '../../support/wrong-arguments.ts'
 const open = shareCluster({ nodes: 1 })
 
 describe('arguments', () => {
-  it('that make no sense are refused with a reason', async () => {
+  it('with invalid values are rejected with INVALID_ARGUMENT or KEY_TOO_LARGE', async () => {
     const { cache, failure } = await open({ keyPrefix: 'p:' })
     const calls: [() => Promise<unknown>, string][] = [
       [() => cache.get(''), 'INVALID_ARGUMENT'],
@@ -69,7 +69,7 @@ describe('arguments', () => {
     await expect(cache.get('a', nearest)).rejects.toThrow(/read: 'nearest' may return older values/)
   })
 
-  it('that throw when they are read end SERIALIZATION, with the reason', async () => {
+  it('whose getter or toJSON throws fail with SERIALIZATION, with the thrown error as the cause', async () => {
     const { cache, failure } = await open()
     const cause = new Error('not today')
     const value = {
@@ -86,7 +86,7 @@ describe('arguments', () => {
     expect(await failure(cache.set('k', { own: new Own() }))).toMatchObject({ code: 'SERIALIZATION', cause })
   })
 
-  it('that lack an await are refused, also with a near cache', async () => {
+  it('that are promises because of a missing await are refused, even with a near cache', async () => {
     const { cache, failure, requests } = await open({ nearCache: true })
     const calls: [string, ...unknown[]][] = [
       ['mset', Promise.resolve({ a: 1 })],
@@ -101,7 +101,7 @@ describe('arguments', () => {
     expect(requests).toEqual([])
   })
 
-  it('at the limit are accepted', async () => {
+  it('with the maximum key length or the maximum time to live are accepted', async () => {
     const { cache, run } = await open({ keyPrefix: 'p:' })
     await run(cache.set('x'.repeat(1022), 1))
     expect(await run(cache.get('x'.repeat(1022)))).toBe(1)

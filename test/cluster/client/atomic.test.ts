@@ -15,7 +15,7 @@ describe('an atomic group', () => {
     expect(await run(cache.mget(['{g}a', '{g}n', '{g}old']))).toEqual([{ n: 1 }, 2, undefined])
   })
 
-  it('applies none when a check fails, and names that check', async () => {
+  it('applies no write when a check fails, and reports the index of that check', async () => {
     const { cache, run } = await open()
     await run(cache.set('{g}a', { n: 1 }))
     const group = cache
@@ -41,13 +41,13 @@ describe('an atomic group', () => {
     expect(await run(group(newer))).toEqual({ ok: true, results: [true] })
   })
 
-  it('takes conditions from check alone', async () => {
+  it('rejects the when option on set, because conditions belong in check', async () => {
     const { cache } = await open()
     const set = (): unknown => cache.atomic().set('a', 1, { when: 'absent' } as never)
     expect(set).toThrow(CacheError)
   })
 
-  it('explains hash tags when its keys are in different partitions', async () => {
+  it('with keys in different partitions fails with an error that explains hash tags', async () => {
     const { cache, failure } = await open()
     const error = (await failure(cache.atomic().set('a', 1).set('b', 1).set('c', 1).execute())) as CacheError
     expect(error.code).toBe('INVALID_ARGUMENT')

@@ -11,7 +11,7 @@ afterEach(() => warn.mockRestore())
 
 const warnings = (): string[] => warn.mock.calls.map(([message]) => String(message))
 
-/** As callers without types see it. */
+/** The cache as a JavaScript caller sees it, without type checks on the arguments. */
 type Untyped = Record<string, (...args: unknown[]) => Promise<unknown>>
 
 async function open(): Promise<Bench & { untyped: Untyped }> {
@@ -19,7 +19,7 @@ async function open(): Promise<Bench & { untyped: Untyped }> {
   return { ...bench, untyped: bench.cache as unknown as Untyped }
 }
 
-describe('set refuses what it would otherwise ignore, and says what to write', () => {
+describe('set rejects unsupported arguments instead of ignoring them', () => {
   const date = new Date(0)
   const cases: [args: unknown[], use: string][] = [
     [[60], "ttl: '60s' for seconds, or ttl: 60 for milliseconds"],
@@ -51,7 +51,7 @@ describe('set refuses what it would otherwise ignore, and says what to write', (
     [[{ durabilty: 'all' }], 'durability'],
   ]
   for (const [args, use] of cases) {
-    it(`${JSON.stringify(args)} → ${use}`, async () => {
+    it(`given ${JSON.stringify(args)}, the error suggests ${use}`, async () => {
       const { untyped, failure, cluster } = await open()
       const error = (await failure(untyped['set']?.('k', 1, ...args) as Promise<unknown>)) as CacheError
       expect(error).toMatchObject({ code: 'INVALID_ARGUMENT', operation: 'set', key: 'k' })
@@ -60,7 +60,7 @@ describe('set refuses what it would otherwise ignore, and says what to write', (
     })
   }
 
-  it('whatever has no members that are options', async () => {
+  it('such as a boolean, bigint, symbol, array or Map in place of the options', async () => {
     const { untyped, failure, cluster } = await open()
     for (const given of [true, 5n, Symbol('s'), [], ['a'], new Map([['ttl', 5]])]) {
       const error = await failure(untyped['set']?.('k', 1, given) as Promise<unknown>)
@@ -69,7 +69,7 @@ describe('set refuses what it would otherwise ignore, and says what to write', (
     expect(cluster.received).toHaveLength(0)
   })
 
-  it('even after the same member asked for nothing', async () => {
+  it('such as nx: true, even after it has accepted nx: false', async () => {
     const { untyped, run, failure } = await open()
     await run(untyped['set']?.('k', 1, { nx: false }) as Promise<unknown>)
     expect(await failure(untyped['set']?.('k', 2, { nx: true }) as Promise<unknown>)).toMatchObject({
@@ -79,7 +79,7 @@ describe('set refuses what it would otherwise ignore, and says what to write', (
   })
 })
 
-describe('every other write refuses them, too', () => {
+describe('writes other than set also reject unsupported arguments', () => {
   const cases: [method: string, args: unknown[], use: string][] = [
     ['delete', ['a', 'b'], 'mdelete([key, …]) for several keys'],
     ['delete', ['a', 0, ['a']], 'keys.map((key) => cache.delete(key)) for several keys'],
@@ -94,7 +94,7 @@ describe('every other write refuses them, too', () => {
     ['clear', [{ match: 'x' }], 'mdelete(keys) or mdelete(cache.scan(pattern)) for some of the entries'],
   ]
   for (const [method, args, use] of cases) {
-    it(`${method}(${JSON.stringify(args).slice(1, -1)}) → ${use}`, async () => {
+    it(`${method}(${JSON.stringify(args).slice(1, -1)}) fails with an error that suggests ${use}`, async () => {
       const { untyped, failure, cluster } = await open()
       const error = (await failure(untyped[method]?.(...args) as Promise<unknown>)) as CacheError
       expect(error).toMatchObject({ code: 'INVALID_ARGUMENT', operation: method })
@@ -103,7 +103,7 @@ describe('every other write refuses them, too', () => {
     })
   }
 
-  it('an entry of mset, an operation of a batch and a member of an atomic group', async () => {
+  it('in an entry of mset, an operation of a batch and a step of an atomic group', async () => {
     const { cache, run, cluster } = await open()
     const entries = await run(cache.mset([['a', 1, { EX: 60 } as never]]))
     expect(entries.get('a')).toMatchObject({ code: 'INVALID_ARGUMENT', key: 'a' })
@@ -120,8 +120,8 @@ describe('every other write refuses them, too', () => {
   })
 })
 
-describe('what does no harm', () => {
-  it('is no option at all: null, undefined, an empty object, members that are undefined', async () => {
+describe('harmless extra arguments', () => {
+  it('cause no warning if they are null, undefined, an empty object or undefined properties', async () => {
     const { untyped, run, cluster } = await open()
     const none = [
       null,
@@ -143,7 +143,7 @@ describe('what does no harm', () => {
     expect(warnings()).toEqual([])
   })
 
-  it('is reported once for each method and member, when a write gets a larger object', async () => {
+  it('of a write cause one warning for each method and unknown property', async () => {
     const { untyped, run, cluster } = await open()
     const job = { id: 7, next: 'mail', ttl: 5000 }
     for (let i = 0; i < 3; i++) await run(untyped['set']?.('k', 1, job) as Promise<unknown>)
@@ -155,7 +155,7 @@ describe('what does no harm', () => {
     expect(warn.mock.calls[0]?.[1]).toEqual({ type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
   })
 
-  it('is reported once, when a read can use nothing of it', async () => {
+  it('of a read are ignored with one warning that suggests the correct usage', async () => {
     const { cache, untyped, run } = await open()
     await run(cache.mset({ a: 1, b: 2 }))
     for (let i = 0; i < 2; i++)
@@ -173,7 +173,7 @@ describe('what does no harm', () => {
     ])
   })
 
-  it('is reported for a limited number of names', async () => {
+  it('cause warnings for at most 256 different option names', async () => {
     const { untyped, run } = await open()
     for (let i = 0; i < 300; i++) await run(untyped['get']?.('k', { [`user ${i}`]: 1 }) as Promise<unknown>)
     expect(warnings()).toHaveLength(256)
@@ -183,7 +183,7 @@ describe('what does no harm', () => {
 describe('a time to live', () => {
   const connect = shareCluster()
 
-  it('can be the one that ttl() returned, with and without an end', async () => {
+  it('accepts any value that ttl() has returned, including Infinity', async () => {
     const { cache, run } = await connect({ ttl: '1h' })
     await run(cache.set('for ever', 1, { ttl: Number.POSITIVE_INFINITY }))
     await run(cache.set('for a minute', 1, { ttl: '1m' }))
@@ -207,7 +207,7 @@ describe('a time to live', () => {
     }
   })
 
-  it('of connect can be Infinity, while a timeout cannot', async () => {
+  it('passed to connect can be Infinity, while a timeout cannot', async () => {
     const { cache, run, failure } = await connect({ ttl: Number.POSITIVE_INFINITY })
     await run(cache.set('k', 1))
     expect(await run(cache.ttl('k'))).toBe(Number.POSITIVE_INFINITY)

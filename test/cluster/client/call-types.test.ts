@@ -1,4 +1,7 @@
-/** The compiler checks most of this file: `npm run check -- types`. */
+/**
+ * Tests the TypeScript types of calls. Most assertions in this file are checked by the compiler, in `npm run check --
+ * types`.
+ */
 
 import { describe, expect, expectTypeOf, it } from 'vitest'
 import type { Entry } from '../../../src/client/operations/entry.ts'
@@ -11,7 +14,7 @@ interface User {
 }
 
 describe('the type of a value', () => {
-  it('can be given for one call', async () => {
+  it('can be given as a type argument of a single call', async () => {
     const { cache, run } = await open()
     const ada: User = { name: 'Ada' }
     await run(cache.set('user:1', ada))
@@ -32,7 +35,7 @@ describe('the type of a value', () => {
     expect(other?.name).toBe('Ada')
   })
 
-  it('is that of the region where a call says nothing', async () => {
+  it('defaults to the value type of the region if the call has no type argument', async () => {
     const { cache, run } = await open()
     const users = cache.region<User>('sessions')
     expectTypeOf(await run(users.get('a'))).toEqualTypeOf<User | undefined>()
@@ -40,13 +43,13 @@ describe('the type of a value', () => {
     expectTypeOf(await run(users.mget(['a']))).toEqualTypeOf<(User | undefined)[]>()
     expectTypeOf(await run(users.get<number>('count'))).toEqualTypeOf<number | undefined>()
     expectTypeOf(await run(cache.get('a'))).toEqualTypeOf<unknown>()
-    // @ts-expect-error a region of users stores users
+    // @ts-expect-error a region with the value type User does not accept a number
     await run(users.set('a', 1))
   })
 })
 
 describe('the type of a value with a fallback', () => {
-  it('is not undefined', async () => {
+  it('does not include undefined', async () => {
     const { cache, run } = await open()
     const users = cache.region<User>('sessions')
     const ada: User = { name: 'Ada' }
@@ -60,7 +63,7 @@ describe('the type of a value with a fallback', () => {
   })
 })
 
-it('the result of ttl is a valid ttl, whatever the settings of the compiler', async () => {
+it('the result of ttl() can be passed as the ttl option under any compiler settings', async () => {
   const { cache, run } = await open()
   await run(cache.set('a', 1, { ttl: await run(cache.ttl('a')) }))
   expect(await run(cache.ttl('a'))).toBe(Number.POSITIVE_INFINITY)

@@ -1,4 +1,4 @@
-/** What a client counts. On real nodes. */
+/** Tests the metrics that a client collects, against a simulated cluster that runs the real node code. */
 
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { clientMetrics, prometheusText } from '../../../src/index.ts'
@@ -16,7 +16,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster.close())
 
-it('counts near hits, loads, stale answers and errors, by region', async () => {
+it('counts near-cache hits, loads and stale answers by region, and errors by code', async () => {
   const cache = await openObserved(cluster, { nearCache: true })
   cache.on('loaderError', () => {})
   const options = { ttl: 100, grace: '1h' } as const
@@ -44,7 +44,7 @@ it('counts near hits, loads, stale answers and errors, by region', async () => {
   expect(errors).toEqual({ WRONG_TYPE: 1, INVALID_ARGUMENT: 1 })
 })
 
-it('counts an outage that a loader hides', async () => {
+it('counts a timeout as an error even though getOrSet hides it by running the loader', async () => {
   const cache = await openObserved(cluster)
   for (const { nodeId } of cluster.nodes) cluster.network.cut('app', nodeId)
   expect(await cluster.run(cache.getOrSet('outage', () => 1))).toBe(1)
@@ -52,7 +52,7 @@ it('counts an outage that a loader hides', async () => {
   expect(clientMetrics(cache).errors).toEqual({ TIMEOUT: 1 })
 })
 
-it('counts every call under load, and estimates the latency of methods that alternate', async () => {
+it('counts every call under load, and samples the latency of both methods when two methods alternate', async () => {
   const cache = await openObserved(cluster, { nearCache: true })
   await cluster.run(cache.get('k'))
   const ROUNDS = sized(30_000, 100_000)
@@ -66,7 +66,7 @@ it('counts every call under load, and estimates the latency of methods that alte
   for (const method of ['get', 'has']) expect((latency?.[method]?.count ?? 0) / ROUNDS).toBeCloseTo(1, 0)
 })
 
-it('writes the text format of Prometheus, whatever a region is called', async () => {
+it('writes the Prometheus text format, and escapes special characters in region names', async () => {
   const cache = await openObserved(cluster)
   await cluster.run(cache.get('k'))
   await cluster.run(Promise.allSettled([cache.region('a"b\\\n').get('k')]))

@@ -4,7 +4,7 @@ import { shareCluster } from '../../support/client-on-cluster.ts'
 const open = shareCluster()
 
 describe('a conditional write', () => {
-  it("with 'absent' stores the first value, and shows it to later writers", async () => {
+  it("with 'absent' stores the first value, and returns that value to later writers", async () => {
     const { cache, run } = await open()
     expect(await run(cache.set('k', 1, { when: 'absent' }))).toMatchObject({ ok: true })
     expect(await run(cache.set('k', 2, { when: 'absent' }))).toMatchObject({
@@ -14,7 +14,7 @@ describe('a conditional write', () => {
     expect(await run(cache.get('k'))).toBe(1)
   })
 
-  it("with 'present' replaces an entry and creates none", async () => {
+  it("with 'present' replaces an existing entry, but does not create a missing entry", async () => {
     const { cache, run } = await open()
     expect(await run(cache.set('k', 1, { when: 'present' }))).toEqual({ ok: false, current: undefined })
     expect(await run(cache.has('k'))).toBe(false)
@@ -23,7 +23,7 @@ describe('a conditional write', () => {
     expect(await run(cache.get('k'))).toBe(3)
   })
 
-  it('with a version succeeds for one of two writers that read it', async () => {
+  it('with a version succeeds for only one of two writers that pass the same version', async () => {
     const { cache, run } = await open()
     const version = await run(cache.set('k', 1))
     const results = await run(
@@ -37,7 +37,7 @@ describe('a conditional write', () => {
     ])
   })
 
-  it('deletes only the version that it names', async () => {
+  it('deletes an entry only if the entry has the given version', async () => {
     const { cache, run } = await open()
     const older = await run(cache.set('k', 1))
     const newer = await run(cache.set('k', 2))
@@ -47,7 +47,7 @@ describe('a conditional write', () => {
     expect(await run(cache.has('k'))).toBe(false)
   })
 
-  it('in an mset fails alone', async () => {
+  it('in an mset fails without affecting the other entries', async () => {
     const { cache, run } = await open()
     const version = await run(cache.set('a', 1))
     const outcomes = await run(
@@ -64,11 +64,11 @@ describe('a conditional write', () => {
   })
 })
 
-describe('a conditional write that meets a large entry', () => {
+describe('a write whose condition fails on a large existing entry', () => {
   const large = Buffer.alloc(100_000, 'x')
   const uncompressed = { compression: false } as const
 
-  it('returns that entry', async () => {
+  it('returns the existing entry', async () => {
     const { cache, run } = await open(uncompressed)
     const version = await run(cache.set('k', large, { tags: ['t'] }))
     for (const value of [1, Buffer.alloc(100_000)]) {
@@ -79,7 +79,7 @@ describe('a conditional write that meets a large entry', () => {
     }
   })
 
-  it('leaves it alone if it is a delete of another version', async () => {
+  it('keeps the entry when the write is a delete of a different version', async () => {
     const { cache, run } = await open(uncompressed)
     const version = await run(cache.set('k', 1))
     await run(cache.set('k', large))
@@ -87,7 +87,7 @@ describe('a conditional write that meets a large entry', () => {
     expect(both).toEqual([false, true])
   })
 
-  it('does not download it if it is part of an mset', async () => {
+  it('does not download the entry when the write is part of an mset', async () => {
     const { cache, run, cluster } = await open(uncompressed)
     await run(cache.mset({ a: large, b: large }))
     let receivedBytes = 0
@@ -104,7 +104,10 @@ describe('a conditional write that meets a large entry', () => {
     expect(receivedBytes).toBeLessThan(large.length)
   })
 
-  /** The write is refused after 50 ms. The read of the entry that follows arrives after 100 ms. */
+  /**
+   * Stores a large entry and delays the client's requests. A conditional write is then refused after 50 ms, and the
+   * client's follow-up read of the entry reaches the node after 100 ms.
+   */
   async function openSlow(): ReturnType<typeof open> {
     const opened = await open(uncompressed)
     const { cache, run, cluster } = opened
@@ -113,7 +116,7 @@ describe('a conditional write that meets a large entry', () => {
     return opened
   }
 
-  it('returns the newer entry if it is replaced before it is read', async () => {
+  it('returns the newer entry if the large entry is replaced before the client fetches it', async () => {
     const { cache, run, time, connect } = await openSlow()
     const other = await connect()
     const refused = cache.set('k', 1, { when: 'absent' })
@@ -122,7 +125,7 @@ describe('a conditional write that meets a large entry', () => {
     expect(await run(refused)).toMatchObject({ ok: false, current: { value: 'newer' } })
   })
 
-  it('returns no entry if it is deleted before it is read', async () => {
+  it('returns no entry if the large entry is deleted before the client fetches it', async () => {
     const { cache, run, time, connect } = await openSlow()
     const other = await connect()
     const refused = cache.set('k', 1, { when: 'absent' })
@@ -131,7 +134,7 @@ describe('a conditional write that meets a large entry', () => {
     expect(await run(refused)).toEqual({ ok: false, current: undefined })
   })
 
-  it('times out during that read, and says that nothing has changed', async () => {
+  it('can time out while fetching the entry, and reports that nothing was written', async () => {
     const { cache, failure, time } = await openSlow()
     const startedMs = time.monotonicMs()
     const late = cache.set('k', 1, { when: 'absent', timeout: 75 })
@@ -139,7 +142,7 @@ describe('a conditional write that meets a large entry', () => {
     expect(time.monotonicMs() - startedMs).toBeLessThan(100)
   })
 
-  it('can be aborted during that read, and says that nothing has changed', async () => {
+  it('can be aborted while fetching the entry, and reports that nothing was written', async () => {
     const { cache, failure, time } = await openSlow()
     const controller = new AbortController()
     time.after(75, () => controller.abort())

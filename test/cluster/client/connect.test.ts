@@ -1,4 +1,4 @@
-/** `connect` itself: what it refuses, what it cannot reach, and the embedded node. */
+/** Tests `connect` with invalid options, with unreachable nodes, and with an embedded node. */
 
 import { createServer, type Server } from 'node:net'
 import { afterEach, beforeAll, describe, expect, it } from 'vitest'
@@ -7,7 +7,7 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import { cacheErrorOf } from '../../support/failures.ts'
 import { PATIENT } from '../../support/patience.ts'
 
-// The first embedded node loads the whole engine, which a test must not have to wait for.
+// Import the node's code in advance, so that the first test with an embedded node does not have to wait for it to load.
 beforeAll(async () => {
   await import('../../../src/node/node-core.ts')
 })
@@ -65,11 +65,11 @@ describe('connect refuses', () => {
   })
 })
 
-describe('connect cannot reach', () => {
+describe('connect fails', () => {
   let server: Server | undefined
   afterEach(() => server?.close())
 
-  it('a port where nothing listens: UNAVAILABLE, naming each address', async () => {
+  it('with UNAVAILABLE and lists each address if no server listens', async () => {
     const error = await cacheErrorOf(
       connect({ nodes: ['127.0.0.1:7549', '127.0.0.1:7548'], connectTimeout: 300 }),
     )
@@ -78,7 +78,7 @@ describe('connect cannot reach', () => {
     expect(error.message).toContain('127.0.0.1:7548')
   })
 
-  it('something that accepts and says nothing', async () => {
+  it('with UNAVAILABLE if the server accepts the connection but never answers', async () => {
     server = createServer()
     await new Promise<void>((resolve) => server?.listen(7547, '127.0.0.1', resolve))
     const error = await cacheErrorOf(connect({ nodes: ['127.0.0.1:7547'], connectTimeout: 300 }))
@@ -86,7 +86,7 @@ describe('connect cannot reach', () => {
     expect(error.message).toContain('127.0.0.1:7547')
   })
 
-  it('something that speaks another protocol', async () => {
+  it('with a CacheError that names the address if the server speaks another protocol', async () => {
     server = createServer((socket) => {
       socket.on('error', () => {})
       socket.end('HTTP/1.1 400 Bad Request\r\n\r\n')
@@ -99,7 +99,7 @@ describe('connect cannot reach', () => {
 })
 
 describe('an embedded node', () => {
-  it('holds values of every kind as they are, in regions of its own, and is gone when disposed of', async () => {
+  it('returns values of every type unchanged, applies its region limits, and rejects calls after disposal', async () => {
     const cache = await connect({
       ...PATIENT,
       embedded: { regions: [{ name: 'few', maxEntries: 200, ttl: '1h', policy: 'fifo' }], memory: '32mb' },
@@ -142,7 +142,7 @@ describe('an embedded node', () => {
     expect(await cache.get('tea')).toBe(2)
   })
 
-  it('is another for each connect, and closes at the end of its block', async () => {
+  it('is separate for each connect call, and closes at the end of its await using block', async () => {
     let kept: Awaited<ReturnType<typeof connect>> | undefined
     {
       await using one = await connect({ ...PATIENT, embedded: true })

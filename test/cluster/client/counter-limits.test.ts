@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
 import { PATIENT } from '../../support/patience.ts'
 
-it('a counter refuses a sum that would not be exact, alone and in an atomic group, and stays as it was', async () => {
+it('a counter rejects an increment whose sum would be inexact, also in an atomic group, and keeps its value', async () => {
   await using cache = await connect({ ...PATIENT, embedded: true })
   const max = Number.MAX_SAFE_INTEGER
   await cache.increment('n', max)

@@ -1,4 +1,4 @@
-/** count and rateLimit against a cluster on virtual time. */
+/** Tests `count` and `rateLimit` against a cluster on virtual time. */
 
 import { describe, expect, expectTypeOf, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -21,7 +21,7 @@ async function open(
   return { cluster, cache: await cluster.connect(), run: (promise) => cluster.run(promise) }
 }
 
-/** With the time left in whole seconds. */
+/** Returns the count with its remaining time to live rounded up to whole seconds. */
 const rounded = (count: Count | undefined): unknown =>
   count && { ...count, ttlRemaining: count.ttlRemaining && Math.ceil(count.ttlRemaining / 1000) }
 
@@ -44,7 +44,7 @@ describe('count', () => {
     expect(await run(cache.get('c'))).toBe(2)
   })
 
-  it('counts down only what is there, and not below the minimum', async () => {
+  it('does not create a missing counter if it must be present, and does not decrement below min', async () => {
     const { cache, run } = await open()
     const down = (by: number, min?: number): Promise<number | undefined> =>
       run(cache.count('c', by, { when: 'present', ...(min === undefined ? {} : { min }) })).then(
@@ -54,11 +54,11 @@ describe('count', () => {
     expect(await run(cache.has('c'))).toBe(false)
     await run(cache.increment('c', 3))
     expect([await down(-2, 0), await down(-2, 0), await down(-2, 0)]).toEqual([1, 0, 0])
-    // A step up has no minimum, and a lower counter stays where it is.
+    // `min` does not apply to increments, and a decrement leaves a counter unchanged that is already below `min`.
     expect([await down(-5), await down(-1, 0), await down(2, 0)]).toEqual([-5, -5, -3])
   })
 
-  it('refuses what is no counter, and wrong options', async () => {
+  it('rejects an entry that is not a counter, and invalid options', async () => {
     const { cache, run } = await open()
     await run(cache.set('text', 'x'))
     await expect(run(cache.count('text'))).rejects.toMatchObject({ code: 'WRONG_TYPE', operation: 'count' })
@@ -69,7 +69,7 @@ describe('count', () => {
     expect(await run(cache.has('c'))).toBe(false)
   })
 
-  it('is part of batches and atomic groups', async () => {
+  it('can be used in batches and atomic groups', async () => {
     const { cache, run } = await open()
     const batch = await run(
       cache.batch().count('{g}a', 2).rateLimit('{g}r', { limit: 1, window: 1000 }).execute(),
@@ -91,7 +91,7 @@ describe('count', () => {
 describe('a rate limit in an atomic group', () => {
   const minute = { limit: 2, window: '1m' } as const
 
-  it('lets the group happen, and returns its answer', async () => {
+  it('lets the group execute while under the limit, and returns its result with the other results', async () => {
     const { cache, run } = await open(3)
     const group = cache.atomic().rateLimit('{ada}limit', minute).increment('{ada}calls')
     const done = await run(group.execute())
@@ -102,7 +102,7 @@ describe('a rate limit in an atomic group', () => {
     expect(await run(cache.rateLimit('{ada}limit', minute))).toMatchObject({ allowed: true, remaining: 0 })
   })
 
-  it('lets nothing of the group happen when it refuses, but counts that', async () => {
+  it('prevents all writes of the group when the limit is exceeded, but counts the refusal', async () => {
     const { cluster, cache, run } = await open(sized(1, 3))
     await run(cache.set('{ada}text', 'old'))
     const attempt = (): ReturnType<typeof group.execute> => run(group.execute())
@@ -130,7 +130,7 @@ describe('a rate limit in an atomic group', () => {
     })
   })
 
-  it('only asks with a cost of 0', async () => {
+  it('with a cost of 0 checks the limit without consuming it or counting a refusal', async () => {
     const { cache, run } = await open()
     const ask = cache.atomic().rateLimit('r', { ...minute, cost: 0 })
     expect(await run(ask.execute())).toMatchObject({ ok: true, results: [{ allowed: true, remaining: 2 }] })
@@ -141,7 +141,7 @@ describe('a rate limit in an atomic group', () => {
       expect(await run(ask.execute())).toMatchObject({ ok: false, refusedBy: { refused: 1 } })
   })
 
-  it('counts a refusal once, also when it is asked again after a takeover', async () => {
+  it('counts each refusal once, even if the request is retried after a failover', async () => {
     const { cluster, cache, run } = await open(3)
     await run(cache.rateLimit('r', { ...minute, cost: 2 }))
     const group = cache.atomic().rateLimit('r', minute)
@@ -153,7 +153,7 @@ describe('a rate limit in an atomic group', () => {
     expect(counted.toSorted((a = 0, b = 0) => a - b)).toEqual(Array.from({ length: 40 }, (_, i) => i + 1))
   })
 
-  it('refuses a key that the group has changed, wrong options and other values', async () => {
+  it('rejects a key that the group also changes, invalid options, and entries of another type', async () => {
     const { cache, run } = await open()
     await run(cache.set('text', 'x'))
     await expect(run(cache.atomic().rateLimit('text', minute).execute())).rejects.toMatchObject({
@@ -177,7 +177,7 @@ describe('a rate limit in an atomic group', () => {
 })
 
 describe('a client that connects in the background', () => {
-  it('sends them once it has reached the cluster', async () => {
+  it('sends count, rateLimit, getAndTouch and getAndDelete once it has reached the cluster', async () => {
     const { cluster, run } = await open()
     const host = cluster.clientHost('lazy')
     const ports = {
@@ -219,7 +219,7 @@ function speakVersion1({ network }: TestCluster, { address, host, core }: TestNo
 }
 
 describe('nodes of an earlier release', () => {
-  it('do not know them, and compare the version of the entry with that of the value', async () => {
+  it('make count, rateLimit, getAndDelete and getAndTouch fail, and check valueVersion against the entry version', async () => {
     const { cluster, run } = await open()
     for (const node of cluster.nodes) speakVersion1(cluster, node)
     const cache = await cluster.connect()
@@ -243,7 +243,7 @@ describe('nodes of an earlier release', () => {
 describe('rateLimit', () => {
   const minute = { limit: 3, window: '1m' } as const
 
-  it('lets the limit pass in each window, from all processes together', async () => {
+  it('allows exactly the limit in each window, summed over all processes', async () => {
     const { cluster, run } = await open(sized(1, 3))
     const caches = await Promise.all(Array.from({ length: 4 }, (_, i) => cluster.connect({}, `app-${i}`)))
     for (let window = 0; window < 3; window++) {
@@ -262,7 +262,7 @@ describe('rateLimit', () => {
     }
   })
 
-  it('holds across a takeover in the middle of a window', async () => {
+  it('enforces the limit across a failover in the middle of a window', async () => {
     const { cluster, cache, run } = await open(3)
     const limit = { limit: 100, window: '10m', timeout: '10s' } as const
     let passed = 0
@@ -278,7 +278,7 @@ describe('rateLimit', () => {
     expect(passed).toBe(100)
   })
 
-  it('blocks after a call that exceeds it, and says until when', async () => {
+  it('blocks the key for blockFor after the limit is exceeded, and reports when the block ends', async () => {
     const { cluster, cache, run } = await open()
     const call = (cost = 1): ReturnType<Cache['rateLimit']> =>
       run(cache.rateLimit('r', { ...minute, cost, blockFor: '5m' }))
@@ -295,7 +295,7 @@ describe('rateLimit', () => {
     expect(await run(cache.has('r'))).toBe(false)
   })
 
-  it('decides by itself while the cluster cannot, if it is told how', async () => {
+  it('allows or denies calls according to whenUnavailable while the cluster is down', async () => {
     const { cluster, cache, run } = await open()
     for (const node of cluster.nodes) cluster.killNode(node)
     const call = (whenUnavailable?: 'allow' | 'deny' | 'throw'): Promise<unknown> =>
@@ -307,7 +307,7 @@ describe('rateLimit', () => {
     await expect(wrong).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
   })
 
-  it('refuses wrong options and other values', async () => {
+  it('rejects invalid options, and a key that holds another type of value', async () => {
     const { cache, run } = await open()
     await run(cache.set('text', 'x'))
     await expect(run(cache.rateLimit('text', minute))).rejects.toMatchObject({ code: 'WRONG_TYPE' })
@@ -336,7 +336,7 @@ describe('several rate limits on one key', () => {
   it.each([
     { limit: 100, window: 100 },
     { limit: 100, window: '1h', algorithm: 'token-bucket' },
-  ] as const)('count apart: 5 an hour beside %j', async (general) => {
+  ] as const)('are counted separately, for a limit of 5 per hour combined with %j', async (general) => {
     const { cluster, cache, run } = await open()
     let passed = 0
     for (let i = 0; i < 20; i++, await cluster.time.advance(60)) {
@@ -346,7 +346,7 @@ describe('several rate limits on one key', () => {
     expect(passed).toBe(5)
   })
 
-  it('are at most 16, and one that has ended makes room', async () => {
+  it('are limited to 16, and an expired limit makes room for another', async () => {
     const { cluster, cache, run } = await open()
     for (let i = 0; i < 16; i++) await run(cache.rateLimit('k', { limit: 1, window: 5000 * (i + 1) }))
     const further = () => run(cache.rateLimit('k', { limit: 1, window: '1h' }))

@@ -1,4 +1,7 @@
-/** Reads of a client in the process of a cluster's member: its own node answers what it may. */
+/**
+ * Tests the reads of a client that runs in the same process as a cluster node. That local node answers reads directly
+ * whenever it is allowed to.
+ */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type CacheClient, openClient } from '../../../src/client/cache-client.ts'
@@ -8,12 +11,15 @@ import { Opcode, Operation } from '../../../src/wire/operations.ts'
 import { ClusterBench, partitionOfKey } from '../../support/cluster-bench.ts'
 import { CountingNode } from '../../support/embedded-client.ts'
 
-describe('a client in the process of a member', () => {
+describe('a client in the same process as a cluster node', () => {
   let bench: ClusterBench
   let node: CountingNode
   let clients = 0
 
-  /** @param host default: the machine of node 0 */
+  /**
+   * Opens a client whose local node is node 0.
+   * @param host the simulated machine of the client, by default the machine of node 0
+   */
   async function open(options: ConnectOptions = {}, host = bench.node(0).host): Promise<CacheClient> {
     const { core, address } = bench.node(0)
     if (core === undefined) throw new Error('node 0 does not run')
@@ -29,7 +35,7 @@ describe('a client in the process of a member', () => {
   })
   afterEach(() => bench.cluster.close())
 
-  it('reads at once what its node leads, and asks the primary for the rest', async () => {
+  it('reads a key directly if the local node is its primary, and other keys over the network', async () => {
     const cache = await open()
     const [own, foreign] = [bench.keyOf(0), bench.keyOf(1)]
     await bench.run(cache.mset({ [own]: 1, [foreign]: 2 }))
@@ -39,7 +45,7 @@ describe('a client in the process of a member', () => {
     expect(node.answered).toBe(1)
   })
 
-  it.each(['nearest', 'replica'] as const)('reads its own copy with read: %s', async (read) => {
+  it.each(['nearest', 'replica'] as const)('reads directly from the local replica in read mode %s', async (read) => {
     const cache = await open({ read })
     const keys = [0, 1, 2].map((at) => bench.keyOf(at))
     await bench.run(cache.mset(Object.fromEntries(keys.map((key) => [key, key])), { durability: 'all' }))
@@ -47,7 +53,7 @@ describe('a client in the process of a member', () => {
     expect(node.answered).toBe(3)
   })
 
-  it.each(['majority', 'linearizable'] as const)('sends reads that need others: %s', async (read) => {
+  it.each(['majority', 'linearizable'] as const)('sends reads over the network in read mode %s, which needs other nodes', async (read) => {
     const cache = await open({ read })
     const key = bench.keyOf(1)
     await bench.run(cache.set(key, 1))
@@ -55,7 +61,7 @@ describe('a client in the process of a member', () => {
     expect(node.answered).toBe(0)
   })
 
-  it('gets no answer from its node under another epoch than the node has', async () => {
+  it('gets no direct answer if its partition epoch differs from the epoch of the local node', async () => {
     await open()
     const key = bench.keyOf(0)
     const op = new Operation()
@@ -69,7 +75,7 @@ describe('a client in the process of a member', () => {
     expect(answers).toEqual([true, false])
   })
 
-  it('is not held up by calls of other partitions that wait for other nodes', async () => {
+  it('reads directly while a write to another partition is still waiting for a remote node', async () => {
     const cache = await open()
     const [own, foreign] = [bench.keyOf(0), bench.keyOf(1)]
     await bench.run(cache.set(own, 1))
@@ -79,7 +85,7 @@ describe('a client in the process of a member', () => {
     await bench.run(written)
   })
 
-  it('reads from others once its node has lost contact with them, also after a pause', async () => {
+  it('stops reading directly once the local node has lost contact with the other nodes, even after being idle', async () => {
     const cache = await open({ timeout: 500 })
     const key = bench.keyOf(0)
     await bench.run(cache.set(key, 1))
@@ -91,8 +97,8 @@ describe('a client in the process of a member', () => {
     expect(node.answered).toBe(before)
   })
 
-  it('reads from the new primary, although its own node does not know that it was replaced', async () => {
-    // Its network differs from that of its node, which alone is cut off.
+  it('reads from the new primary even if the local node does not know that it was replaced', async () => {
+    // The client gets its own simulated host, so that it stays connected when its local node is cut off.
     const cache = await open({ timeout: 20_000 }, bench.cluster.clientHost('beside node 0'))
     const key = bench.keyOf(0)
     await bench.run(cache.set(key, 'old'))

@@ -1,4 +1,4 @@
-/** Reads that a node in the same process answers without frames. */
+/** Tests direct reads, which a node in the same process answers without exchanging protocol frames. */
 
 import { inspect } from 'node:util'
 import fc from 'fast-check'
@@ -8,7 +8,7 @@ import { toCacheError } from '../../../src/kernel/errors.ts'
 import { type EmbeddedClient, openEmbedded } from '../../support/embedded-client.ts'
 import { sized } from '../../support/test-size.ts'
 
-/** What a promise comes to, as text that can be compared. */
+/** Returns the result of a promise, or the code and message of its error as text, so that outcomes can be compared. */
 async function outcome(promise: Promise<unknown>): Promise<unknown> {
   try {
     return await promise
@@ -19,7 +19,7 @@ async function outcome(promise: Promise<unknown>): Promise<unknown> {
 }
 
 describe('reads of an embedded cache', () => {
-  it('are answered without a frame, whatever they ask for', async () => {
+  it('are answered directly, without a request frame, for every read method', async () => {
     const { cache, node, run } = await openEmbedded()
     await run(cache.mset({ a: 1, b: { c: [2] } }, { ttl: '1m', tags: ['t'] }))
     expect(await cache.get('a')).toBe(1)
@@ -35,7 +35,7 @@ describe('reads of an embedded cache', () => {
     expect(node.answered).toBe(12)
   })
 
-  it('see entries expire, and count in the statistics and for eviction', async () => {
+  it('miss once an entry has expired, and count as hits and misses in the statistics', async () => {
     const { cache, time, run } = await openEmbedded()
     await run(cache.set('k', 1, { ttl: 100 }))
     await time.advance(99)
@@ -45,7 +45,7 @@ describe('reads of an embedded cache', () => {
     expect(await run(cache.stats())).toMatchObject({ hits: 1, misses: 1 })
   })
 
-  it('are sent if they need more than memory', async () => {
+  it('are sent as ordinary requests if the value is large or the read has tags', async () => {
     const { cache, node, run } = await openEmbedded({ compression: false })
     const large = Buffer.alloc(200_000, 'x')
     await run(cache.set('large', large))
@@ -57,7 +57,7 @@ describe('reads of an embedded cache', () => {
   })
 })
 
-describe('a read that follows a write which nobody awaited', () => {
+describe('a read that follows an unawaited write', () => {
   const writes: readonly [string, (cache: Cache) => Promise<unknown>, unknown][] = [
     ['set', (cache) => cache.set('{k}', 2), 2],
     ['mset', (cache) => cache.mset({ a: 1, '{k}': 2 }), 2],
@@ -69,7 +69,7 @@ describe('a read that follows a write which nobody awaited', () => {
     ['mdelete', (cache) => cache.mdelete(['a', '{k}']), undefined],
     ['two writes', (cache) => Promise.all([cache.delete('{k}'), cache.set('{k}', 3)]), 3],
   ]
-  it.each(writes)('sees it: %s', async (_what, write, expected) => {
+  it.each(writes)('sees the effect of %s', async (_what, write, expected) => {
     const { cache, node, run } = await openEmbedded({ compression: false, keyPrefix: 'p:' })
     for (const own of [cache, cache.region('other')]) {
       await run(own.increment('{k}'))
@@ -85,7 +85,7 @@ describe('a read that follows a write which nobody awaited', () => {
     }
   })
 
-  it('is not delayed by one in another partition', async () => {
+  it('is answered directly if the write is in another partition', async () => {
     const { cache, node, run } = await openEmbedded()
     await run(cache.set('k', 1))
     const written = cache.set('other key', 1)
@@ -94,7 +94,7 @@ describe('a read that follows a write which nobody awaited', () => {
     await run(written)
   })
 
-  it('finds the same as if it had been sent, for any mix of calls', async () => {
+  it('returns the same result with and without direct reads, for any mix of calls', async () => {
     const step = fc.record({
       kind: fc.constantFrom(
         ...(['get', 'has', 'set', 'tagged', 'delete', 'increment', 'mget', 'mset', 'atomic'] as const),
@@ -135,7 +135,8 @@ describe('a read that follows a write which nobody awaited', () => {
           return cache[kind](key as never)
       }
     }
-    // A write that waits for a read which was sent has no fixed order with an invalidation that nobody awaited.
+    // In a burst with a clear or an invalidation, `ordered` drops the writes that follow a read. Such a write may wait
+    // for the read, and then has no fixed order relative to the unawaited invalidation.
     const isRead = ({ kind }: { kind: string }) => ['get', 'has', 'getEntry', 'mget'].includes(kind)
     const isRemoval = ({ kind }: { kind: string }) => kind === 'clear' || kind === 'invalidateTags'
     const ordered = <S extends { kind: string }>(burst: S[]): S[] =>
@@ -143,7 +144,7 @@ describe('a read that follows a write which nobody awaited', () => {
         (one, i) =>
           isRead(one) || isRemoval(one) || !burst.some(isRemoval) || !burst.slice(0, i).some(isRead),
       )
-    // One turn issues each burst, without awaiting anything.
+    // All calls of a burst are issued in one event-loop turn, without awaiting any of them.
     await fc.assert(
       fc.asyncProperty(fc.array(fc.array(step, { maxLength: 12 }), { maxLength: 4 }), async (bursts) => {
         const clients: EmbeddedClient[] = [await openEmbedded(), await openEmbedded({}, false)]
@@ -155,7 +156,8 @@ describe('a read that follows a write which nobody awaited', () => {
           results.push(found)
           await run(cache.close())
         }
-        // A write waits for a read that was sent, so writes of other keys may get their sequence numbers first.
+        // Ignore sequence numbers in the comparison. Without direct reads, a write waits for an earlier read of its
+        // key, so writes of other keys may be numbered first.
         const [direct, sent] = results.map((one) =>
           inspect(one, { depth: null, breakLength: Number.POSITIVE_INFINITY }).replace(/sequence: \d+/g, ''),
         )
@@ -166,8 +168,8 @@ describe('a read that follows a write which nobody awaited', () => {
   })
 })
 
-describe('values that were read without a frame', () => {
-  it('are copies', async () => {
+describe('values that were read directly from a node in the same process', () => {
+  it('are copies, so modifying them does not change the cache', async () => {
     const { cache, run } = await openEmbedded()
     await run(
       cache.mset({
@@ -190,7 +192,7 @@ describe('values that were read without a frame', () => {
     expect(await cache.get('u')).toEqual(new Uint8Array([1, 2]))
   })
 
-  it('may refer to the bytes that a serializer was given', async () => {
+  it('stay intact after later reads even if they refer to the bytes passed to a custom serializer', async () => {
     const serializer = {
       encode: (value: unknown) => Buffer.from(String((value as { text: string }).text)),
       decode: (bytes: Uint8Array) => ({ bytes }),
@@ -204,7 +206,7 @@ describe('values that were read without a frame', () => {
   })
 })
 
-describe('a read that can not be answered', () => {
+describe('a direct read that cannot be answered', () => {
   const cases: readonly [string, (client: EmbeddedClient) => Promise<unknown>][] = [
     ['an empty key', ({ cache }) => cache.get('')],
     ['a key that is not a string', ({ cache }) => cache.get(7 as unknown as string)],
@@ -228,7 +230,7 @@ describe('a read that can not be answered', () => {
       },
     ],
   ]
-  it.each(cases)('fails as one that was sent: %s', async (_what, read) => {
+  it.each(cases)('fails with the same error as an ordinary request, given %s', async (_what, read) => {
     const outcomes: unknown[] = []
     for (const isDirect of [true, false]) {
       const client = await openEmbedded({}, isDirect)
@@ -237,7 +239,7 @@ describe('a read that can not be answered', () => {
     expect(outcomes[0]).toEqual(outcomes[1])
   })
 
-  it('fails as one that was sent: a value that its serializer refuses', async () => {
+  it('fails with the same error as an ordinary request if the serializer cannot decode the value', async () => {
     const serializer = {
       encode: () => Buffer.from('x'),
       decode: () => {

@@ -1,4 +1,4 @@
-/** Encryption of values by the client, through all calls, on virtual time. */
+/** Tests client-side encryption of values with every kind of call, on virtual time. */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -13,7 +13,7 @@ import { sized } from '../../support/test-size.ts'
 
 let cluster: TestCluster
 let cache: Cache
-/** Without keys: it shows what is stored in clear. */
+/** A client without encryption keys, which shows whether a value is stored as plaintext. */
 let plain: Cache
 let clients = 0
 
@@ -58,7 +58,7 @@ const VALUES: Readonly<Record<string, unknown>> = {
 }
 
 describe('values of a client with encryption', () => {
-  it('come back from every call, and stand in clear nowhere', async () => {
+  it('are decrypted by every call that returns them, and are never stored as plaintext', async () => {
     const keys = Object.keys(VALUES)
     for (const [key, value] of Object.entries(VALUES)) {
       await run(cache.set(key, value))
@@ -82,7 +82,7 @@ describe('values of a client with encryption', () => {
     }
   })
 
-  it('come back from batches and atomic groups, which compare versions only', async () => {
+  it('are decrypted in batches and atomic groups, whose checks can compare versions but not values', async () => {
     const version = await run(cache.set('{a}1', 'one'))
     const batch = await run(cache.batch().set('b', { n: 1 }).get('{a}1').execute())
     expect(batch[1]).toEqual({ ok: true, value: 'one' })
@@ -94,7 +94,7 @@ describe('values of a client with encryption', () => {
     )
   })
 
-  it('come back from getOrSet, which encrypts what it loads', async () => {
+  it('are encrypted when getOrSet loads them, and decrypted on a hit', async () => {
     expect(await run(cache.getOrSet('user:1', () => ({ name: 'Ada' })))).toEqual({ name: 'Ada' })
     expect(await run(cache.getOrSet('user:1', () => 'not asked'))).toEqual({ name: 'Ada' })
     expect((await failure(plain.get('user:1'))).message).toMatch(/key k1/)
@@ -115,7 +115,7 @@ describe('values of a client with encryption', () => {
     expect(near.peek('text')).toBe('Grace')
   })
 
-  it('come back from watch and messages', async () => {
+  it('are decrypted in watch events and in published messages', async () => {
     const watched = await run(cache.watch({ pattern: 'w*' }))
     const subscription = await run(cache.subscribe({ pattern: 'news:*' }))
     await run(cache.set('w1', { n: 1 }))
@@ -129,7 +129,7 @@ describe('values of a client with encryption', () => {
     expect((await run(messages.next())).value).toEqual({ channel: 'news:2', message: 'open' })
   })
 
-  it('are no counters, and counters are never encrypted', async () => {
+  it('cannot be incremented, and counters are never encrypted', async () => {
     expect(await run(cache.increment('hits', 2))).toBe(2)
     expect(await run(plain.get('hits'))).toBe(2)
     const strict = await connect(['k1'], { required: true })
@@ -142,7 +142,7 @@ describe('values of a client with encryption', () => {
     expect(await failure(run(cache.atomic().increment('n').execute()))).toMatchObject({ code: 'WRONG_TYPE' })
   })
 
-  it('may have a prefix and long keys', async () => {
+  it('can be read back with a keyPrefix and with hashed long keys', async () => {
     const own = await connect(['k1'], {}, { keyPrefix: 'app:', longKeys: 'hash' })
     const long = 'k'.repeat(2000)
     await run(own.set(long, 'v'))
@@ -155,8 +155,8 @@ describe('values of a client with encryption', () => {
   })
 })
 
-describe('an application that changes over', () => {
-  it('reads what is in clear, and encrypts call by call or by default', async () => {
+describe('an application that migrates to encryption', () => {
+  it('can still read plaintext entries, and encrypts either per call or by default', async () => {
     await run(plain.set('old', 'clear'))
     expect(await run(cache.get('old'))).toBe('clear')
     const strict = await connect(['k1'], { required: true })
@@ -175,7 +175,7 @@ describe('an application that changes over', () => {
   })
 })
 
-describe('a rotation of keys', () => {
+describe('a rotation of encryption keys', () => {
   it('fails no call, whichever client learns of the new key first', async () => {
     const first = keyNamed('k1')
     let ahead = [first]
@@ -225,7 +225,7 @@ describe('the option encryption', () => {
     [{ keys: 7 }, /keys must be 'id:key'/],
     [{ keys: { file: 'a', env: 'B' } }, /keys must be 'id:key'/],
     [{ keyRotationInterval: 5 }, /give at least '1s'/],
-  ])('refuses %j', (given, message) => {
+  ])('rejects the invalid value %j', (given, message) => {
     expect(() => resolveEncryption(given as never)).toThrow(message)
   })
 })

@@ -1,4 +1,4 @@
-/** Exports and imports against whole clusters on virtual time. */
+/** Tests exports and imports against whole clusters on virtual time. */
 
 import { deepStrictEqual } from 'node:assert/strict'
 import { afterEach, describe, expect, it } from 'vitest'
@@ -87,7 +87,7 @@ function failure(promise: Promise<unknown>): Promise<CacheError> {
 }
 
 describe('an export', () => {
-  it('brings everything to another cluster: value, expiry, tags, region, counters', async () => {
+  it('carries values, expiry times, tags, regions and counters over to another cluster', async () => {
     cluster = await createTestCluster({ nodes: 3, regions: [{ name: 'default' }, { name: 'sessions' }] })
     const cache = await cluster.connect()
     const values = new Map<string, unknown>([
@@ -125,12 +125,12 @@ describe('an export', () => {
     const after = await cluster.run(other.getEntry('tagged'))
     expect(after?.tags).toEqual(before?.tags)
     const expiresAt = before?.expiresAt as number
-    // Its way to the node takes a few milliseconds.
+    // Allow a small difference, because the imported entry takes a few milliseconds to reach the node.
     expect(Math.abs((after?.expiresAt as number) - expiresAt)).toBeLessThan(100)
     expect(await cluster.run(other.ttl('map'))).toBe(Number.POSITIVE_INFINITY)
   })
 
-  it('holds each key once while partitions move and a node dies', async () => {
+  it('contains each key exactly once even while partitions move and a node dies', async () => {
     cluster = await createTestCluster({ nodes: 4, seed: 5 })
     const cache = await cluster.connect()
     const keys = Array.from({ length: 400 }, (_, i) => `key:${i}`)
@@ -151,7 +151,7 @@ describe('an export', () => {
     expect(written.sort()).toEqual([...keys].sort())
   })
 
-  it('takes a prefix as it is, and leaves out what is gone', async () => {
+  it('matches a prefix literally, and omits expired entries', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const cache = await cluster.connect()
     await cluster.run(cache.mset({ 'a*b:1': 1, 'axb:1': 2, 'a*b:2': 3 }))
@@ -164,7 +164,7 @@ describe('an export', () => {
     expect(pieces.join('')).toMatch(/"version":\[\d+,\d+\],"createdAt":"/)
   })
 
-  it('keeps to its rate, and ends at once when it is stopped', async () => {
+  it('respects its rate limit, and ends at once when it is aborted', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const cache = await cluster.connect()
     await cluster.run(cache.mset(Array.from({ length: 100 }, (_, i) => [`key:${i}`, i] as const)))
@@ -180,7 +180,7 @@ describe('an export', () => {
     expect(cluster.time.monotonicMs() - stoppedMs).toBeLessThan(100)
   })
 
-  it('reads on only when its lines are written', async () => {
+  it('reads more entries only after its earlier lines have been written', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const cache = await cluster.connect()
     for (let i = 0; i < 60; i++) await cluster.run(cache.set(`key:${i}`, String(i).repeat(40_000)))
@@ -220,7 +220,7 @@ describe('an import', () => {
   const three =
     '{"key":"a","value":1}\n{"region":"default","key":"b","value":2,"ttl":"1h"}\n{"key":"c","value":3,"expiresAt":1700000000000}\n'
 
-  it('leaves what is there, or replaces it, and drops what has expired', async () => {
+  it('keeps existing entries unless overwrite is set, and skips expired entries', async () => {
     cluster = await createTestCluster({ nodes: 3 })
     const cache = await cluster.connect()
     await cluster.run(cache.set('a', 'here'))
@@ -241,7 +241,7 @@ describe('an import', () => {
     expect(await cluster.run(cache.get('a'))).toBe(1)
   })
 
-  it('has the last of several lines of one key, in whatever order writes end', async () => {
+  it('stores the last of several lines for the same key, even if an earlier write is slower', async () => {
     cluster = await createTestCluster({ nodes: 3 })
     const cache = await cluster.connect()
     const large = JSON.stringify('x'.repeat(500_000))
@@ -250,7 +250,7 @@ describe('an import', () => {
     expect(await cluster.run(cache.get('a'))).toBe(2)
   })
 
-  it('ends at a bad line with its place, and keeps what was before it', async () => {
+  it('stops at an invalid line, reports the line number, and keeps the entries before that line', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const cache = await cluster.connect()
     const text = '{"key":"a","value":1}\n\n{"key":"b","valu":1}\n{"key":"c","value":1}\n'
@@ -262,7 +262,7 @@ describe('an import', () => {
     expect(counts.problems).toHaveLength(1)
   })
 
-  it('names the line of a key that the cluster refuses', async () => {
+  it('reports the line number of a key that the cluster refuses', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const text = `{"key":"a","value":1}\n{"key":"${'k'.repeat(2000)}","value":1}\n`
     const error = await failure(importerOf(await rawClient()).run(bytesOf(text)))
@@ -271,7 +271,7 @@ describe('an import', () => {
     expect(counts).toMatchObject({ kept: 1, badLines: 1 })
   })
 
-  it('says that a file was cut off', async () => {
+  it('reports a file without an end marker as truncated', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const head = '{"ringcache":"export","format":1,"regions":[]}\n'
     const client = await rawClient()
@@ -304,7 +304,7 @@ describe('an import', () => {
     }
   })
 
-  it('learns the settings of a region also when they come after its entries', async () => {
+  it('uses the settings of a region even when they come after its entries in the file', async () => {
     cluster = await createTestCluster({ nodes: 1, regions: [{ name: 'default' }, { name: 'sessions' }] })
     const asked: unknown[] = []
     const require: RequireRegion = async (name, exported) => {
@@ -321,7 +321,7 @@ describe('an import', () => {
     ])
   })
 
-  it('points out the first time to live that seems to be in seconds', async () => {
+  it('warns about the first time to live that seems to be in seconds', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const text = '{"key":"a","value":1,"ttl":3600}\n{"key":"b","value":1,"ttl":7200}\n'
     const counts = await imported(importerOf(await rawClient()), text)
@@ -329,7 +329,7 @@ describe('an import', () => {
     expect(counts.warnings).toEqual([expect.stringMatching(/^dump\.jsonl:1: "ttl" is 3600, which is 3\.6 s/)])
   })
 
-  it('asks for each region once, and takes only what it is told to', async () => {
+  it('checks each target region once, and imports only the entries that match the prefix and region filters', async () => {
     cluster = await createTestCluster({ nodes: 1, regions: [{ name: 'default' }, { name: 'other' }] })
     const cache = await cluster.connect()
     const asked: string[] = []
@@ -346,7 +346,7 @@ describe('an import', () => {
     expect([only.stored, only.filtered, asked]).toEqual([2, 1, ['other', 'default']])
   })
 
-  it('pauses between its attempts, and names the line when the cluster stays away', async () => {
+  it('pauses between retries, and reports the line number if the cluster stays unavailable', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const importer = importerOf(await rawClient('50ms'))
     cluster.killNode(cluster.nodes[0] as never)
@@ -356,7 +356,7 @@ describe('an import', () => {
     expect(cluster.time.monotonicMs() - begunMs).toBeGreaterThan(750)
   })
 
-  it('rides through the death of a node', async () => {
+  it('stores all entries even if a node dies during the import', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 3 })
     const cache = await cluster.connect()
     const lines = Array.from({ length: 600 }, (_, i) => `{"key":"key:${i}","value":${i}}\n`)
@@ -370,7 +370,7 @@ describe('an import', () => {
     expect(values).toEqual(lines.map((_, i) => i))
   })
 
-  it('ends at once when it is stopped', async () => {
+  it('ends at once when it is aborted', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const stop = new AbortController()
     const importer = importerOf(await rawClient(), { perSecond: 1, signal: stop.signal })
