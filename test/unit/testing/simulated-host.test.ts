@@ -3,7 +3,7 @@ import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 describe('a simulated host', () => {
-  it('runs overdue timers before what the network brought, after it stood still', async () => {
+  it('runs overdue timers before network input when it resumes after a pause', async () => {
     const time = new VirtualTime()
     const host = new SimulatedHost('a', time)
     const ran: string[] = []
@@ -23,7 +23,7 @@ describe('a simulated host', () => {
   it.each([
     ['more arrives', false],
     ['it is paused again and more arrives', true],
-  ])('keeps the order of its input when it resumes and at once %s', async (_, pausesAgain) => {
+  ])('keeps its input in order if, right after it resumes, %s', async (_, pausesAgain) => {
     const time = new VirtualTime()
     const host = new SimulatedHost('a', time)
     const ran: string[] = []
@@ -38,7 +38,7 @@ describe('a simulated host', () => {
     expect(ran).toEqual(['first', 'second'])
   })
 
-  it('runs nothing of a process that crashed, nor timers cancelled while it stood still', async () => {
+  it('runs neither the timers of a crashed process nor timers that were cancelled during a pause', async () => {
     const time = new VirtualTime()
     const host = new SimulatedHost('a', time)
     const ran: string[] = []
@@ -81,7 +81,7 @@ describe('a simulated host', () => {
     expect(host.monotonicMs() - monotonic).toBe(10)
   })
 
-  it('whose machine is suspended sees no time pass, and its timers keep what was left of theirs', async () => {
+  it('stops its clocks while it is suspended, and its timers keep their remaining delay', async () => {
     const time = new VirtualTime()
     const host = new SimulatedHost('a', time)
     const ran: [string, number][] = []

@@ -48,7 +48,7 @@ function frameOf(bytes: number): Uint8Array {
 }
 
 describe('the simulated network', () => {
-  it('delivers what is sent, in order, and an orderly end behind it', async () => {
+  it('delivers frames in order, followed by a graceful close', async () => {
     const { time, stream, far, near } = bench()
     await time.advance(10)
     for (const type of [1, 2, 3]) stream.send(frame(type))
@@ -58,7 +58,7 @@ describe('the simulated network', () => {
     expect(near.received).toEqual(['closed'])
   })
 
-  it('says that a buffer has drained, whatever a send below the mark said meanwhile', async () => {
+  it('emits `drained` after a full buffer, even if a later small send returned true', async () => {
     const time = new VirtualTime()
     const network = new SimulatedNetwork(time, new SeededRandom(1), {
       slowShare: 0,
@@ -91,7 +91,7 @@ describe('the simulated network', () => {
     expect(far.received).toEqual(['frame 1'])
   })
 
-  it('tells the others that a host crashed, and the crashed process nothing at all', async () => {
+  it('breaks the streams of a crashed host for its peers, and notifies the crashed process of nothing', async () => {
     const { time, network, a, stream, near, far } = bench()
     await time.advance(10)
     stream.send(frame(1))
@@ -102,12 +102,12 @@ describe('the simulated network', () => {
     expect(near.received).toEqual([])
   })
 
-  it('tells a process that crashed after its stream broke nothing either, though its host lives on', async () => {
+  it('does not deliver a pending reset to a process that has crashed in the meantime', async () => {
     const { time, network, a, b, near, far } = bench()
     await time.advance(10)
     b.crash()
     network.crash(b)
-    // The reset is under way to a when a crashes too.
+    // Host a crashes too, while the connection reset from b is still in flight.
     a.crash()
     network.crash(a)
     await time.advance(100)
@@ -115,7 +115,7 @@ describe('the simulated network', () => {
     expect(far.received).toEqual([])
   })
 
-  it('refuses connections to where nobody listens', async () => {
+  it('refuses connections to an address without a listener', async () => {
     const { time, network, a } = bench()
     const ear = new Ear()
     network.dialer(a).open('c:1', { service: 'cluster' }, ear)
@@ -123,7 +123,7 @@ describe('the simulated network', () => {
     expect(ear.received).toEqual(['broken'])
   })
 
-  it('fills the sender while the receiving process stands still, and drains once it goes on', async () => {
+  it("fills the sender's buffer while the receiver is paused, and drains it when the receiver resumes", async () => {
     const { time, b, stream, near, far } = bench()
     await time.advance(10)
     b.pause()
@@ -132,7 +132,7 @@ describe('the simulated network', () => {
       sent++
       await time.advance(50)
     }
-    // What the receiving machine takes in, and what the sender may queue.
+    // The accepted frames fill the receiver's socket buffer plus the sender's queue.
     expect(sent).toBeGreaterThanOrEqual(6)
     expect(sent).toBeLessThanOrEqual(8)
     await time.advance(5000)
@@ -144,7 +144,7 @@ describe('the simulated network', () => {
     expect(far.received).toHaveLength(sent + 1)
   })
 
-  it('lets frames of a slow route take longer, one way', async () => {
+  it('delays frames on a route with an added one-way delay', async () => {
     const { time, network, stream, far } = bench()
     await time.advance(10)
     network.delay('a', 'b', 300)
@@ -156,7 +156,7 @@ describe('the simulated network', () => {
     expect(far.received).toEqual(['frame 1'])
   })
 
-  it('says nothing of a machine without power, and resets its streams once it is back', async () => {
+  it('gives no response for a powered-off machine, and resets its streams once it is powered on', async () => {
     const { time, network, b, a, stream, near } = bench()
     await time.advance(10)
     b.crash()

@@ -18,7 +18,7 @@ it.each([
   [16_384, 1],
   [16_385, 0],
 ])(
-  'no copy of the present history is abandoned, and all others are while the ranges fit (%i partitions)',
+  'surviving log positions are never abandoned, and lost ones are while their ranges fit (%i partitions)',
   (partitionCount, rangesMax) => {
     const play = (lostCounts: number[]): void => {
       let record = FIRST

@@ -1,6 +1,7 @@
 /**
- * Random changes, with replicas that hold writes: whatever is committed in whatever order, the record stays consistent and a
- * set that takes over holds every write that was acknowledged, unless the partition was recovered from nothing.
+ * Applies random topology changes to a model in which replicas hold writes. For any order of commits, the topology must
+ * stay consistent. An in-sync set that takes over must hold every acknowledged write, unless the partition was
+ * recovered after data loss.
  */
 
 import assert from 'node:assert/strict'
@@ -25,19 +26,19 @@ import { makeTopology, nodeNamed } from '../../support/topologies.ts'
 
 type Step = readonly [action: number, a: number, b: number]
 
-/** Writes by number, per process and partition. */
+/** A model of a cluster, which tracks the numbered writes that each process holds for each partition. */
 class World {
   topology: Topology
   readonly broken: BrokenRules | undefined
-  /** What each process holds of each partition. */
+  /** The writes that each process holds, by process and partition. */
   readonly held = new Map<string, Set<number>>()
   /** Acknowledged writes by partition. */
   readonly acknowledged: Set<number>[]
-  /** The partition epoch at which its primary began to serve, by partition. */
+  /** Maps each partition to the partition epoch in which its primary began to serve. */
   readonly serving: number[]
-  /** What a primary held when it began to serve. */
+  /** Maps each partition to the writes that its primary held when it began to serve. */
   readonly begun: Set<number>[]
-  /** Who ordered writes at (partition, epoch). */
+  /** The primary and the in-sync set that were seen for each partition and partition epoch. */
   readonly primaries = new Map<string, string>()
   promotions = 0
   takeovers = 0
@@ -84,7 +85,7 @@ class World {
         this.commit([{ kind: 'NodeJoined', levelMax: 4, node: withoutState(node) }])
         return
       case 7:
-        // At once in the record, or a while after it was held dead.
+        // Restarts the node, whether or not it was marked as failed before.
         this.commit([{ kind: 'NodeRestarted', levelMax: 4, old: process, node: this.#again(node.nodeId) }])
         return
       case 8:
@@ -100,7 +101,7 @@ class World {
         return
       case 12:
         if (!this.#serves(p)) return
-        // New writes are frozen and the target has reached the last one.
+        // Simulates a handover, in which new writes are paused until the target holds all writes of the primary.
         this.#holds(member, p, this.#of(partition.primary, p))
         this.commit([{ kind: 'PrimaryMoved', moves: [{ ...here, node: member }] }])
         return
@@ -125,7 +126,7 @@ class World {
       case 20:
       case 21:
       case 22:
-        // What heals goes its way more often than what breaks.
+        // Several actions run the repair steps, so that repairs happen more often than failures.
         this.#takeOver(p)
         this.#settle(p, b)
         this.#promote(p, learner?.node)
@@ -165,7 +166,10 @@ class World {
     return true
   }
 
-  /** Whether the members of each set that may serve hold, together, all that was acknowledged. */
+  /**
+   * Returns an acknowledged write that no member of a partition's in-sync set holds, or undefined if there is no such
+   * write. Only sets whose members are all up are checked.
+   */
   lost(): number | undefined {
     for (const [p, partition] of this.topology.partitions.entries()) {
       if (partition.inSync.some((member) => !isUp(this.topology.nodes[member]?.state))) continue
@@ -184,7 +188,7 @@ class World {
         inSync.length + learners.length,
       )
       for (const { node } of learners) assert.ok(isUp(nodes[node]?.state))
-      // Who is not up has left every set that can do without it.
+      // A node that is gone may remain in an in-sync set only if the set cannot do without it.
       if (inSync.some((member) => nodes[member]?.state === 'gone') && this.broken === undefined)
         expect(isBlocked(this.topology, partition) || lacksValidSet(this.topology, partition)).toBe(true)
       if (isBlocked(this.topology, partition)) this.blocked++
@@ -193,13 +197,16 @@ class World {
       assert.ok(partitionEpoch >= earlier.partitionEpoch)
       const name = `${nodes[primary]?.nodeId}/${nodes[primary]?.incarnation} ${inSync.join()}`
       const key = `${p}/${partitionEpoch}`
-      // An epoch is one primary and one set, for ever: versions are never used twice.
+      // A partition epoch must always have the same primary and in-sync set, so that no version is used twice.
       assert.equal(this.primaries.get(key) ?? name, name)
       this.primaries.set(key, name)
     }
   }
 
-  /** A session begins with nothing, and whoever the record does not name any more keeps nothing. */
+  /**
+   * Discards the writes of a node that starts a new learner session, and of every node that the partition record no
+   * longer lists.
+   */
   #forget(p: number, partition: PartitionRecord, earlier: PartitionRecord): void {
     for (const { node, session } of partition.learners)
       if (!earlier.learners.some((one) => one.node === node && one.session === session))
@@ -218,7 +225,7 @@ class World {
     return this.serving[p] === partition.partitionEpoch && !isBlocked(this.topology, partition)
   }
 
-  /** A write that the primary and as many followers hold as make a majority. */
+  /** Performs and acknowledges a write on the primary and just enough followers for a majority. */
   #write(p: number, pick: number): void {
     if (!this.#serves(p)) return
     const { inSync } = this.topology.partitions[p] as PartitionRecord
@@ -234,7 +241,10 @@ class World {
     this.acknowledged[p]?.add(write)
   }
 
-  /** The primary hears every member and takes over the longest log; it continues at once where it was primary before. */
+  /**
+   * Simulates a takeover, in which the primary asks every member and adopts the longest log. A node that was already
+   * the primary continues at once.
+   */
   #takeOver(p: number): void {
     const { inSync, primary, partitionEpoch } = this.topology.partitions[p] as PartitionRecord
     if (inSync.some((node) => !isUp(this.topology.nodes[node]?.state))) return
@@ -245,7 +255,7 @@ class World {
     this.begun[p] = new Set(this.#of(primary, p))
   }
 
-  /** Once a quorum holds what the primary began this epoch with. */
+  /** Copies the writes with which the primary began this epoch to a quorum, and then commits `Settled`. */
   #settle(p: number, pick: number): void {
     if (!this.#serves(p)) return
     const { inSync, partitionEpoch } = this.topology.partitions[p] as PartitionRecord
@@ -260,7 +270,7 @@ class World {
     this.commit([{ kind: 'Settled', partitions: [{ partition: p, partitionEpoch }] }])
   }
 
-  /** A learner that is caught up: it holds what the primary holds. */
+  /** Copies all writes of the primary to a learner, and promotes the learner to the in-sync set. */
   #promote(p: number, node: number | undefined, late = 0): void {
     const { learners, partitionEpoch, primary } = this.topology.partitions[p] as PartitionRecord
     const learner = learners.find((one) => one.node === node)
@@ -270,7 +280,7 @@ class World {
     if (this.commit([{ kind: 'LearnerPromoted', learners: [{ ...at, ...learner }] }])) this.promotions++
   }
 
-  /** One or two members are not heard any more. What they hold stays with them. */
+  /** Removes one or two silent members from the in-sync set. These members keep their writes. */
   #silence(p: number, pick: number): void {
     const { inSync, partitionEpoch, primary } = this.topology.partitions[p] as PartitionRecord
     const first = pick % 3 === 0 ? (inSync[pick % inSync.length] as number) : primary
@@ -285,11 +295,11 @@ class World {
       expect(after.inSync).not.toContain(node)
       expect(this.topology.nodes[node]).toBe(before.nodes[node])
     }
-    // Another report of the same silence, or one that came late, finds nothing to do.
+    // A repeated or late report of the same silence has no effect.
     expect(this.commit([{ kind: 'SilentRemoved', members }])).toBe(false)
   }
 
-  /** From the first member that survived, or from anybody. */
+  /** Recovers the partition on its first surviving member, or otherwise on any node that is up. */
   #recover(p: number): void {
     const { partitionEpoch, inSync } = this.topology.partitions[p] as PartitionRecord
     const { nodes } = this.topology
@@ -324,8 +334,8 @@ function withoutState({ state: _, ...node }: NodeRecord): Omit<NodeRecord, 'stat
 
 const steps = fc.array(fc.tuple(fc.nat(27), fc.nat(1000), fc.nat(1000)), { minLength: 40, maxLength: 120 })
 
-describe('whatever changes are committed in whatever order', () => {
-  it('the record stays consistent, and what takes over holds all that was acknowledged', () => {
+describe('for any topology changes in any order', () => {
+  it('the topology stays consistent, and an in-sync set that takes over holds all acknowledged writes', () => {
     const seen = { promotions: 0, takeovers: 0, blocked: 0, recoveries: 0, replaced: 0 }
     fc.assert(
       fc.property(fc.integer({ min: 2, max: 5 }), steps, (nodes, list) => {
@@ -345,7 +355,7 @@ describe('whatever changes are committed in whatever order', () => {
     expect(Math.min(...Object.values(seen))).toBeGreaterThan(sized(0, 20))
   })
 
-  it('writes are lost once earlier sets are not kept', () => {
+  it('writes can be lost if the rule that remembers earlier in-sync sets is disabled', () => {
     const random = fc.sample(steps, { numRuns: sized(400, 2000), seed: 1 })
     const broken: BrokenRules = new Set(['unsettled-sets'])
     const losing = random.some((list) => {
@@ -359,8 +369,8 @@ describe('whatever changes are committed in whatever order', () => {
   })
 })
 
-describe('a session', () => {
-  it('is named by the commit that adds the learner', () => {
+describe('a learner session', () => {
+  it('is identified by the epoch of the commit that adds the learner', () => {
     const topology = makeTopology({ nodes: 4 })
     const { partitionEpoch } = topology.partitions[0] as PartitionRecord
     const learners = [{ partition: 0, partitionEpoch, node: 3 }]

@@ -1,6 +1,7 @@
 /**
- * Random changes of jobs, of which many come late or twice: a job has one open run, a run one owner at a time and one end, and a
- * scheduled time is given away once. Whatever the record holds is read back from its bytes, and so is each change.
+ * Applies random job changes, many of which are late or duplicated. A job must have at most one open run, a run must
+ * have one owner at a time and end once, and a scheduled time must be claimed once. Every topology and every change
+ * must also survive encoding and decoding.
  */
 
 import fc from 'fast-check'
@@ -38,7 +39,7 @@ const keyOf = ({ job, atMs, isManual }: RunName): string => `${job}/${atMs}/${is
 
 class World {
   topology: Topology = START
-  /** By run: who may do it, as far as each that was ever told so knows. */
+  /** Counts how often each run has ended. */
   readonly ended = new Map<string, number>()
   readonly claims = new Map<string, number>()
   taken = 0
@@ -52,7 +53,7 @@ class World {
     this.topology = applied.topology
     expect(decodeChanges(encodeChanges([change]))).toEqual([change])
     if (applied.applied === 0) return
-    // Said twice it does nothing.
+    // Applying the same change again must be refused.
     expect(isRefused(applyChange(this.topology, change))).toBe(true)
     this.#note(before, change)
     this.#check(before)
@@ -101,7 +102,7 @@ class World {
     const open = this.topology.jobs?.runs.find((one) => one.job === name)
     const run = open ?? this.topology.jobs?.history.at(-1)
     const runName = run && { job: run.job, atMs: run.atMs, isManual: run.isManual }
-    // Sometimes of a state that is no longer so.
+    // These values are sometimes off by one, to simulate a change that is based on an outdated state.
     const after = Math.max(0, (job?.accountedMs ?? 0) - (c % 5 === 0 ? 1 : 0))
     const attempt = Math.max(1, Math.min(ATTEMPTS_MAX, (open?.attempt ?? 1) + (c % 7 === 0 ? 1 : 0)))
     switch (action % 12) {
@@ -158,8 +159,8 @@ function omitState({ state, ...node }: ReturnType<typeof nodeNamed>): Omit<typeo
   return node
 }
 
-describe('jobs in the record', () => {
-  it('have one open run each, with one owner and one end, whatever comes in whatever order', () => {
+describe('jobs in the topology', () => {
+  it('have at most one open run each, with one owner and one end, for any changes in any order', () => {
     let taken = 0
     const step: fc.Arbitrary<Step> = fc.tuple(fc.nat(11), fc.nat(5), fc.nat(5), fc.nat(1000))
     fc.assert(
@@ -173,20 +174,20 @@ describe('jobs in the record', () => {
     expect(taken).toBeGreaterThan(sized(5, 50))
   })
 
-  it('leave the record of a cluster without them as it was', () => {
+  it('do not change the topology of a cluster that has no jobs', () => {
     expect(encodeTopology(START, 'node')).toEqual(encodeTopology({ ...START }, 'node'))
     const refused = applyAll(START, [{ kind: 'JobDropped', name: 'a' }])
     expect(refused.topology).toBe(START)
     expect(decodeTopology(encodeTopology(START, 'node')).jobs).toBeUndefined()
   })
 
-  it('are not told to clients', () => {
+  it('are not sent to clients', () => {
     const { topology } = applyAll(START, [{ kind: 'JobDefined', job: DEFINITION, sinceMs: 5 }])
     expect(topology.jobs?.jobs).toHaveLength(1)
     expect(decodeTopology(encodeTopology(topology, 'client')).jobs).toBeUndefined()
   })
 
-  it('that run often hide none that run seldom from the history', () => {
+  it('that run often do not push rarely run jobs out of the history', () => {
     const owner = { nodeId: 'n0' as NodeId, incarnation: 'i0.1' as Incarnation }
     let topology = START
     const run = (job: string, atMs: number): void => {

@@ -1,4 +1,7 @@
-/** The topology record in bytes. A decoder is shown hostile bytes, too: what it returns has to be consistent. */
+/**
+ * Tests the encoding of the topology. The decoder also gets corrupted bytes, and any topology that it returns must be
+ * consistent.
+ */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -126,7 +129,8 @@ const anyTopology: fc.Arbitrary<Topology> = fc
       ring: anyRing(partitions),
       nextRegionId: fc.integer({ min: 2 ** 31, max: 2 ** 40 }),
       groups: fc.constant(groupRecords),
-      // Ids are unique in a record; the offset keeps them arbitrary.
+      // Region ids must be unique in a topology. Adding the index to a multiple of the random id makes them unique but
+      // still random.
       regions: fc
         .tuple(...groupRecords.map(({ name }) => region(name)))
         .map((regions) =>
@@ -188,11 +192,11 @@ function refusal(topology: Topology): string {
   return messageOf('PROTOCOL_ERROR', () => decodeTopology(encodeTopology(topology, 'node')))
 }
 
-/** The second for the record of a later feature level. */
+/** The error codes that the decoder may throw. VERSION_MISMATCH is for a topology of a later feature level. */
 const REFUSALS = new Set(['PROTOCOL_ERROR', 'VERSION_MISMATCH'])
 
 describe('a topology', () => {
-  it('comes back as it was, for a node', () => {
+  it('round-trips unchanged in the encoding for nodes', () => {
     fc.assert(
       fc.property(anyTopology, (topology) => {
         expect(decodeTopology(encodeTopology(topology, 'node'))).toEqual(topology)
@@ -201,7 +205,7 @@ describe('a topology', () => {
     )
   })
 
-  it('comes back without what only nodes need, for a client', () => {
+  it('omits the node-only fields in the encoding for clients', () => {
     const bytes = encodeTopology(SAMPLE, 'client')
     expect(decodeTopology(bytes)).toEqual({
       ...SAMPLE,
@@ -219,7 +223,7 @@ describe('a topology', () => {
     expect(Buffer.from(encodeTopology(SAMPLE, 'node')).toString('hex')).toContain('04030201')
   })
 
-  it('takes few bytes for many partitions', () => {
+  it('with 1,024 partitions takes less than 8 KiB for clients', () => {
     const partitions = Array.from({ length: 1024 }, () => SAMPLE.partitions[0] as PartitionRecord)
     const groups = [{ name: 'default', replicationFactor: 3, firstPartition: 0, partitionCount: 1024 }]
     expect(encodeTopology({ ...SAMPLE, groups, partitions }, 'client').length).toBeLessThan(8 * 1024)
@@ -286,13 +290,13 @@ describe('a topology', () => {
     expect(refusal({ ...SAMPLE, ...(change as Partial<Topology>) })).toContain(said)
   })
 
-  it('of another format is refused', () => {
+  it('with an unknown format number is refused', () => {
     const bytes = encodeTopology(SAMPLE, 'node')
     bytes[0] = 4
     expect(() => decodeTopology(bytes)).toThrow(/unknown topology format 4: .*upgrade this node/)
   })
 
-  it('cut anywhere is refused', () => {
+  it('that is truncated at any point is refused', () => {
     const bytes = encodeTopology(SAMPLE, 'node')
     for (let end = 0; end < bytes.length; end++) {
       expect(() => decodeTopology(bytes.subarray(0, end))).toThrow(
@@ -301,7 +305,7 @@ describe('a topology', () => {
     }
   })
 
-  it('made of hostile bytes is consistent or refused', () => {
+  it('with corrupted bytes is either refused or decoded to a consistent topology', () => {
     const random = new SeededRandom(6)
     const valid = fc
       .sample(anyTopology, { numRuns: sized(20, 50), seed: 6 })

@@ -1,4 +1,7 @@
-/** Feature levels: what nodes of an earlier release read stays the same, and the level rises only when all members support it. */
+/**
+ * Tests feature levels. The bytes that nodes of an earlier release read must not change, and the level may rise only
+ * when all members support it.
+ */
 
 import { createHash } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
@@ -42,9 +45,9 @@ function withState(state: NodeState): Topology {
   return { ...FIRST, nodes: FIRST.nodes.map((node, i) => (i === 2 ? { ...node, state } : node)) }
 }
 
-describe('at level 1', () => {
-  // The fingerprints are those of the release before feature levels.
-  it('record and changes are the bytes that earlier releases write', () => {
+describe('at feature level 1', () => {
+  // The expected fingerprints come from the last release without feature levels.
+  it('the topology and its changes are encoded exactly as in earlier releases', () => {
     expect(fingerprint(encodeTopology(FIRST, 'node'))).toBe('c9201d973d25fb38')
     expect(fingerprint(encodeTopology({ ...FIRST, jobs: NO_JOBS }, 'node'))).toBe('39ccfee20d736eb6')
     const changes: TopologyChange[] = [
@@ -56,36 +59,36 @@ describe('at level 1', () => {
     expect(fingerprint(encodeChanges(changes))).toBe('f839e5640de6cb53')
   })
 
-  it('a change of a later level is refused', () => {
+  it('a change that needs a later level is refused', () => {
     expect(refusal(FIRST, { kind: 'NodeJoined', node: NEWCOMER, levelMax: 2 })).toMatch(/waits for/)
   })
 })
 
-describe('at level 2', () => {
-  it.each([SECOND, { ...SECOND, jobs: NO_JOBS }])('the record of nodes comes back as it was', (topology) => {
+describe('at feature level 2', () => {
+  it.each([SECOND, { ...SECOND, jobs: NO_JOBS }])('the topology for nodes round-trips unchanged', (topology) => {
     expect(decodeTopology(encodeTopology(topology, 'node'))).toEqual(topology)
   })
 
-  it('clients are sent what they are sent at level 1', () => {
+  it('clients get the same bytes as at level 1', () => {
     expect(encodeTopology(SECOND, 'client')).toEqual(encodeTopology(FIRST, 'client'))
   })
 
-  it('a release that reads format 2 finds the advice to upgrade', () => {
+  it('an older release that reads only format 2 gets an error that advises upgrading', () => {
     expect(encodeTopology(SECOND, 'node').subarray(0, NOTE_TO_OLDER_RELEASES.length)).toEqual(
       NOTE_TO_OLDER_RELEASES,
     )
-    // Without what follows, it is read as that release reads it.
+    // Decoding only this prefix reproduces the error that the older release would report.
     expect(() => decodeTopology(NOTE_TO_OLDER_RELEASES)).toThrow(/upgrade ringcache on this node/)
   })
 
-  it('only who supports it joins', () => {
+  it('only nodes that support the level can join', () => {
     expect(refusal(SECOND, { kind: 'NodeJoined', node: NEWCOMER })).toMatch(
       /supports feature level 1 at most/,
     )
     expect(refusal(SECOND, { kind: 'NodeJoined', node: NEWCOMER, levelMax: 2 })).toBeUndefined()
   })
 
-  it('a record of a level to come is refused with the advice to upgrade', () => {
+  it('a topology of a future level is refused with the advice to upgrade', () => {
     const { max } = SUPPORTED_LEVELS
     const bytes = encodeTopology({ ...SECOND, featureLevel: max + 1 }, 'node')
     expect(() => decodeTopology(bytes)).toThrow(
@@ -94,8 +97,8 @@ describe('at level 2', () => {
   })
 })
 
-describe('the level', () => {
-  it('rises when all members announced it', () => {
+describe('the feature level', () => {
+  it('rises when all members have announced support for the new level', () => {
     const { topology } = applyAll(FIRST, decodeChanges(encodeChanges([RAISE])))
     expect(levelOf(topology)).toBe(2)
     expect([FIRST, topology].map((one) => isSupported(one, 'levelInRecord'))).toEqual([false, true])
@@ -108,7 +111,7 @@ describe('the level', () => {
     ['a voter is gone', withState('gone'), RAISE],
     ['moves are paused', { ...FIRST, ring: { ...FIRST.ring, paused: true } }, RAISE],
     ['it would fall', { ...FIRST, featureLevel: 3 }, { ...RAISE, from: 3 }],
-  ])('stays when %s', (_, topology, change) => {
+  ])('does not change when %s', (_, topology, change) => {
     expect(refusal(topology, change as TopologyChange)).toBeDefined()
   })
 
@@ -119,7 +122,7 @@ describe('the level', () => {
     expect([levelOf(raised), raised.nodes.length]).toEqual([2, 3])
   })
 
-  it('is proposed once the announcements have stood for 5 s', () => {
+  it('is proposed to rise once the announced levels have been stable for 5 s', () => {
     const announced = new Map(MEMBERS.map(({ incarnation }) => [incarnation, SUPPORTED_LEVELS]))
     const watch = new LevelWatch(({ incarnation }) => announced.get(incarnation))
     expect(watch.dueChange(FIRST, 0)).toBeUndefined()
@@ -151,12 +154,12 @@ describe('between nodes', () => {
   const reader = (message: Uint8Array, cut = 0, more: readonly number[] = []): ByteReader =>
     new ByteReader(Uint8Array.of(...openFrame(message).slice(1, cut || undefined), ...more))
 
-  it('who announces no levels supports the first', () => {
+  it('a node that announces no feature levels is assumed to support only level 1', () => {
     expect(decodePeerHello(reader(encodePeerHello(HELLO), -2)).levels).toEqual(FIRST_LEVEL)
     expect(decodePeerWelcome(reader(encodePeerWelcome(WELCOME), -2)).levels).toEqual(FIRST_LEVEL)
   })
 
-  it('a later release can say more, and speak more versions', () => {
+  it('a later release can append handshake fields and offer more versions', () => {
     const hello = encodePeerHello({ ...HELLO, versionMax: 90, levels: { min: 1, max: 99 } })
     expect(decodePeerHello(reader(hello, 0, [0, 1, 2, 3])).levels).toEqual({ min: 1, max: 99 })
     expect(decodePeerWelcome(reader(encodePeerWelcome(WELCOME), 0, [0, 1, 2, 3])).levels).toEqual(
@@ -164,14 +167,14 @@ describe('between nodes', () => {
     )
   })
 
-  it('without a common version are told both ranges, whatever follows them', () => {
+  it('a handshake without a common version fails with both version ranges, whatever bytes follow', () => {
     const hello = Uint8Array.of(90, 0, 99, 0, 255)
     expect(() => decodePeerHello(new ByteReader(hello))).toThrow(
       `versions 1 to ${PROTOCOL_VERSION_MAX}, the other side 90 to 99`,
     )
   })
 
-  it('only what the other one reads is sent', () => {
+  it("a message is sent only if the peer's feature level can read it", () => {
     const suggest = (change: TopologyChange) =>
       ({ kind: 'propose', change: encodeChanges([change]) }) as const
     expect(canRead(FIRST_LEVEL, suggest({ kind: 'RingPaused', paused: true }))).toBe(true)
@@ -181,7 +184,7 @@ describe('between nodes', () => {
     expect(canRead(FIRST_LEVEL, found)).toBe(false)
   })
 
-  it('a change of an unknown kind says that this node is to be upgraded', () => {
+  it('a change of an unknown kind fails with the advice to upgrade this node', () => {
     expect(() => decodeChanges(Uint8Array.of(1, 250))).toThrow(
       /unknown kind of topology change 250: .* upgrade this node/,
     )

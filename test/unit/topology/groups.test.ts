@@ -1,4 +1,4 @@
-/** Changes of placement groups, on the record alone. */
+/** Tests changes of placement groups on the topology record, without running nodes. */
 
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
@@ -49,7 +49,7 @@ it('after any changes of groups and a cancelled join, each partition has its cop
   fc.assert(property, { numRuns: sized(8, 25) })
 })
 
-it('a late change of a group has no effect, and none has before its feature level', () => {
+it('a group change is refused if it is outdated or invalid, or the feature level is too low', () => {
   const topology = makeTopology({ nodes: 4 })
   const from = (before: number, after: number): TopologyChange => ({
     kind: 'GroupAltered',

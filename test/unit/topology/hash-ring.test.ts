@@ -1,4 +1,7 @@
-/** The ring as a library: who owns a key, how even that is, and how little moves. */
+/**
+ * Tests `ConsistentHashRing` as a standalone library: which member owns a key, how evenly keys are spread, and how few
+ * keys move after a change.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { ConsistentHashRing, type RingMember } from '../../../src/topology/placement/hash-ring.ts'
@@ -34,7 +37,7 @@ describe('a ring', () => {
     expect(moved / 2000).toBeLessThan(0.17)
   })
 
-  it('takes owners from distinct zones as long as there are some', () => {
+  it('chooses owners from distinct zones while unused zones remain', () => {
     const ring = new ConsistentHashRing(members(6, (i) => ({ zone: `zone ${i % 2}` })))
     const zone = (id: string): number => Number(id.at(-1)) % 2
     for (const key of keys(200)) {
@@ -45,7 +48,7 @@ describe('a ring', () => {
     expect(ring.owners('x', 9)).toHaveLength(6)
   })
 
-  it('gives keys in proportion to weights', () => {
+  it('assigns keys in proportion to the weights of the members', () => {
     const ring = new ConsistentHashRing(members(3, (i) => ({ weight: i + 1 })))
     const owners = keys(6000).map((key) => ring.owners(key))
     const [one, two, three] = counts(owners, ['node-0', 'node-1', 'node-2']) as [number, number, number]
@@ -54,7 +57,7 @@ describe('a ring', () => {
     expect(three / 3000).toBeCloseTo(1, 0)
   })
 
-  it('places with bounded loads, copies and primaries alike', () => {
+  it('keeps the number of replicas and primaries per member within the load factor', () => {
     const ring = new ConsistentHashRing(members(5), { loadFactor: 1.02 })
     const placed = ring.place(keys(1000), 2)
     const ids = members(5).map(({ id }) => id)
@@ -69,7 +72,7 @@ describe('a ring', () => {
     ).toBeLessThanOrEqual(204)
   })
 
-  it('hashes as it is told', () => {
+  it('uses a custom hash function', () => {
     const ring = new ConsistentHashRing(members(3), { hash: (text) => (text.startsWith('node-2') ? 5 : 9) })
     expect(ring.owners('key', 3)).toEqual(['node-0', 'node-1', 'node-2'])
   })
@@ -83,13 +86,13 @@ describe('a ring', () => {
     expect(make).toThrow(said)
   })
 
-  it('without members owns nothing', () => {
+  it('without members returns no owners', () => {
     expect(new ConsistentHashRing([]).owners('key', 3)).toEqual([])
     expect(new ConsistentHashRing([]).place(['key'], 3)).toEqual([[]])
   })
 })
 
-describe('nodes that come and go', () => {
+describe('adding and removing nodes', () => {
   const ids = ['a:7401', 'b:7401', 'c:7401', 'd:7401']
   const all = keys(4000)
   const placed = (ring: ConsistentHashRing): (string | undefined)[] => all.map((key) => ring.getNode(key))
@@ -100,12 +103,12 @@ describe('nodes that come and go', () => {
     ring.addNode('e:7401')
     const moved = placed(ring).filter((node, i) => node !== before[i])
     expect(new Set(moved)).toEqual(new Set(['e:7401']))
-    // A fifth is 800. With 200 points per node, shares differ by about 7 %.
+    // The expected share is 800 of the 4,000 keys. With 200 virtual nodes per node, shares vary by about 7 %.
     expect(moved.length).toBeGreaterThan(600)
     expect(moved.length).toBeLessThan(1000)
   })
 
-  it('a node of weight 2 takes twice as many', () => {
+  it('a node of weight 2 takes twice as many keys', () => {
     const ring = new ConsistentHashRing(ids)
     ring.addNode('e:7401', 2)
     const taken = placed(ring).filter((node) => node === 'e:7401').length
@@ -113,7 +116,7 @@ describe('nodes that come and go', () => {
     expect(taken).toBeLessThan(1560)
   })
 
-  it('only the keys of a removed node move, and all are back when it is', () => {
+  it('only the keys of a removed node move, and they return when the node is added again', () => {
     const ring = new ConsistentHashRing(ids)
     const before = placed(ring)
     expect(ring.removeNode('b:7401')).toBe(true)
@@ -127,7 +130,7 @@ describe('nodes that come and go', () => {
     expect(ring.members.map(({ id }) => id)).toEqual(['a:7401', 'c:7401', 'd:7401', 'b:7401'])
   })
 
-  it('further nodes of a key are distinct, in distinct zones, and the first is its own', () => {
+  it('`getNodes` returns distinct nodes in distinct zones, starting with the result of `getNode`', () => {
     const ring = new ConsistentHashRing([], { virtualNodes: 150 })
     expect([ring.getNode('k'), ring.getNodes('k', 2)]).toEqual([undefined, []])
     for (const [i, id] of ids.entries()) ring.addNode({ id, zone: i < 2 ? 'east' : 'west' })
@@ -140,7 +143,7 @@ describe('nodes that come and go', () => {
     expect(ring.getNodes('k', 9)).toHaveLength(4)
   })
 
-  it('a ring that was changed is the same as a new one of these nodes', () => {
+  it('a modified ring places keys like a new ring with the same nodes', () => {
     const changed = new ConsistentHashRing(['a', 'x'])
     changed.addNode('b', 3)
     changed.removeNode('x')
@@ -161,7 +164,7 @@ describe('nodes that come and go', () => {
       () => new ConsistentHashRing({ nodes: ids } as unknown as string[]),
       'the members of a ring must be an array',
     ],
-  ])('refuses mistakes and stays as it was: %#', (change, said) => {
+  ])('an invalid call throws and leaves the ring unchanged (case %#)', (change, said) => {
     const ring = new ConsistentHashRing(ids)
     const before = placed(ring)
     expect(() => change(ring)).toThrow(said)

@@ -12,7 +12,7 @@ import type { Topology } from '../../../src/topology/topology.ts'
 import { RebalanceCluster } from '../../support/rebalance-cluster.ts'
 import { sized } from '../../support/test-size.ts'
 
-/** Every record of a cluster that grows, loses nodes and gets them back. */
+/** Returns the successive topologies of a cluster in which one node joins, and another node fails and returns. */
 function history(): readonly Topology[] {
   const cluster = new RebalanceCluster({ nodes: 3, partitions: 32 }, { replaceAfterMs: 2_000 })
   const records: Topology[] = [cluster.topology]
@@ -32,10 +32,10 @@ function history(): readonly Topology[] {
   return records
 }
 
-/** What a client gets with WELCOME. */
+/** Returns the topology as a client receives it in a WELCOME frame. */
 const seenBy = (topology: Topology): Topology => decodeTopology(encodeTopology(topology, 'client'))
 
-/** A node's stream to the client: the topology sent last. */
+/** Models one node's stream to the client. `sent` is the last topology that was sent on the stream. */
 class Stream {
   sent: Topology
 
@@ -43,7 +43,7 @@ class Stream {
     this.sent = sent
   }
 
-  /** @returns the client's topology after the node has pushed this one */
+  /** @returns the client's topology after the node has pushed `next` */
   push(next: Topology, client: Topology): Topology {
     const before = this.sent
     const changed = changedPartitions(before, next, 'client')
@@ -56,7 +56,7 @@ class Stream {
   }
 }
 
-it('changes from several nodes, each at its own pace, make the topology that one of them has', () => {
+it('a client that applies changes from several nodes at different paces always has the newest partitions', () => {
   const records = history()
   expect(records.length).toBeGreaterThan(15)
   const seen = records.map(seenBy)
@@ -75,7 +75,7 @@ it('changes from several nodes, each at its own pace, make the topology that one
           const expected = seen.find(({ epoch }) => epoch === client.epoch) as Topology
           expect(client.partitions).toEqual(expected.partitions)
           expect(client.nodes).toEqual(expected.nodes)
-          // What is newer would look the same to the client.
+          // The client may lack a newer epoch only if that epoch has the same partitions from the client's view.
           const newest = seen[Math.max(...known)] as Topology
           expect(client.partitions).toEqual(newest.partitions)
         }
@@ -85,7 +85,7 @@ it('changes from several nodes, each at its own pace, make the topology that one
   )
 })
 
-it('only a false topology is disproved, by a record or by a change', () => {
+it('a full topology or a change contradicts only a forged topology, never a genuine one', () => {
   const records = history()
   let refused = 0
   records.slice(1).forEach((next, at) => {
@@ -100,7 +100,7 @@ it('only a false topology is disproved, by a record or by a change', () => {
   expect(refused).toBeGreaterThan(0)
 })
 
-it('a change that follows others that are missing is refused', () => {
+it('a partition change is refused if the client has missed earlier changes', () => {
   const [first, ...others] = history()
   const client = seenBy(first as Topology)
   const moved = others.findIndex((record, at) => {

@@ -1,4 +1,7 @@
-/** What the ring wants of a cluster: even loads, distinct zones, and few moves when nodes come and go. */
+/**
+ * Tests the placement that the hash ring computes. Loads must be even, replicas must be in distinct zones, and few
+ * replicas may move when nodes join or leave.
+ */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -37,13 +40,13 @@ function imbalance(counts: readonly number[]): number {
   return (Math.max(...counts) * counts.length) / counts.reduce((a, b) => a + b, 0)
 }
 
-/** Copies that lie where they did not lie before. */
+/** Counts the replicas that are on a node that did not hold their partition before. */
 function moved(before: readonly (readonly number[])[], after: readonly (readonly number[])[]): number {
   return after.flatMap((places, p) => places.filter((place) => !before[p]?.includes(place))).length
 }
 
 describe('the placement of a new cluster', () => {
-  it.each([3, 4, 5, 6, 7, 8, 9, 10])('of %i nodes is even within 6 %%, copies and primaries', (count) => {
+  it.each([3, 4, 5, 6, 7, 8, 9, 10])('of %i nodes balances replicas and primaries within 6 %%', (count) => {
     const placement = placeOnRing(nodes(count), [group(3)])
     const { all, primaries } = loads(placement, count)
     expect(imbalance(all)).toBeLessThanOrEqual(1.06)
@@ -51,13 +54,13 @@ describe('the placement of a new cluster', () => {
     for (const places of placement) expect(new Set(places).size).toBe(3)
   })
 
-  it('follows weights as far as a node can hold a partition but once', () => {
+  it('follows the node weights, but puts at most one replica of a partition on a node', () => {
     const weighted = placeOnRing(
       nodes(6, (i) => ({ weight: i < 3 ? 2 : 1 })),
       [group(2)],
     )
     const { all, primaries } = loads(weighted, 6)
-    // 2048 copies over a weight of 9.
+    // The 2,048 replicas are spread over a total weight of 9, which makes about 228 per unit of weight.
     for (const i of [0, 1, 2, 3, 4, 5]) {
       expect((all[i] as number) / (i < 3 ? 455 : 228)).toBeCloseTo(1, 1)
       expect((primaries[i] as number) / (i < 3 ? 228 : 114)).toBeCloseTo(1, 1)
@@ -84,7 +87,7 @@ describe('the placement of a new cluster', () => {
     expect(all).toEqual([1024, 0, 1024, 1024])
   })
 
-  it('wants no move', () => {
+  it('needs no rebalancing', () => {
     for (const count of [1, 2, 3, 6]) {
       const ring = firstRing(nodes(count), [group(3, 64)])
       const topology = {
@@ -130,7 +133,7 @@ describe('the placement of a new cluster', () => {
 })
 
 describe('a change of the ring', () => {
-  it.each([3, 4, 5, 6, 7, 8, 9])('from %i nodes to one more moves no more than its share', (count) => {
+  it.each([3, 4, 5, 6, 7, 8, 9])("that adds a node to %i nodes moves little more than the new node's share", (count) => {
     const before = placeOnRing(nodes(count), [group(3)])
     const after = placeOnRing(nodes(count + 1), [group(3)], { nodes: nodes(count), placement: before })
     const share = (3 * 1024) / (count + 1)
@@ -141,7 +144,7 @@ describe('a change of the ring', () => {
     expect(Math.min(...all)).toBeGreaterThanOrEqual(0.94 * share)
   })
 
-  it.each([4, 5, 6, 10])('from %i nodes to one less moves what that one held', (count) => {
+  it.each([4, 5, 6, 10])('that removes one of %i nodes moves little more than the replicas of that node', (count) => {
     const before = placeOnRing(nodes(count), [group(3)])
     const gone = loads(before, count).all[2] as number
     const fewer = nodes(count).filter((_, i) => i !== 2)
@@ -152,7 +155,7 @@ describe('a change of the ring', () => {
     expect(imbalance(loads(after, count - 1).primaries)).toBeLessThanOrEqual(1.06)
   })
 
-  it('that is taken back wants exactly what was there', () => {
+  it('that is undone restores exactly the previous placement', () => {
     const ring = firstRing(nodes(4), [group(3, 64)])
     const start: Topology = {
       ...makeTopology({ nodes: 4, partitions: 64 }),

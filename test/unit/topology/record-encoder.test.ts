@@ -37,19 +37,19 @@ const REGION: RegionRecord = {
 const PARTITIONS = 24
 const FIRST = makeTopology({ nodes: 4, partitions: PARTITIONS })
 
-/** What a commit may do to a record, as far as its bytes are concerned. */
+/** The kinds of modification that affect the encoded bytes of a topology in different ways. */
 const STEPS: readonly ((topology: Topology, p: number) => Topology)[] = [
-  // Of another length in bytes.
+  // These steps change the encoded length of one partition.
   (topology, p) => withPartition(topology, p, { learners: [{ node: 3, session: topology.epoch }] }),
   (topology, p) => withPartition(topology, p, { learners: [] }),
   (topology, p) => withPartition(topology, p, { recoveredAt: topology.partitions[p]?.partitionEpoch ?? 0 }),
-  // Everything moves by the length of the name.
+  // Changing the length of the cluster name shifts all later bytes.
   (topology, p) => ({ ...topology, clusterName: 'c'.repeat(p) }),
   (topology) => ({ ...topology, ring: { ...topology.ring, paused: !topology.ring.paused } }),
   (topology, p) => ({ ...topology, partitions: topology.partitions.slice(0, Math.max(1, p)) }),
   (topology) => ({ ...topology, partitions: [...topology.partitions, ...FIRST.partitions].slice(0, 60) }),
   (topology) => ({ ...topology, hashKey: topology.hashKey === undefined ? FIRST.hashKey : undefined }),
-  // What follows the partitions.
+  // These steps change the fields that are encoded after the partitions.
   (topology, p) => ({ ...topology, jobs: { ...NO_JOBS, jobs: [{ ...JOB, name: 'j'.repeat(p + 1) }] } }),
   (topology) => (topology.jobs === undefined ? topology : { ...topology, jobs: NO_JOBS }),
   (topology) => ({ ...topology, featureLevel: 2 }),
@@ -59,7 +59,7 @@ const STEPS: readonly ((topology: Topology, p: number) => Topology)[] = [
 ]
 
 describe('a record encoder', () => {
-  it.each(['node', 'client'] as const)('writes for a %s what encodeTopology writes', (audience) => {
+  it.each(['node', 'client'] as const)('writes the same bytes for a %s as `encodeTopology`', (audience) => {
     const step = fc.tuple(fc.nat(STEPS.length - 1), fc.nat(PARTITIONS - 1))
     fc.assert(
       fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
@@ -74,7 +74,7 @@ describe('a record encoder', () => {
     )
   })
 
-  it('leaves alone the bytes it gave before', () => {
+  it('does not modify the bytes that it returned earlier', () => {
     const encoder = new RecordEncoder('node')
     const first = encoder.encode(FIRST)
     encoder.encode({ ...FIRST, clusterName: 'another' })
@@ -92,7 +92,7 @@ describe('the hash of a record', () => {
         const hashes = new Map([[hasher.hash(topology), encodeTopology(topology, 'node')]])
         for (const [kind, p] of steps) {
           const changed = STEPS[kind]?.(topology, p % topology.partitions.length) ?? topology
-          // Without the hash key a record is not one of nodes.
+          // Restores the hash key, because a topology for nodes always has one.
           topology = { ...changed, hashKey: FIRST.hashKey, featureLevel: 4 }
           const hash = hasher.hash(topology)
           const encoded = encodeTopology(topology, 'node')

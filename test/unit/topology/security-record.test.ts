@@ -1,4 +1,4 @@
-/** Rules of access and revoked credentials in the topology record. */
+/** Tests the access rules and revoked credentials in the topology record. */
 
 import { describe, expect, it } from 'vitest'
 import { RecordHasher } from '../../../src/consensus/record-hash.ts'
@@ -33,20 +33,20 @@ function revoke(id: string, untilMs = 0, nowMs = NOW_MS): TopologyChange {
 }
 
 describe('a revocation', () => {
-  it('stays until the credential has expired, and for ever if it never does', () => {
+  it('is kept until the credential expires, or forever if the credential never expires', () => {
     const revoked = applied(FOUNDED, revoke('token-1', NOW_MS + 10), revoke('alice'))
     const later = applied(revoked, revoke('token-2', NOW_MS + 99, NOW_MS + 10))
     expect(later.security?.revoked.map(({ id }) => id)).toEqual(['alice', 'token-2'])
   })
 
-  it('replaces the one before it, and can be taken back', () => {
+  it('replaces an earlier revocation of the same credential, and can be undone', () => {
     const twice = applied(FOUNDED, revoke('alice', NOW_MS + 1), revoke('alice', NOW_MS + 2))
     expect(twice.security?.revoked).toEqual([{ id: 'alice', untilMs: NOW_MS + 2 }])
     expect(applied(twice, { kind: 'CredentialRestored', id: 'alice' })).toEqual(FOUNDED)
     expect(() => applied(FOUNDED, { kind: 'CredentialRestored', id: 'alice' })).toThrow('not revoked')
   })
 
-  it('is refused once the list is full, until one has ended', () => {
+  it('is refused while the list is full, until an entry expires', () => {
     const revoked = Array.from({ length: REVOKED_MAX }, (_, i) => ({ id: `t${i}`, untilMs: NOW_MS + 1 }))
     const full: Topology = { ...FOUNDED, security: { rules: [], revoked } }
     expect(() => applied(full, revoke('one more'))).toThrow('no more are allowed')
@@ -54,7 +54,7 @@ describe('a revocation', () => {
     expect(applied(full, revoke('one more', 0, NOW_MS + 1)).security?.revoked.length).toBe(1)
   })
 
-  it('leaves the key alone with which nodes vouch for callers, and there is one at most', () => {
+  it('does not affect the key with which nodes vouch for callers, which can be created only once', () => {
     const key = 'ab'.repeat(32)
     const made = applied(FOUNDED, { kind: 'CallerKeyMade', key })
     expect(made.security).toEqual({ rules: [], revoked: [], callerKey: key })
@@ -63,12 +63,12 @@ describe('a revocation', () => {
     expect(() => applied(made, { kind: 'CallerKeyMade', key: 'cd'.repeat(32) })).toThrow('already')
   })
 
-  it('waits for the level from which every node knows it', () => {
+  it('is refused below feature level 6', () => {
     expect(() => applied({ ...FOUNDED, featureLevel: 5 }, revoke('alice'))).toThrow('feature level 6')
   })
 })
 
-it('rules replace those that the change expects, and no others', () => {
+it('a change of the access rules applies only if the current rules are the expected rules', () => {
   const change: TopologyChange = { kind: 'AccessRulesChanged', expected: [], rules: [RULE] }
   const ruled = applied(FOUNDED, change)
   expect(ruled.security).toEqual({ rules: [RULE], revoked: [] })
@@ -76,7 +76,7 @@ it('rules replace those that the change expects, and no others', () => {
   expect(applied(ruled, { kind: 'AccessRulesChanged', expected: [RULE], rules: [] })).toEqual(FOUNDED)
 })
 
-it('nodes learn of it, by the record and its hash, and clients never do', () => {
+it('a revocation changes the topology and its hash for nodes, but is never sent to clients', () => {
   const revoked = applied(FOUNDED, revoke('alice'))
   expect(decodeTopology(encodeTopology(revoked, 'node'))).toEqual(revoked)
   expect(encodeTopology(revoked, 'client')).toEqual(encodeTopology(FOUNDED, 'client'))

@@ -10,7 +10,7 @@ import {
 } from '../../../src/topology/topology.ts'
 
 describe('a majority', () => {
-  it('is the smallest number that two disjoint sets can not both have', () => {
+  it('is the smallest number that is more than half of the members', () => {
     expect([1, 2, 3, 4, 5, 7].map(majorityOf)).toEqual([1, 2, 2, 3, 3, 4])
     for (let members = 1; members < 50; members++) {
       expect(2 * majorityOf(members)).toBeGreaterThan(members)
@@ -22,7 +22,7 @@ describe('a majority', () => {
 describe('a key', () => {
   const group: GroupRecord = { name: 'g', replicationFactor: 3, firstPartition: 1000, partitionCount: 64 }
 
-  it('lies in a partition of its group, numbered across the cluster', () => {
+  it("maps to a partition of its group, offset by the group's first partition number", () => {
     const key = new TextEncoder().encode('..user:1..')
     const partition = locate(group, 5, key, 2, 8)
     expect(partition).toBe(1000 + partitionOf(key, 2, 8, 5, 64))

@@ -1,4 +1,7 @@
-/** Which sets may take over: the rule as a table, and the schedules it exists for. */
+/**
+ * Tests which in-sync sets may take over a partition. A table of cases covers the rule itself, and the other tests
+ * cover the failure sequences that make the rule necessary.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { applyAll, applyChange, isRefused } from '../../../src/topology/apply-change.ts'
@@ -11,7 +14,7 @@ const [A, B, C, D, E] = [0, 1, 2, 3, 4]
 
 const set = (...members: number[]): UnsettledSet => ({ primary: members[0] as number, members })
 
-describe('a new set', () => {
+describe('validInSync', () => {
   it.each<[string, UnsettledSet[], number[], boolean]>([
     ['of nobody', [set(A)], [], false],
     ['with the primary', [set(A, B, C)], [A], true],
@@ -26,12 +29,12 @@ describe('a new set', () => {
     ['good for the present set, not for an earlier one', [set(A, B, C), set(A, B)], [B], false],
     ['good for both', [set(A, B, C), set(A, B)], [B, C], true],
     ['good for an earlier set through its primary alone', [set(C, A, B), set(A, B)], [B, C], true],
-  ])('%s', (_, sets, members, valid) => {
+  ])('decides correctly for a new set: %s', (_, sets, members, valid) => {
     expect(validInSync(sets, members)).toBe(valid)
   })
 })
 
-/** Partition 0 of five nodes, replicas on A, B and C; A is its primary. */
+/** A topology with five nodes and one partition, whose replicas are on A, B and C. A is the primary. */
 const START = withPartition(makeTopology({ nodes: 5, partitions: 1 }), 0, { primary: A, inSync: [A, B, C] })
 
 function partition(topology: Topology): PartitionRecord {
@@ -61,15 +64,15 @@ const back = (topology: Topology, node: number): TopologyChange => {
 }
 
 describe('a partition', () => {
-  it('is not taken over by B when A acknowledged a write with C, C was removed and A died', () => {
+  it('is not taken over by B alone after C was removed and A died, because only A and C may hold a write', () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     expect(partition(shrunk)).toMatchObject({ inSync: [A, B], unsettled: [set(A, B, C)], partitionEpoch: 2 })
-    // Nor together with C, once that one has failed, too.
+    // C fails too, so B cannot take over together with C either.
     const dead = commit(shrunk, failed(shrunk, C), failed(shrunk, A))
     expect(partition(dead)).toEqual(partition(shrunk))
     expect(isBlocked(dead, partition(dead))).toBe(true)
     expect(lacksValidSet(dead, partition(dead))).toBe(true)
-    // A returns with its memory: it goes on.
+    // A returns with its data, and the partition is available again.
     const returned = commit(dead, back(dead, A))
     expect(isBlocked(returned, partition(returned))).toBe(false)
     expect(partition(returned)).toEqual(partition(shrunk))
@@ -87,8 +90,8 @@ describe('a partition', () => {
     expect(isBlocked(dead, partition(dead))).toBe(false)
   })
 
-  it('is taken over with whoever returns with what it holds', () => {
-    // A is held dead, then B dies; C alone does not hold all, until A is back.
+  it('is taken over together with a failed member that returns with its data', () => {
+    // A is declared dead, and then B dies. C alone may lack some writes, so there is no valid set until A returns.
     const dead = commit(START, failed(START, A), failed(START, B))
     const { primary } = partition(dead)
     expect(lacksValidSet(dead, partition(dead))).toBe(true)
@@ -96,22 +99,22 @@ describe('a partition', () => {
     expect(lacksValidSet(returned, partition(returned))).toBe(false)
     expect([...partition(returned).inSync].sort()).toEqual([A, C])
     expect(isBlocked(returned, partition(returned))).toBe(false)
-    // Where C led by then it goes on leading.
+    // If C had already become the primary, C remains the primary.
     if (primary === C) expect(partition(returned).primary).toBe(C)
   })
 
-  it('brings nobody up anew who may be needed so', () => {
+  it('does not make a removed member a learner while a takeover may still need its data', () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     const learner: TopologyChange = { kind: 'LearnerAdded', learners: [at(shrunk, C)] }
     expect(applyAll(shrunk, [learner]).applied).toBe(0)
     const settled = commit(shrunk, { kind: 'Settled', partitions: [at(shrunk, A)] })
     const learning = commit(settled, learner)
-    // It holds nothing now that could be relied on.
+    // C is now a learner, so its data no longer counts towards a valid set.
     const dead = commit(learning, failed(learning, A), failed(learning, B))
     expect(lacksValidSet(dead, partition(dead))).toBe(true)
   })
 
-  it('is taken over by B once that is settled', () => {
+  it('is taken over by B alone once the removal of C has settled', () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     const settled = commit(shrunk, { kind: 'Settled', partitions: [at(shrunk, A)] })
     expect(partition(settled)).toMatchObject({ unsettled: [], partitionEpoch: 2 })
@@ -124,35 +127,35 @@ describe('a partition', () => {
     })
   })
 
-  it('is held by a primary that took over and serves, though the sets before are not settled', () => {
+  it('stays available on a new primary that serves, although the earlier sets are not settled', () => {
     const dead = commit(START, failed(START, A))
     const { primary, inSync, unsettled } = partition(dead)
     expect([...inSync].sort()).toEqual([B, C])
     expect(unsettled).toEqual([set(A, B, C)])
     const other = primary === B ? C : B
-    // Another verdict alone may not leave one of A, B, C.
+    // Marking a second node as failed must not shrink the set to only one of A, B and C.
     const both = commit(dead, failed(dead, other))
     expect(partition(both)).toEqual(partition(dead))
     expect(isBlocked(both, partition(both))).toBe(false)
     expect(lacksValidSet(both, partition(both))).toBe(true)
-    // The primary itself may, for it holds what they held.
+    // The primary itself may shrink the set, because it holds all writes of the earlier members.
     const shrunk = commit(both, { kind: 'InSyncShrunk', members: [at(both, other)] })
     expect(partition(shrunk).inSync).toEqual([primary])
     expect(partition(shrunk).unsettled.map((one) => one.primary)).toEqual([primary, primary])
   })
 
-  it('leaves out those that failed when the return of another makes that valid', () => {
-    // X (here D) was primary before; B and C are left of it.
+  it('drops failed members once the return of another member makes the smaller set valid', () => {
+    // D was an earlier primary. B and C are the remaining members of its in-sync set.
     const start = withPartition(START, 0, { unsettled: [{ primary: D, members: [D, B, C] }] })
     const dead = commit(start, failed(start, D), failed(start, A), failed(start, B))
-    // Without A, B and C had to hold D's set: B failed then, so B stays.
+    // Without A, both B and C are needed to cover the writes of D's set, so B stays in the set although it has failed.
     expect(partition(dead).inSync).toContain(B)
     const returned = commit(dead, back(dead, B))
     expect(partition(returned).inSync).not.toContain(A)
     expect(isBlocked(returned, partition(returned))).toBe(false)
   })
 
-  it('can start over only when no valid set is left, from a member that survived if there is one', () => {
+  it('can be recovered with data loss only when no valid set is left, and on a surviving member if any', () => {
     const recover = (topology: Topology, node: number): TopologyChange => {
       return { kind: 'Recovered', partitions: [at(topology, node)] }
     }
@@ -171,27 +174,28 @@ describe('a partition', () => {
       unsettled: [],
       recoveredAt: partitionEpoch + 1,
     })
-    // All members gone: any node that is up.
+    // If all members are down, the partition can be recovered on any node that is up.
     const all = commit(dead, failed(dead, C))
     expect(partition(commit(all, recover(all, D)))).toMatchObject({ primary: D, inSync: [D] })
   })
 })
 
-describe('starting over, asked for before something else was decided', () => {
+describe('a recovery that was proposed before another change was decided', () => {
   const recover = (topology: Topology, node: number): TopologyChange => {
     return { kind: 'Recovered', partitions: [at(topology, node)] }
   }
 
-  it('waits when the last valid set is lost in the same commit', () => {
+  it('is refused in the same commit in which the last valid set is lost', () => {
     const failures = [failed(START, A), failed(START, B)]
-    // It names the epoch that the failures leave, so it is not refused for an old one.
+    // The recovery names the epoch that results from the failures, so an outdated epoch is not the reason for its
+    // refusal.
     const { topology, refused } = applyAll(START, [...failures, recover(commit(START, ...failures), C)])
     expect(refused[2]).toBeDefined()
     expect(partition(topology).recoveredAt).toBe(partition(START).recoveredAt)
     expect(applyAll(topology, [recover(topology, C)]).applied).toBe(1)
   })
 
-  it('takes nobody but the primary once that is back', () => {
+  it('is accepted only on the primary if the primary is up', () => {
     const start = withPartition(START, 0, { unsettled: [{ primary: D, members: [D, B, C] }] })
     const dead = commit(start, failed(start, D), failed(start, B))
     expect(lacksValidSet(dead, partition(dead))).toBe(true)
@@ -200,7 +204,7 @@ describe('starting over, asked for before something else was decided', () => {
   })
 })
 
-describe('a change that names what no longer is', () => {
+describe('an outdated or invalid change', () => {
   const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
   const learning = commit(
     START,
@@ -237,18 +241,18 @@ describe('a change that names what no longer is', () => {
       START,
       { kind: 'RingChanged', expected: [], nodes: START.ring.nodes.slice(1) },
     ],
-  ])('%s does nothing', (_, topology, transform) => {
+  ])('is refused: %s', (_, topology, transform) => {
     expect(isRefused(applyChange(topology, transform))).toBe(true)
     expect(applyAll(topology, [transform])).toMatchObject({ topology, applied: 0 })
   })
 
-  it('hands the primary role on within the set, settled or not: a takeover stuck without the longest log needs it', () => {
+  it('does not include a primary move within an unsettled set, which a takeover without the longest log needs', () => {
     const { topology } = applyAll(shrunk, [{ kind: 'PrimaryMoved', moves: [at(shrunk, B)] }])
     expect(topology.partitions[0]).toMatchObject({ primary: B, inSync: [B, A] })
     expect(topology.partitions[0]?.unsettled).toHaveLength(2)
   })
 
-  it('does nothing beside others that apply', () => {
+  it('is skipped, while the valid changes of the same commit apply', () => {
     const { topology, applied, refused } = applyAll(START, [
       { kind: 'Settled', partitions: [at(START, A)] },
       { kind: 'PrimaryMoved', moves: [at(START, B)] },
@@ -258,7 +262,7 @@ describe('a change that names what no longer is', () => {
   })
 })
 
-describe('a process started again', () => {
+describe('a restarted node', () => {
   const node = {
     ...(START.nodes[A] as Topology['nodes'][number]),
     incarnation: 'later' as never,
@@ -266,14 +270,14 @@ describe('a process started again', () => {
   }
   const restarted = commit(START, { kind: 'NodeRestarted', old: process(START, A), node })
 
-  it('has another place in the record, and no role, while a set names the one before', () => {
+  it('gets a new index in the node list and no role, while a set still lists its old incarnation', () => {
     expect(restarted.nodes[A]?.state).toBe('gone')
     expect(restarted.nodes[5]).toMatchObject({ nodeId: 'n0', incarnation: 'later', state: 'active' })
     expect(partition(restarted).inSync).not.toContain(5)
     expect(restarted.voters[0]).toMatchObject({ nodeId: 'n0', address: 'new:1' })
   })
 
-  it('leaves a place that is free once nothing names it', () => {
+  it('reuses the index of an old incarnation once nothing refers to that index', () => {
     const settled = commit(restarted, { kind: 'Settled', partitions: [at(restarted, A)] })
     const again = commit(settled, {
       kind: 'NodeRestarted',
@@ -284,18 +288,18 @@ describe('a process started again', () => {
   })
 })
 
-describe('primaries of a dead node', () => {
-  it('go to the members that have the fewest', () => {
+describe('the primary roles of a dead node', () => {
+  it('go to the in-sync members that are the primary of the fewest partitions', () => {
     const topology = makeTopology({ nodes: 4, partitions: 120 })
     const dead = commit(topology, failed(topology, B))
     const counts = [A, C, D].map((node) => dead.partitions.filter(({ primary }) => primary === node).length)
-    // A held no copy of what B was primary of.
+    // A gets no additional partitions, because it held no replica of the partitions whose primary was B.
     expect(counts).toEqual([30, 45, 45])
   })
 })
 
 describe('the cluster', () => {
-  it('changes one voter in an epoch', () => {
+  it('changes at most one voter per epoch', () => {
     const voter = { nodeId: START.nodes[3]?.nodeId as never, diskId: 'disk-n3', address: 'n3:7401' }
     const { refused, topology } = applyAll(START, [
       { kind: 'VoterAdded', voter },
@@ -305,7 +309,7 @@ describe('the cluster', () => {
     expect(topology.voters).toHaveLength(4)
   })
 
-  it('gives no number of a region twice, nor a partition', () => {
+  it('never reuses a region id or a partition number', () => {
     const region = {
       name: 'r',
       group: 'default',
@@ -328,7 +332,7 @@ describe('the cluster', () => {
     expect(grown.partitions.slice(1).every(({ inSync }) => inSync.length === 2)).toBe(true)
   })
 
-  it('lets go of a node only when nothing is left on it', () => {
+  it('removes a leaving node only when it holds no partitions', () => {
     const leaving = commit(START, { kind: 'NodeLeaving', process: process(START, B), leaving: true })
     expect(applyAll(leaving, [{ kind: 'NodeRemoved', process: process(START, B) }]).applied).toBe(0)
     const away = commit(START, { kind: 'NodeLeaving', process: process(START, D), leaving: true })
