@@ -13,7 +13,7 @@ function withNodes(topology: Topology, change: (node: NodeRecord, i: number) => 
   return { ...topology, nodes: topology.nodes.map(change) }
 }
 
-/** Makes one change after the other until there is none to make. */
+/** Applies voter changes one at a time until no further change is due. */
 function settled(topology: Topology, replaceable = never): { topology: Topology; steps: number } {
   let at = topology
   for (let steps = 0; steps < 10; steps++) {
@@ -27,7 +27,7 @@ function settled(topology: Topology, replaceable = never): { topology: Topology;
 }
 
 describe('voters', () => {
-  it('are as many as nodes up to three, and five from five nodes on, in as many zones as possible', () => {
+  it('number up to three, or five from five nodes on, and are spread over as many zones as possible', () => {
     const nodes = Array.from({ length: 7 }, (_, i) => nodeNamed(`n${i}`, `i${i}`, `z${Math.floor(i / 2)}`))
     expect([1, 2, 3, 4, 5, 7].map((count) => votersWanted(nodes.slice(0, count)).length)).toEqual([
       1, 2, 3, 3, 5, 5,
@@ -39,13 +39,13 @@ describe('voters', () => {
     ).toEqual(['z0', 'z1', 'z2'])
   })
 
-  it('become five when a fifth node joins, one in each epoch', () => {
+  it('grow to five when a fifth node joins, by one voter per epoch', () => {
     const { topology, steps } = settled(makeTopology({ nodes: 5 }))
     expect(names(topology)).toEqual(['n0', 'n1', 'n2', 'n3', 'n4'])
     expect(steps).toBe(2)
   })
 
-  it('do not change while one is away that may come back, and do when it stays away', () => {
+  it('keep a failed voter that may come back, and replace it when it stays down', () => {
     const away = withNodes(makeTopology({ nodes: 4 }), (node, i) =>
       i === 1 ? { ...node, state: 'failed' } : node,
     )
@@ -54,7 +54,7 @@ describe('voters', () => {
     expect(names(topology)).toEqual(['n0', 'n2', 'n3'])
   })
 
-  it('fall below three only if an operator removes a node or has it leave', () => {
+  it('fall below three only if an operator removes or decommissions a node', () => {
     const withState = (state: NodeRecord['state']): Topology =>
       withNodes(makeTopology({ nodes: 3 }), (node, i) => (i === 1 ? { ...node, state } : node))
     expect(nextVoterChange(withState('failed'), always)).toBeUndefined()
@@ -62,12 +62,12 @@ describe('voters', () => {
     expect(names(settled(withState('gone')).topology)).toEqual(['n0', 'n2'])
   })
 
-  it('become three again where an earlier release has left two', () => {
+  it('grow back to three if an earlier release has left only two', () => {
     const whole = makeTopology({ nodes: 3 })
     expect(names(settled({ ...whole, voters: whole.voters.slice(1) }).topology)).toEqual(['n0', 'n1', 'n2'])
   })
 
-  it('lose the one whose disk is gone before the node votes with its new one', () => {
+  it('drop a voter whose disk was replaced before they add its node with the new disk', () => {
     const before = makeTopology({ nodes: 3 })
     const anew = withNodes(before, (node, i) => (i === 1 ? { ...node, diskId: 'another' } : node))
     expect(nextVoterChange(anew, never)).toMatchObject({ kind: 'VoterRemoved', diskId: 'disk-n1' })
@@ -76,15 +76,16 @@ describe('voters', () => {
     expect(topology.voters.find(({ nodeId }) => nodeId === 'n1')?.diskId).toBe('another')
   })
 
-  it('are never taken away where those left could decide nothing', () => {
-    // Two of three have lost their disks: the third alone is no majority of two.
+  it('are never removed if the remaining voters could not form a majority', () => {
+    // Two of the three voters have lost their disks. After one removal, the third voter alone would not be a majority
+    // of the remaining two.
     const lost = withNodes(makeTopology({ nodes: 3 }), (node, i) =>
       i > 0 ? { ...node, state: 'gone' } : node,
     )
     expect(nextVoterChange(lost, always)).toBeUndefined()
   })
 
-  it('move from a node that leaves to one that stays', () => {
+  it('replace a leaving node with a node that stays', () => {
     const leaving = withNodes(makeTopology({ nodes: 4 }), (node, i) =>
       i === 0 ? { ...node, state: 'leaving' } : node,
     )

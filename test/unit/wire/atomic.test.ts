@@ -31,7 +31,7 @@ function read(bytes: Uint8Array): Operation {
 }
 
 describe('a member of an atomic group', () => {
-  it.each(['absent', 'present'] as const)('checks that a key is %s', (kind) => {
+  it.each(['absent', 'present'] as const)('can be a check that a key is %s', (kind) => {
     const op = read(checkBytes({ kind }))
     expect([isCheck(op), op.regionId, op.partitionEpoch, op.condition]).toEqual([
       true,
@@ -42,7 +42,7 @@ describe('a member of an atomic group', () => {
     expect([op.keyEnd - op.keyStart, checkBytes({ kind })[op.keyStart]]).toEqual([2, 2])
   })
 
-  it('checks a version', () => {
+  it('can be a check of a version', () => {
     const op = read(checkBytes({ kind: 'version', partitionEpoch: 5, sequence: 2 ** 40 }))
     expect([op.condition, op.conditionEpoch, op.conditionSequence]).toEqual([
       ConditionCode.version,
@@ -51,13 +51,13 @@ describe('a member of an atomic group', () => {
     ])
   })
 
-  it('checks a value', () => {
+  it('can be a check of a value', () => {
     const bytes = checkBytes({ kind: 'value', codec: 4, value: Uint8Array.of(7, 8) })
     const op = read(bytes)
     expect([isCheck(op), op.codec, ...bytes.slice(op.valueStart, op.valueEnd)]).toEqual([true, 4, 7, 8])
   })
 
-  it('changes a key', () => {
+  it('can be a write to a key', () => {
     const w = new ByteWriter()
     writeOperationStart(w, Opcode.delete, 0, 0)
     writeTarget(w, 3, 9, KEY, 0, 4)
@@ -66,7 +66,7 @@ describe('a member of an atomic group', () => {
     expect([isCheck(op), op.opcode]).toEqual([false, Opcode.delete])
   })
 
-  it('is refused when it checks nothing, or is no check and no change', () => {
+  it('is refused if it is a check without a condition, or neither a check nor a write', () => {
     const w = new ByteWriter()
     writeOperationStart(w, Opcode.has, 0, 0)
     writeTarget(w, 3, 9, KEY, 0, 4)
@@ -77,7 +77,7 @@ describe('a member of an atomic group', () => {
     expect(() => read(w.toBytes())).toThrow(expect.objectContaining({ code: 'PROTOCOL_ERROR' }))
   })
 
-  it('made of hostile bytes is read or refused, and nothing else', () => {
+  it('with corrupted bytes is either read or refused with PROTOCOL_ERROR', () => {
     const random = new SeededRandom(8)
     const valid = [
       checkBytes({ kind: 'version', partitionEpoch: 5, sequence: 6 }),

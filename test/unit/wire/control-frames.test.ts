@@ -46,11 +46,11 @@ const bodyOf = (message: ControlMessage): Uint8Array => openFrame(encodeControl(
 const decode = (body: Uint8Array): ControlMessage => decodeControl(body[0] ?? 0, new ByteReader(body, 1))
 
 describe('frames of the control lane', () => {
-  it.each(messages)('come back as they were sent: $kind', (message) => {
+  it.each(messages)('round-trip unchanged: $kind', (message) => {
     expect(decode(bodyOf(message))).toEqual(message)
   })
 
-  it('are refused when they end early, go on behind their end, or are of another lane', () => {
+  it('are refused if they are truncated, have trailing bytes, or belong to another lane', () => {
     for (const message of messages) {
       const body = bodyOf(message)
       for (let length = 1; length < body.length; length++)
@@ -62,7 +62,7 @@ describe('frames of the control lane', () => {
     expect(() => decode(Uint8Array.from([0x22, 0]))).toThrow(/lane control/)
   })
 
-  it('are refused when they tell of more partitions than a cluster can have', () => {
+  it('are refused if they list more partitions than a cluster can have', () => {
     const partitions = Array.from({ length: 65_537 }, (_, partition) => ({
       partition,
       epoch: 1,
@@ -73,7 +73,7 @@ describe('frames of the control lane', () => {
     )
   })
 
-  it('are decoded or refused, and nothing else, whatever is changed in them', () => {
+  it('with corrupted bytes are either decoded or refused with PROTOCOL_ERROR', () => {
     const random = new SeededRandom(3)
     for (let i = 0; i < sized(3000, 20_000); i++) {
       const message = messages[i % messages.length] as ControlMessage

@@ -1,4 +1,7 @@
-/** The envelope of a frame: a protobuf message with one field, which any gRPC stack can read and write. */
+/**
+ * Tests the envelope of a frame, which is a protobuf message with one field that any gRPC implementation can read and
+ * write.
+ */
 
 import { resolve } from 'node:path'
 import fc from 'fast-check'
@@ -18,7 +21,7 @@ function frame(type: FrameType, payload: Uint8Array): Uint8Array {
   return finishFrame(w)
 }
 
-/** The message with its length as short as protobuf writes it. */
+/** Wraps `body` in an envelope whose length is the shortest varint, as protobuf libraries write it. */
 function shortForm(body: Uint8Array): Uint8Array {
   const w = new ByteWriter()
   w.uint8(0x0a)
@@ -31,7 +34,7 @@ function refusal(message: Uint8Array): string {
 }
 
 describe('a frame', () => {
-  it('opens to the type and the payload it was made of', () => {
+  it('decodes to its original type and payload', () => {
     fc.assert(
       fc.property(
         fc.constantFrom(...Object.values(FrameType)),
@@ -48,7 +51,7 @@ describe('a frame', () => {
     )
   })
 
-  it('opens with its length in the short form, as protobuf libraries write it', () => {
+  it('is accepted with its length as the shortest varint, as protobuf libraries write it', () => {
     for (const length of [1, 127, 128, 16_383, 16_384, FRAME_BYTES_MAX]) {
       const body = new Uint8Array(length).fill(3)
       expect(Buffer.compare(openFrame(shortForm(body)), body)).toBe(0)
@@ -60,7 +63,7 @@ describe('a frame', () => {
     expect(openFrame(message).buffer).toBe(message.buffer)
   })
 
-  it('leaves the writer ready for the next one', () => {
+  it('leaves the writer ready for the next frame', () => {
     const w = new ByteWriter(8)
     beginFrame(w, FrameType.request)
     w.uint8(1)
@@ -86,11 +89,11 @@ describe('a frame', () => {
     refusal(Uint8Array.from(bytes))
   })
 
-  it('above the limit is refused with its size', () => {
+  it('above the size limit is refused with an error that states its size', () => {
     expect(refusal(shortForm(new Uint8Array(FRAME_BYTES_MAX + 1)))).toContain(`${FRAME_BYTES_MAX + 1} bytes`)
   })
 
-  it('that was tampered with opens or is refused, and nothing else', () => {
+  it('with corrupted bytes is either decoded or refused with PROTOCOL_ERROR', () => {
     const random = new SeededRandom(1)
     const valid = frame(
       FrameType.response,

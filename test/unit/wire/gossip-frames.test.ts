@@ -85,7 +85,7 @@ describe('gossip frames', () => {
     )
   })
 
-  it('are answers exactly when their type says that the accepting side sends them', () => {
+  it('count as answers exactly if their type is in the range that the accepting side sends', () => {
     fc.assert(
       fc.property(message, (said) => {
         const [type] = openFrame(encodeGossip(NOWHERE, said))
@@ -124,7 +124,7 @@ describe('gossip frames', () => {
     expect(() => decodeGossip(change(body))).toThrow(reason)
   })
 
-  it('with a state or kind that nobody knows, or a node without a name, are refused', () => {
+  it('with an unknown state or kind, or an empty node id, are refused', () => {
     const body = openFrame(encodeGossip(NOWHERE, { type: 'push', members: [MEMBER] })).slice()
     body[body.length - 1] = 6
     expect(() => decodeGossip(body)).toThrow(/unknown state/)
@@ -133,12 +133,12 @@ describe('gossip frames', () => {
     const kind = openFrame(
       encodeGossip(NOWHERE, { type: 'updates', updates: [{ kind: 'member', record: MEMBER, by: 'x' }] }),
     ).slice()
-    // Type, epoch, hash, count, kind.
+    // Overwrites the update's kind, which follows the frame type, the epoch, the hash and the count.
     kind[1 + 1 + 4 + 1] = 3
     expect(() => decodeGossip(kind)).toThrow(/unknown kind/)
   })
 
-  it('that are hostile end in PROTOCOL_ERROR or a well-formed message, never in anything else', () => {
+  it('with corrupted bytes cause PROTOCOL_ERROR or decode to a well-formed message', () => {
     const random = new SeededRandom(7)
     const valid = fc
       .sample(message, { seed: 3, numRuns: 200 })

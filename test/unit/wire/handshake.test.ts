@@ -1,4 +1,7 @@
-/** The first frames of a stream: what each side says of itself, and what happens when the other speaks otherwise. */
+/**
+ * Tests the handshake frames with which both sides of a stream introduce themselves, and the handling of incompatible
+ * versions and malformed frames.
+ */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -46,7 +49,7 @@ const WELCOME: Welcome = {
   topology: Uint8Array.of(1, 2, 3),
 }
 
-/** A reader behind the type byte, which has to be `type`. */
+/** Asserts that the frame has the given type, and returns a reader that is positioned after the type byte. */
 function inside(message: Uint8Array, type: FrameType): ByteReader {
   const r = new ByteReader(openFrame(message))
   expect(r.uint8()).toBe(type)
@@ -58,7 +61,7 @@ const hex = (digits: number): fc.Arbitrary<string> =>
   fc.string({ unit: fc.constantFrom(...'0123456789abcdef'), minLength: digits, maxLength: digits })
 
 describe('a HELLO', () => {
-  it('comes back as it was sent', () => {
+  it('round-trips unchanged', () => {
     const hello = fc.record<Hello>({
       versionMin: fc.constant(PROTOCOL_VERSION_MIN),
       versionMax: fc.integer({ min: PROTOCOL_VERSION_MAX, max: 0xffff }),
@@ -81,14 +84,14 @@ describe('a HELLO', () => {
     expect(decodeHello(inside(encodeHello({ ...HELLO, timeoutMs: 0.2 }), FrameType.hello)).timeoutMs).toBe(1)
   })
 
-  it('of a version that is not spoken here is told both ranges', () => {
+  it('with unsupported versions is refused with an error that states both version ranges', () => {
     const message = encodeHello({ ...HELLO, versionMin: NEXT, versionMax: 99 })
     const decode = (): Hello => decodeHello(inside(message, FrameType.hello))
     expect(decode).toThrow(expect.objectContaining({ code: 'VERSION_MISMATCH' }))
     expect(decode).toThrow(`versions 1 to ${PROTOCOL_VERSION_MAX}, the other side ${NEXT} to 99`)
   })
 
-  it('without the magic number is no HELLO', () => {
+  it('without the magic number is refused', () => {
     const body = openFrame(encodeHello(HELLO)).slice()
     body[1] = 0
     expect(() => decodeHello(new ByteReader(body, 1))).toThrow(
@@ -108,12 +111,12 @@ describe('a HELLO', () => {
   })
 })
 
-describe('negotiation', () => {
+describe('version negotiation', () => {
   it.each([
     [1, 1, 1],
     [0, NEXT, PROTOCOL_VERSION_MAX],
     [1, 65_535, PROTOCOL_VERSION_MAX],
-  ])('of %d to %d ends in version %d', (min, max, version) => {
+  ])('with a peer that offers %d to %d chooses version %d', (min, max, version) => {
     expect(negotiate(min, max)).toBe(version)
   })
 
@@ -121,13 +124,13 @@ describe('negotiation', () => {
     [NEXT, NEXT + 1],
     [0, 0],
     [6, 5],
-  ])('of %d to %d fails', (min, max) => {
+  ])('with a peer that offers %d to %d fails', (min, max) => {
     expect(() => negotiate(min, max)).toThrow(expect.objectContaining({ code: 'VERSION_MISMATCH' }))
   })
 })
 
 describe('a WELCOME', () => {
-  it('comes back as it was sent', () => {
+  it('round-trips unchanged', () => {
     expect(decodeWelcome(inside(encodeWelcome(WELCOME), FrameType.welcome))).toEqual(WELCOME)
     const empty = { ...WELCOME, topology: new Uint8Array(0) }
     expect(decodeWelcome(inside(encodeWelcome(empty), FrameType.welcome))).toEqual(empty)
@@ -135,7 +138,7 @@ describe('a WELCOME', () => {
 })
 
 describe('an ERROR', () => {
-  it('comes back with its code and message, whichever it is', () => {
+  it('round-trips with its code and message, for every error code', () => {
     for (const code of Object.keys(ERROR_KINDS) as ErrorCode[]) {
       const error = decodeError(inside(encodeError(code, `why: ü ${code}`), FrameType.error))
       expect(error).toMatchObject({ code, message: `why: ü ${code}` })
@@ -148,11 +151,12 @@ describe('hostile bytes', () => {
     ['HELLO', encodeHello(HELLO), decodeHello],
     ['WELCOME', encodeWelcome(WELCOME), decodeWelcome],
     ['ERROR', encodeError('OVERLOADED', 'the queue is full'), decodeError],
-  ] as const)('in place of a %s are accepted or refused, and nothing else', (_, message, decode) => {
+  ] as const)('in place of a %s are decoded, or refused with PROTOCOL_ERROR or VERSION_MISMATCH', (_, message, decode) => {
     const random = new SeededRandom(2)
     const valid = openFrame(message)
     for (let i = 0; i < sized(600, 30_000); i++) {
-      // Two of three keep the header (magic and versions), so that what follows is reached.
+      // Two of every three inputs keep a valid header (magic number and versions), so that the decoder reaches the
+      // later fields.
       const bytes = i % 3 === 0 ? noise(random, 80) : mutated(random, valid, 7)
       try {
         decode(new ByteReader(bytes, Math.min(1, bytes.length)))

@@ -53,7 +53,7 @@ it('fields are written in their order, without names', () => {
   expect(read(written())).toEqual(message)
 })
 
-it('a message that ends early, goes on, or exceeds a limit is refused', () => {
+it('a message that is truncated, has trailing bytes, or exceeds a limit is refused', () => {
   const bytes = written()
   for (let length = 0; length < bytes.length; length++)
     expect(() => read(bytes.subarray(0, length))).toThrow(expect.objectContaining({ code: 'PROTOCOL_ERROR' }))
@@ -65,7 +65,7 @@ it('a message that ends early, goes on, or exceeds a limit is refused', () => {
   expect(() => read(written({ parts: [part, part, part] }))).toThrow('3 parts; at most 2 are allowed')
 })
 
-it('a union begins with the code of its variant, and refuses an unknown one', () => {
+it('a union begins with the code of its variant, and an unknown code is refused', () => {
   type Shape = { kind: 'dot' } | { kind: 'line'; length: number | undefined }
   const shapes = list(
     union<Shape, 'kind'>('kind', 'shape', { dot: [4, {}], line: [9, { length: optional(varint) }] }),

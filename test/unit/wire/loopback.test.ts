@@ -7,7 +7,7 @@ import { beginFrame, FrameType, finishFrame } from '../../../src/wire/frames.ts'
 import { LoopbackNetwork } from '../../../src/wire/loopback.ts'
 import type { FrameHandler, FrameStream } from '../../../src/wire/transport.ts'
 
-/** Virtual time in which a turn of the event loop may last too long at any moment. */
+/** Virtual time in which the test decides when the current event-loop turn counts as having lasted too long. */
 class HeldTime extends VirtualTime {
   readonly #isHeld: () => boolean
 
@@ -28,8 +28,8 @@ function frame(number: number): Uint8Array {
   return finishFrame(w)
 }
 
-describe('a stream in one process', () => {
-  it('delivers every frame once, in order, and then ends, however often it waits for the next turn', async () => {
+describe('an in-process loopback stream', () => {
+  it('delivers every frame once and in order before it closes, however often it yields to the event loop', async () => {
     const held = fc.array(fc.boolean(), { minLength: 1, maxLength: 40 })
     const bursts = fc.array(fc.nat(6), { minLength: 1, maxLength: 12 })
     await fc.assert(

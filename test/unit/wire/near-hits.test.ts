@@ -9,7 +9,7 @@ it.each([
   [6, '', { regions: [], keys: [] }],
   [8, '0002016b05', { regions: [], keys }],
   [9, '000102090302016b05', { regions, keys }],
-])('a report of near hits has only what protocol version %i knows', (version, hex, known) => {
+])('a report of near cache hits contains only the fields of protocol version %i', (version, hex, known) => {
   const w = new ByteWriter()
   writeNearHits(w, { regions, keys }, version)
   const bytes = w.toBytes()

@@ -1,4 +1,6 @@
-/** Operations in a REQUEST frame: each comes back as written, and nothing that isn't one gets through. */
+/**
+ * Tests that each operation in a REQUEST frame is decoded as it was written, and that malformed operations are refused.
+ */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -26,7 +28,7 @@ import { messageOf } from '../../support/failures.ts'
 import { mutated, noise } from '../../support/hostile-bytes.ts'
 import { sized } from '../../support/test-size.ts'
 
-/** One operation as a test describes it, and what a reader has to find. */
+/** The fields of one generated operation. The test writes these fields, and expects the reader to return them. */
 interface Sample {
   readonly opcode: Opcode
   readonly regionId: number
@@ -88,7 +90,10 @@ const CONDITIONAL: readonly Opcode[] = [
 ]
 const WITHOUT_FLAGS: readonly Opcode[] = [Opcode.scan, Opcode.stats, Opcode.none, Opcode.lease]
 
-/** Operations with a body of their own: how it is written, and what is read from it. */
+/**
+ * Describes an operation with a special body layout: how to write the body, and which fields to compare after reading
+ * it.
+ */
 interface OwnBody {
   write(w: ByteWriter, sample: Sample): void
   expected(sample: Sample): readonly unknown[]
@@ -302,7 +307,7 @@ const anySample: fc.Arbitrary<Sample> = fc.record<Sample>({
   condition: fc.integer({ min: 0, max: 3 }),
   conditionEpoch: fc.nat(),
   conditionSequence: fc.integer({ min: 0, max: 2 ** 48 - 1 }),
-  // A string never begins with the byte of a role.
+  // Excludes tags that begin with 0xff. That byte marks a role, and never begins a UTF-8 string.
   tags: fc.array(
     bytes(20).filter(([first]) => first !== 0xff),
     { maxLength: 4 },
@@ -525,7 +530,7 @@ function request(samples: readonly Sample[]): Uint8Array {
   return openFrame(message)
 }
 
-/** Behind the frame's header: type, frameNumber, firstRequestId, firstIncomplete. */
+/** The size of the frame header, which consists of the type, frameNumber, firstRequestId and firstIncomplete. */
 const HEADER_BYTES = 1 + 4 + 4 + 1
 
 function opened(body: Uint8Array): ByteReader {
@@ -536,7 +541,7 @@ function opened(body: Uint8Array): ByteReader {
 }
 
 describe('operations', () => {
-  it('of one frame come back one after the other, in one reused object', () => {
+  it('of one frame are decoded in order into one reused object', () => {
     const op = new Operation()
     fc.assert(
       fc.property(fc.array(anySample, { maxLength: 12 }), (samples) => {
@@ -552,7 +557,7 @@ describe('operations', () => {
     )
   })
 
-  it('cut anywhere are refused', () => {
+  it('that are truncated at any point are refused', () => {
     const op = new Operation()
     fc.assert(
       fc.property(anySample, fc.nat(), (sample, cut) => {
@@ -565,7 +570,7 @@ describe('operations', () => {
     )
   })
 
-  it('with a fractional timeout get at least a millisecond', () => {
+  it('with a fractional timeout get a timeout of at least one millisecond', () => {
     const w = new ByteWriter()
     writeOperationStart(w, Opcode.stats, 0, 0.1)
     w.varint(1)
@@ -575,7 +580,7 @@ describe('operations', () => {
   })
 })
 
-describe('a request that is none', () => {
+describe('a malformed request', () => {
   const refusal = (fill: (w: ByteWriter) => void): string => {
     const w = new ByteWriter(FRAME_HEADROOM)
     fill(w)
@@ -586,7 +591,7 @@ describe('a request that is none', () => {
     writeTarget(w, 1, 0, Uint8Array.of(65), 0, 1)
   }
 
-  it('names an opcode that does not exist', () => {
+  it('is refused if it has an unknown opcode', () => {
     const known = new Set<number>(Object.values(Opcode))
     for (let opcode = 0; opcode < 256; opcode++) {
       if (known.has(opcode)) continue
@@ -598,7 +603,7 @@ describe('a request that is none', () => {
     }
   })
 
-  it('has a key, pattern, tag or number of tags beyond what there can be', () => {
+  it('is refused if its key, pattern, tag or number of tags exceeds the limit', () => {
     expect(
       refusal((w) => {
         writeOperationStart(w, Opcode.get, 0, 0)
@@ -631,7 +636,7 @@ describe('a request that is none', () => {
     ).toContain(`at most ${TAG_BYTES_MAX}`)
   })
 
-  it('announces a value longer than the frame', () => {
+  it('is refused if it announces a value that is longer than the frame', () => {
     expect(
       refusal((w) => {
         target(w, Opcode.set)
@@ -642,7 +647,7 @@ describe('a request that is none', () => {
     ).toContain('ends in the middle')
   })
 
-  it('never leaves offsets outside the frame, however it was made', () => {
+  it('never produces offsets outside the frame, however it was corrupted', () => {
     const random = new SeededRandom(3)
     const op = new Operation()
     const valid = fc.sample(anySample, { numRuns: 200, seed: 4 }).map((sample) => request([sample, sample]))
@@ -666,7 +671,7 @@ describe('a request that is none', () => {
         if (!(error instanceof CacheError) || error.code !== 'PROTOCOL_ERROR') throw error
       }
     }
-    // Otherwise the mutations are too wild to reach anything.
+    // Checks that many inputs were accepted, because overly destructive mutations would test nothing.
     expect(accepted).toBeGreaterThan(sized(1000, 50_000))
   })
 })

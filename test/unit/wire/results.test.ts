@@ -13,14 +13,14 @@ import {
 } from '../../../src/wire/results.ts'
 
 describe('a result', () => {
-  it('begins with the request it answers and a status', () => {
+  it('begins with the id of its request and a status', () => {
     const w = new ByteWriter()
     writeResult(w, 0xffff_ffff, Status.absent)
     const r = new ByteReader(w.toBytes())
     expect([r.uint32(), r.uint8(), r.remaining]).toEqual([0xffff_ffff, Status.absent, 0])
   })
 
-  it('that is an error comes back with code, message and the node that answered', () => {
+  it('that is an error is decoded with its code, its message and the node that answered', () => {
     for (const code of Object.keys(ERROR_KINDS) as ErrorCode[]) {
       const w = new ByteWriter()
       writeErrorResult(w, 5, code, 'what to do')
@@ -36,7 +36,7 @@ describe('a result', () => {
     }
   })
 
-  it('no plain status can be taken for an error', () => {
+  it('never has a non-error status in the range of the error statuses', () => {
     const { error, ...plain } = Status
     for (const status of Object.values(plain)) expect(status).toBeLessThan(error)
   })

@@ -12,7 +12,7 @@ import {
 
 describe('the answer of a search', () => {
   it.each([0.005, 0.1, 0.9])(
-    'tells what was found and what is left of a share of %d of the partitions',
+    'lists the partitions with matches and those still to search, if a share of %d is requested',
     (share) => {
       const random = new SeededRandom(1)
       const some = (all: readonly number[], part: number): number[] =>
@@ -31,10 +31,10 @@ describe('the answer of a search', () => {
   )
 })
 
-describe('a list of asked partitions', () => {
+describe('the list of partitions in a search request', () => {
   const w = new ByteWriter()
 
-  /** All requests arrive in one buffer. */
+  /** Encodes and decodes a list of two partitions. All calls reuse one buffer, as incoming requests do. */
   function read(lists: AskedLists, partitionEpoch: number): readonly AskedPartition[] {
     w.clear()
     writeAsked(w, [3, 700], () => partitionEpoch)
@@ -42,14 +42,14 @@ describe('a list of asked partitions', () => {
     return lists.read(op, w.bytes, 1024)
   }
 
-  it('is decoded once, and again when an epoch differs', () => {
+  it('is decoded once and cached, and decoded again when an epoch differs', () => {
     const lists = new AskedLists()
     const first = read(lists, 1)
     expect(read(lists, 2)).toEqual([3, 700].map((partition) => ({ partition, partitionEpoch: 2 })))
     expect(read(lists, 1)).toBe(first)
   })
 
-  it('is forgotten after many others', () => {
+  it('is evicted from the cache after many other lists', () => {
     const lists = new AskedLists()
     const first = read(lists, 1)
     for (let epoch = 2; epoch < 100; epoch++) read(lists, epoch)
