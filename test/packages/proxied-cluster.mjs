@@ -1,4 +1,4 @@
-/** Three nodes and a proxy, started with the commands of the guide in the folder of a case. */
+/** Starts three nodes and a Redis proxy in the folder of a package test, using the commands from the guide. */
 
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'

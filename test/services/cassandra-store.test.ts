@@ -1,4 +1,4 @@
-/** The store for Cassandra on a real server. */
+/** Tests the Cassandra store against a real server. */
 
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
@@ -57,7 +57,7 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     expect(rows.map((row) => row['value'])).toEqual(['{"stamp":3}'])
   })
 
-  it('takes a value of 15 MiB and refuses a larger one', async () => {
+  it('accepts a value of 15 MiB and refuses a value of 16 MiB', async () => {
     await put(open('varied'), 'large', 'a'.repeat((15 << 20) - 2))
     await expect(put(open('varied'), 'large', 'a'.repeat(16 << 20), 2n)).rejects.toThrow(StoreRefusal)
   })
@@ -80,14 +80,14 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     expect((await client.execute('select * from indexed')).rows).toHaveLength(1)
   })
 
-  it.for(['drop table faulty', 'alter table faulty drop value'])('refuses no row after %s', async (fault) => {
+  it.for(['drop table faulty', 'alter table faulty drop value'])('reports a configuration error, and not a refused row, after %s', async (fault) => {
     const store = open('faulty')
     await put(store, 'row', 1)
     await client.execute(fault)
     await expect(put(store, 'row', 2, 2n)).rejects.toMatchObject({ code: 'CONFIGURATION' })
   })
 
-  it.for(['LOCAL_QUORUM', 'EACH_QUORUM', 'ALL'] as const)('works at %s', async (consistency) => {
+  it.for(['LOCAL_QUORUM', 'EACH_QUORUM', 'ALL'] as const)('works at the consistency level %s', async (consistency) => {
     const store = open('levels', { consistency })
     expect(await store.generation('owner', never)).toBe(1)
     await put(store, consistency, 1)
@@ -112,7 +112,7 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     await expect.poll(() => sockets).toBe(0)
   })
 
-  it('does not count generations from 1 while the table has stamps', async () => {
+  it('refuses to restart its generation counter at 1 if the table already has stamped rows', async () => {
     await put(open('varied'), 'stamped', 1)
     await expect(open('varied').generation('a', never)).rejects.toMatchObject(configurationError(/restore/))
   })
@@ -144,7 +144,7 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     expect(() => open('varied', { localDataCenter: undefined })).toThrow('localDataCenter')
   })
 
-  it('gives up on a silent server', () => expectAbortOnSilence((port) => open('any', cassandraAccess(port))))
+  it('aborts a load through its signal if the server never answers', () => expectAbortOnSilence((port) => open('any', cassandraAccess(port))))
 
   it('fails while the server is dead, and has its rows after the restart', async () => {
     const [used, fresh] = [open('varied'), open('varied')]

@@ -1,4 +1,7 @@
-/** Backups of a cluster of real processes in a bucket of a real server, and through one that fails. */
+/**
+ * Tests backups of a cluster of real processes on a real S3 server, both directly and through a proxy that injects
+ * faults.
+ */
 
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
@@ -39,14 +42,14 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
   beforeAll(async () => {
     server = await startS3Server()
   })
-  // Nodes inherit the environment.
+  // Set the AWS environment variables here, because the node processes inherit them.
   beforeEach(() => {
     isolateAws(S3_KEY, S3_SECRET)
     routeAwsTo(server.endpoint)
   })
   afterAll(() => server?.stop())
 
-  it('come back into another cluster, though requests fail now and then', async () => {
+  it('are restored into another cluster, although some S3 requests fail', async () => {
     let fault: (method: string, number: number, path: string) => S3Fault = () => 'none'
     const proxy = new FaultyS3(server.endpoint, (...request) => fault(...request))
     const endpoint = await proxy.listen()
@@ -63,7 +66,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
       expect(verified).toMatchObject({ isGood: true, entries: made.entries })
       expect(proxy.requests).toBeGreaterThan(20)
 
-      // The other cluster names the place on the command line.
+      // The second cluster has no backup storage configured, and gets the location from the command line.
       await using two = await startNodeProcesses(PORT + 10, 2, {
         ...FAST,
         replication: { partitions: 5, backlog: '32mb' },
@@ -74,7 +77,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
       expect(report).toMatchObject({ kept: 0, refused: 0, damaged: [] })
       await expectVaried(into, known)
 
-      // A server that only fails ends the run, with an error that says so; the cluster serves on.
+      // If every S3 request fails, the backup ends with a clear error and the cluster keeps serving.
       fault = () => 'error-500'
       const failed = await ask(three.addresses, 'snapshot', 'create', 'tuesday')
       expect([failed.code, failed.stderr]).toEqual([2, expect.stringContaining('after 5 tries')])
@@ -100,7 +103,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
     }
   })
 
-  it('end by themselves where the server hangs, and the cluster serves on', async () => {
+  it('time out if the S3 server hangs, while the cluster keeps serving', async () => {
     let hangs = false
     let hungUploads = 0
     const proxy = new FaultyS3(server.endpoint, (method, _number, path) => {
@@ -125,7 +128,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
           await new Promise((resolve) => setTimeout(resolve, 5))
         }
       })()
-      // Each key is written while the backup hangs.
+      // Wait until each of the 100 keys has been written while the backup hangs.
       await until(() => writes > 100)
       expect(create.child.exitCode).toBeNull()
       const { code, stderr } = await create.ended
@@ -137,7 +140,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
     }
   })
 
-  it('say that the credentials are wrong, or missing', async () => {
+  it('fail with a clear error if the credentials are wrong or missing', async () => {
     const place = storage(server.endpoint, 'wrong/')
     vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'not-the-secret')
     await using nodes = await startNodeProcesses(PORT + 30, 1, { ...FAST, ...place })

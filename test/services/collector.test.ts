@@ -1,4 +1,6 @@
-/** Traces of an HTTP request, from a cluster of real processes to a real OpenTelemetry Collector. */
+/**
+ * Tests that the trace of an HTTP request that uses a cluster of real processes reaches a real OpenTelemetry Collector.
+ */
 
 import { once } from 'node:events'
 import { createServer } from 'node:http'
@@ -14,11 +16,11 @@ const PORT = 21240
 const TRACE_ID = '0af7651916cd43dd8448eb211c80319c'
 const CALLER_ID = 'b7ad6b7169203331'
 
-it.skipIf(!collectorInstalled)('a collector receives request, getOrSet, node and loader', async () => {
+it.skipIf(!collectorInstalled)('a collector receives nested spans for the request, getOrSet, the node and the loader', async () => {
   await using collector = await startCollector(PORT)
   await using cluster = await startNodeProcesses(PORT + 1, 3)
   await using cache = await connect({ nodes: cluster.addresses, ...PATIENT })
-  // So only the request that its caller has sampled is recorded.
+  // With a sampling rate of 0, a request is recorded only if its caller has already marked it as sampled.
   const tracing = await startTracing({ endpoint: collector.endpoint, serviceName: 'shop', samplingRate: 0 })
   const server = createServer((request, response) => {
     const caller = propagation.extract(context.active(), request.headers)

@@ -1,4 +1,7 @@
-/** The dashboard in Chromium, against node processes and the example shop. DASHBOARD_SHOTS names a folder for screenshots. */
+/**
+ * Tests the dashboard in Chromium, against node processes and the example shop. Set DASHBOARD_SHOTS to a folder to save
+ * screenshots there.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
@@ -26,10 +29,16 @@ const VIEWS = ['Overview', 'Keys', 'Slow calls', 'Clients', 'Events', 'Backups']
 const SHOTS = process.env['DASHBOARD_SHOTS']
 
 let browser: Browser
-/** What no page may ever do. */
+/**
+ * Collects forbidden behaviour of any page: script errors, dialogs, security policy violations, and requests to other
+ * origins or with a token in the URL.
+ */
 const faults: string[] = []
 
-/** @param typed the same address with the password of a proxy */
+/**
+ * Opens the dashboard in a new browser page.
+ * @param typed the address to navigate to, which is `url` with the proxy's password if a password is needed
+ */
 async function open(url: string, typed: string = url): Promise<Page> {
   const page = await browser.newPage({ viewport: { width: 1440, height: 900 } })
   page.setDefaultTimeout(WAIT_MS_MAX)
@@ -55,7 +64,10 @@ const shows = (page: Page, name: string, text: RegExp | string) =>
   expect.poll(() => panel(page, name).innerText(), { interval: 100 }).toMatch(text)
 const go = (page: Page, name: string) => page.getByRole('link', { name, exact: true }).press('Enter')
 
-/** Looks at the page wide and light, then narrow and dark. With screenshots, it looks at all four combinations. */
+/**
+ * Checks the page's layout and accessibility in a narrow dark view and a wide light view. When screenshots are enabled,
+ * all four combinations are checked.
+ */
 async function expectAccessible(page: Page, name: string): Promise<void> {
   await page.evaluate(axe.source)
   for (const [width, colorScheme] of [
@@ -127,7 +139,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       await shop?.[Symbol.asyncDispose]()
     })
 
-    it('opens with the ring, the nodes and the load from before it was opened', async () => {
+    it('shows the ring, the nodes, and the load history from before the page was opened', async () => {
       await shows(page, 'Ring', /All 1024\s+partitions served/)
       await shows(page, 'Nodes', /node1\s+Up.*node2\s+Up.*node3\s+Up.*MiB/s)
       await shows(page, 'Nodes', RELEASE_VERSION)
@@ -141,7 +153,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       })
     })
 
-    it('shows keys, values and names as text', async () => {
+    it('shows markup in keys, values and client names as plain text', async () => {
       await go(page, 'Keys')
       await panel(page, 'Big keys').getByRole('button', { name: MARKUP }).press('Enter')
       await shows(page, 'Key inspector', `note: '${MARKUP}'`)
@@ -178,7 +190,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       }
     })
 
-    it('names a value of 10 MB', async () => {
+    it('warns about a value of 10 MiB', async () => {
       await go(page, 'Overview')
       await pages.set('catalogue', randomBytes(10 * 2 ** 20))
       await shows(
@@ -202,7 +214,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       expect(await panel(page, 'Health').textContent()).not.toContain('node drain')
     })
 
-    it('has data in each view, fits a phone, and has no serious fault of accessibility', async () => {
+    it('has data in each view, fits a phone screen, and has no serious accessibility violation', async () => {
       const panels: Record<string, Record<string, RegExp>> = {
         Overview: { Operations: /pages/, 'What more memory would buy': /pages\s+Half.*Four times.*memory/s },
         Keys: { 'Big keys': /catalogue\s+10 MiB/ },
@@ -241,7 +253,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'down.png') })
     })
 
-    it('claims no health without a majority, or without its own node', async () => {
+    it('shows "Critical" without a majority, and "Unknown" when its own node does not answer', async () => {
       await shop.cluster.kill('node2')
       await shows(page, 'Health', /^node1 reaches no majority of the 3 voters.*node2, node3 are down/s)
       expect(await page.getByRole('status').textContent()).toBe('Critical')
@@ -253,7 +265,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     })
   })
 
-  it('counts known traffic, and says that everything is served while one node is down', async () => {
+  it('counts hits, misses, writes and errors, and reports all partitions as served while one node is down', async () => {
     const nodes = [0, 1, 2].map((i) => ({
       id: `node${i + 1}`,
       address: `127.0.0.1:${COUNTED_PORT + i}`,
@@ -285,7 +297,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
         (field) => (steps.reduce((sum, { loads }) => sum + (loads[0]?.[field] ?? 0), 0) * STEP_MS) / 1000,
       )
     }
-    // A step that ends late has lower rates, so the sums are close, not exact.
+    // Compare approximately, because a sampling interval that ends late yields lower rates.
     const about = (...counts: number[]) =>
       counts.map((count) => expect.closeTo(count, -Math.log10(count / 2 || 1)))
     await expect.poll(() => counted('counted')).toEqual(about(400, 100, 400, 0))
@@ -303,7 +315,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await page.close()
   })
 
-  it('asks for a token on a secured cluster behind a proxy with a password, and shows only the keys that it may read', async () => {
+  it('asks for a token behind a password-protected proxy, and shows only the keys that the token may read', async () => {
     const tokenOf = (role: string): string => `rct_${role.padEnd(43, 'x')}`
     const nodes = [0, 1, 2].map((i) => ({
       id: `node${i + 1}`,
@@ -312,7 +324,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     }))
     const config = {
       name: 'secured',
-      // The other nodes report without an HTTP port of their own.
+      // Give only the first node an HTTP port. The other nodes must appear on its dashboard without one.
       nodes: nodes.map((node, i) => (i === 0 ? { ...node, http: `127.0.0.1:${SECURED_PORT + 3}` } : node)),
       log: { level: 'error' },
       auth: {
@@ -361,7 +373,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       await go(page, 'Keys')
       await shows(page, 'Big keys', 'public:5')
       await shows(page, 'Big keys', 'hidden')
-      // The node shares answers between callers, but not between roles.
+      // The node reuses a dashboard response for several callers, but must not reuse it for a different role.
       await expect.poll(() => bigKeys('admin')).toContain('secret:5')
       expect(await bigKeys('support')).not.toContain('secret:')
       await page.getByRole('button', { name: 'List' }).click()

@@ -1,4 +1,4 @@
-/** Two instances of a built Next.js application on a cluster of three nodes. The tests depend on their order. */
+/** Tests two instances of a built Next.js application on a cluster of three nodes. The tests must run in order. */
 
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
@@ -17,7 +17,10 @@ import {
 } from './processes.js'
 import { renew, revalidate, updateTag } from './requests.js'
 
-/** A static page with 'use cache', one with `fetch`, a dynamic page with 'use cache', and a route with `unstable_cache`. */
+/**
+ * The URL prefixes of four kinds of routes: a static page with 'use cache', a static page with `fetch`, a dynamic page
+ * with 'use cache', and a route with `unstable_cache`.
+ */
 const KINDS = ['/cached/', '/fetched/', '/dynamic?name=', '/wrapped?name=']
 
 let addresses, origin, nodes, cache, a, b
@@ -35,7 +38,10 @@ const shown = async (instance, path) => (await visit(instance, path)).value
 const shows = (instance, path, value) =>
   until(`${path} shows ${value}`, async () => (await shown(instance, path)) === value)
 
-/** Returns a new page that both instances get from the cache. Its data has changed from 1 to 2 since. */
+/**
+ * Creates a page that all `instances` serve from the cache, and then changes its source data from 1 to 2. Returns the
+ * page's name and path.
+ */
 async function outdatedPage(kind, instances = [a, b]) {
   const name = `name${++names}`
   const path = kind + name
@@ -68,7 +74,7 @@ after(async () => {
   await killAll()
 })
 
-test('a page of the build ends with an invalidation before the first request', async () => {
+test('a prerendered page is not served if its tag was invalidated before the first request', async () => {
   const records = () => cache.keys('next:{start}:*')
   await until('both instances have connected', async () => (await records()).length >= 2)
   origin.values.set('updated', 2)
@@ -76,7 +82,7 @@ test('a page of the build ends with an invalidation before the first request', a
   assert.equal(await shown(a, '/cached/updated'), 2)
 })
 
-test('one instance serves what the other has rendered', async () => {
+test('one instance serves the pages that the other instance has rendered', async () => {
   await outdatedPages()
   for (const kind of KINDS) {
     const { path } = await outdatedPage(kind, [a])
@@ -91,7 +97,7 @@ test('updateTag on one instance is seen by the next request to the other', async
   }
 })
 
-test('after revalidateTag with a profile, the other instance serves the old page while it renders the new one', async () => {
+test('after revalidateTag with a profile, the other instance serves the stale page while it renders again', async () => {
   for (const { name, path } of await outdatedPages()) {
     const loads = origin.loads.get(name)
     let release
@@ -107,14 +113,14 @@ test('after revalidateTag with a profile, the other instance serves the old page
   }
 })
 
-test('revalidatePath on one instance renews the page and its data on the other', async () => {
+test('revalidatePath on one instance refreshes the page and its data on the other instance', async () => {
   for (const { path } of await outdatedPages()) {
     await revalidate(a, { path: path.split('?')[0] })
     await shows(b, path, 2)
   }
 })
 
-test('another service invalidates a route handler', async () => {
+test('a plain ringcache client can invalidate the cached response of a route handler', async () => {
   await until('the feed is cached', async () => (await visit(a, '/feed')).cache === 'HIT')
   origin.values.set('feed', 2)
   assert.equal(await shown(b, '/feed'), 1)
@@ -122,7 +128,7 @@ test('another service invalidates a route handler', async () => {
   assert.equal(await shown(b, '/feed'), 2)
 })
 
-test('a page of the pages router is renewed when its time has passed', async () => {
+test('a page of the Pages Router is rendered again once its revalidation time has passed', async () => {
   await shows(a, '/classic/timed', 1)
   origin.values.set('timed', 2)
   assert.equal(await shown(b, '/classic/timed'), 1)
@@ -130,18 +136,21 @@ test('a page of the pages router is renewed when its time has passed', async () 
   assert.equal(await shown(a, '/classic/timed'), 2)
 })
 
-test('a page of the build is served, and an unknown one is not found', async () => {
+test('a prerendered page is served, and an unknown page returns 404', async () => {
   for (const path of ['/fixed/built', '/cached/built']) assert.equal(await shown(b, path), 1)
   for (const path of ['/fixed/unknown', '/unknown']) assert.equal((await fetch(b.url + path)).status, 404)
 })
 
-test('the page that replaces a shell is shared', async () => {
+test('the full page that replaces a fallback shell is shared between instances', async () => {
   const keys = () => cache.keys('next:page:*/shell/late')
   await until('the page is stored', async () => (await shown(a, '/shell/late')) && (await keys()).length > 0)
   assert.equal((await visit(b, '/shell/late')).cache, 'HIT')
 })
 
-/** Returns what `b` shows for a page that has begun on `a` after the invalidation, while an older call was running. */
+/**
+ * Starts a slow cached call on instance `a`, runs `invalidate`, and then renders a second page on `a` that joins the
+ * running call. Returns the value that instance `b` shows for the second page.
+ */
 async function afterJoining(name, invalidate) {
   let release
   origin.held.set(name, new Promise((resolve) => (release = resolve)))
@@ -150,18 +159,19 @@ async function afterJoining(name, invalidate) {
   origin.values.set(name, 2)
   await invalidate()
   const second = shown(a, `/cached/${name}-2`)
-  // Gives the second page time to join. If it is late, it reads the new value.
+  // Make unrelated requests to give the second page time to join the running call. If the page is too late, it simply
+  // reads the new value.
   await outdatedPages([a])
   release()
   await Promise.all([first, second])
   return shown(b, `/cached/${name}-2`)
 }
 
-test('a page that joins a call from before an invalidation is not kept', async () => {
+test('a page is not cached if it joins a call that began before a tag invalidation', async () => {
   assert.equal(await afterJoining('joined', () => updateTag(b, 'joined')), 2)
 })
 
-test('nor is one that joins a call from before revalidatePath of their layout', async () => {
+test('a page is not cached if it joins a call that began before revalidatePath of its layout', async () => {
   const { path } = await outdatedPage('/cached/')
   const invalidate = async () => {
     await revalidate(b, { path: '/cached', type: 'layout' })
@@ -170,8 +180,8 @@ test('nor is one that joins a call from before revalidatePath of their layout', 
   assert.equal(await afterJoining('layout', invalidate), 2)
 })
 
-test('a page that joins the stale hit of a dynamic page does not fail and is not kept', async () => {
-  // The page joins only while the call is being read, so it takes several tries.
+test('a page that shares a stale cached call with a dynamic page does not fail and is not cached', async () => {
+  // Try several timings, because the page can join the call only while the call's result is being read from the cache.
   for (let gapMs = 1; gapMs <= 8; gapMs++) {
     for (const kind of ['/cached/', '/nested/']) {
       const { name, path } = await outdatedPage(kind, [a])
@@ -184,7 +194,7 @@ test('a page that joins the stale hit of a dynamic page does not fail and is not
   assert.doesNotMatch(a.output, /Invalid revalidate/)
 })
 
-test('an invalidation during a render leaves no old result', async () => {
+test('an invalidation during a render leaves no outdated result in the cache', async () => {
   for (const kind of KINDS) {
     const name = `name${++names}`
     let release
@@ -200,7 +210,7 @@ test('an invalidation during a render leaves no old result', async () => {
   }
 })
 
-test('20,000 invalidations of other tags cost no hit', async () => {
+test('20,000 invalidations of unrelated tags cause no cache miss', async () => {
   const pages = (await Promise.all(Array.from({ length: 10 }, () => outdatedPages()))).flat()
   const last = await outdatedPage('/cached/')
   for (let portion = 0; portion < 40; portion++) {
@@ -212,13 +222,13 @@ test('20,000 invalidations of other tags cost no hit', async () => {
   for (const { path } of pages) assert.equal(await shown(b, path), 1, `${path}\n${a.output}${b.output}`)
 })
 
-test('a new build serves no page of the old one, and its invalidations reach both', async () => {
+test('a new build serves no page of the old build, and invalidations reach both builds', async () => {
   const pages = await Promise.all(KINDS.slice(0, 3).map((kind) => outdatedPage(kind)))
   const next = await startInstance('two', origin)
   for (const { path } of pages) {
     const { html, value } = await visit(next, path)
     assert.match(html, /data-release="two"/)
-    // The result of `fetch` outlives a build.
+    // Pages that use `fetch` still show the old value, because cached `fetch` results are shared across builds.
     assert.equal(value, path.startsWith('/fetched') ? 1 : 2, path)
     assert.match((await visit(a, path)).html, /data-release="one"/)
   }
@@ -238,7 +248,7 @@ test('a new build serves no page of the old one, and its invalidations reach bot
 
 test('a killed node fails no request and loses no invalidation', async () => {
   const pages = await outdatedPages()
-  // Every hit needs this node.
+  // Choose the primary of the `next:{start}:` keys, because every cache hit depends on that node.
   const victim = nodes[await primaryOf('next:{start}:', addresses[0])]
   let isOver = false
   const visitors = [a, b].map(async (instance) => {
@@ -253,8 +263,9 @@ test('a killed node fails no request and loses no invalidation', async () => {
   await Promise.all([...visitors, failover().finally(() => (isOver = true))])
 })
 
-test('pages render while the cluster is away, and an invalidation arrives when it is back', async () => {
-  // Calls have to time out here. Each step waits for a state, so one that times out too early does no harm.
+test('pages render while the cluster is unreachable, and an invalidation takes effect when it is back', async () => {
+  // Restart the instances with a short timeout, because calls must time out in this test. A premature timeout does no
+  // harm, since each step polls for its expected state.
   await Promise.all([a, b].map(kill))
   ;[a, b] = await Promise.all([a, b].map(() => startInstance('one', origin, { timeout: '4s' })))
   const pages = await outdatedPages()

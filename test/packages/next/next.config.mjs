@@ -1,10 +1,13 @@
 import path from 'node:path'
-// The test copies this file and cache-handler.mjs from the guide.
+// The test copies the imported documented.config.mjs, and also cache-handler.mjs, from the guide.
 import documented from './documented.config.mjs'
 
 const { RELEASE } = process.env
 
-/** The first two cover both ways to render, and both ways to deploy. `'use cache'` rules out the edge runtime. */
+/**
+ * The releases `one` and `two` cover both rendering modes and both ways to deploy. The edge runtime needs its own
+ * release, because it does not support `'use cache'`.
+ */
 const { experimental, ...ofRelease } = {
   one: { pageExtensions: ['js'], cacheComponents: true, partialPrefetching: true },
   two: { pageExtensions: ['js'], output: 'standalone', experimental: { useCache: true } },

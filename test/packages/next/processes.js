@@ -1,4 +1,7 @@
-/** The processes around the test: nodes, builds and servers of Next.js, and the source of the application's data. */
+/**
+ * Starts the processes that the tests need: ringcache nodes, Next.js builds and servers, and the origin server that
+ * supplies the application's data.
+ */
 
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -24,7 +27,7 @@ export async function until(what, condition) {
   }
 }
 
-/** Ports that are free at the moment. */
+/** Returns `count` ports that are currently free. */
 export async function freePorts(count) {
   const servers = Array.from({ length: count }, () => net.createServer().listen(0, '127.0.0.1'))
   await Promise.all(servers.map((server) => once(server, 'listening')))
@@ -34,8 +37,8 @@ export async function freePorts(count) {
 }
 
 /**
- * Each name has a value that begins at 1. `held` delays the answers for a name, with the value at the time of the request.
- * With `isDown`, all requests fail.
+ * Starts the origin server, which returns a value for each name, initially 1. A promise in `held` delays the responses
+ * for a name, and these carry the value from the time of the request. While `isDown` is set, all requests fail.
  */
 export async function startOrigin() {
   const origin = { values: new Map(), loads: new Map(), held: new Map(), isDown: false }
@@ -51,20 +54,24 @@ export async function startOrigin() {
   return Object.assign(origin, { url: `http://127.0.0.1:${server.address().port}` })
 }
 
-/** Writes cluster.yaml, and the two files of the guide. The instances get the addresses of the nodes when they start. */
+/**
+ * Writes cluster.yaml, and extracts the cache handler and the Next.js configuration from the guide. The instances read
+ * the nodes' addresses from the environment when they start.
+ */
 export function configure(addresses = []) {
   const list = addresses.map((address, i) => `  - { id: node${i}, address: '${address}' }\n`)
   fs.writeFileSync('cluster.yaml', `nodes:\n${list.join('')}`)
   process.env.NODES = addresses.join()
   const guide = fs.readFileSync('node_modules/ringcache/docs/guide/nextjs.md', 'utf8')
   const [handler, config] = [...guide.matchAll(/```js\n(.*?)```/gs)].map((match) => match[1])
-  // A timeout counts as a miss, and a machine may stall for longer than the default.
+  // Use a long timeout, because a timeout counts as a cache miss and the test machine may stall for longer than the
+  // default.
   const options = "process.env.NODES.split(','), timeout: process.env.TIMEOUT ?? '30s'"
   fs.writeFileSync('cache-handler.mjs', handler.replace("['127.0.0.1:7401']", options))
   fs.writeFileSync('documented.config.mjs', config)
 }
 
-/** The node starts empty. */
+/** Starts a node with an empty data directory. */
 export function startNode(index) {
   fs.rmSync(`data/node${index}`, { recursive: true, force: true })
   return start([RINGCACHE, 'start', '-c', 'cluster.yaml', '-n', `node${index}`])
@@ -78,7 +85,7 @@ export async function primaryOf(key, address) {
   return Number(/served by\W+node(\d)/.exec(stdout)[1])
 }
 
-/** Returns the output. */
+/** Runs `next build` for a release, and returns the build's output. */
 export async function build(release, origin) {
   const env = { ...process.env, ...variables(release, origin), NOTE: 'built' }
   const { stdout, stderr } = await promisify(execFile)(process.execPath, [NEXT, 'build'], { env })
@@ -109,7 +116,10 @@ export async function killAll() {
   await Promise.all([...running].map(kill))
 }
 
-/** Gives an instance a disk of its own. A standalone server cannot find the packages of the application there. */
+/**
+ * Copies a build into a new folder for one instance, and returns that folder. There, a standalone server cannot fall
+ * back on the application's node_modules.
+ */
 function deployed(built) {
   const target = fs.mkdtempSync(path.join(disks, 'instance-'))
   const copy = (from, to) =>
@@ -130,7 +140,10 @@ function deployed(built) {
   return target
 }
 
-/** Takes the handler out of each copy of the configuration, which saves a build. The handler does not change the built pages. */
+/**
+ * Removes the cache handler from each copy of the configuration in a deployed folder. This avoids a second build, and
+ * is valid because the handler does not affect the built pages.
+ */
 function removeHandler(folder, built) {
   for (const name of ['server.js', `${built}/required-server-files.json`]) {
     const file = path.join(folder, name)

@@ -1,4 +1,4 @@
-/** What visitors and editors send to an instance. */
+/** The HTTP requests that visitors and editors send to a Next.js instance. */
 
 import assert from 'node:assert/strict'
 
@@ -9,10 +9,10 @@ export async function post(instance, path, body, headers = {}) {
   return text
 }
 
-/** Next.js may answer before it invalidates. */
+/** Asks the instance to revalidate tags or a path. Next.js may respond before the invalidation has taken effect. */
 export const revalidate = (instance, what) => post(instance, '/revalidate', JSON.stringify(what))
 
-/** Calls `res.revalidate`. */
+/** Makes the instance call `res.revalidate` for the path. */
 export const renew = (instance, path) => post(instance, `/api/renew?path=${path}`)
 
 /** Submits the form of a server action, as a browser without JavaScript does. */

@@ -4,7 +4,7 @@ import documented from './documented.ts'
 export default {
   ...documented,
   compatibilityDate: '2025-01-01',
-  // Unlike `cache`, the prerenderer really uses this mount.
+  // Add a second mount, `data`, because the prerenderer really accesses that mount, whereas it does not access `cache`.
   storage: { ...documented.storage, data: { ...documented.storage.cache, base: 'data' } },
   prerender: { routes: ['/about'] },
 }

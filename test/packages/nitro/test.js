@@ -1,4 +1,7 @@
-/** Builds the Nitro application of the guide without a cluster, and runs two instances away from its node_modules. */
+/**
+ * Builds the guide's Nitro application while no cluster runs, and then runs two instances from a folder that has no
+ * access to the application's node_modules.
+ */
 
 import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
@@ -44,7 +47,10 @@ async function startServer() {
   }
 }
 
-/** Nitro answers before it has stored the entry. */
+/**
+ * Waits for a key that matches the pattern, and returns it. Polling is needed because Nitro responds before it has
+ * stored the entry.
+ */
 async function storedKey(pattern) {
   for (let attempt = 0; attempt < 1000; attempt++) {
     const [key] = await cache.keys(pattern)
@@ -55,7 +61,7 @@ async function storedKey(pattern) {
 }
 
 before(async () => {
-  // A machine may stall for longer than the default timeout.
+  // Use a long timeout, because the test machine may stall for longer than the default timeout.
   const options = `['${address}'], timeout: '30s'`
   fs.writeFileSync('documented.ts', codeAfter(HEADING).replace("['127.0.0.1:7401']", options))
   fs.mkdirSync('plugins', { recursive: true })
@@ -75,7 +81,7 @@ after(async () => {
   fs.rmSync(deployed, { recursive: true, force: true })
 })
 
-test('a build without a cluster has prerendered a cached route, and has ended', () => {
+test('the build prerenders a cached route and exits, although no cluster is running', () => {
   assert.equal(fs.readFileSync('.output/public/about/index.html', 'utf8'), 'About us')
 })
 
@@ -90,14 +96,14 @@ test('a route that one instance has cached is served by the other, until its ent
   assert.notEqual(await b('/products/1'), first)
 })
 
-test('a driver that a plugin mounts is shared too, and takes maxAge where nothing stale is served', async () => {
+test('a driver that a plugin mounts is shared too, and uses maxAge as the time to live if swr is off', async () => {
   const first = await a('/price')
   const ttl = await cache.ttl(await storedKey('shop:*price*'))
   assert.equal(await b('/price'), first)
   assert.ok(ttl > 300_000 && ttl <= 600_000, `maxAge applies, not ${ttl}`)
 })
 
-test('unstorage keeps values, bytes, metadata and long keys, and clears only the mount', async (t) => {
+test("unstorage stores values, bytes, metadata and long keys, and clear removes only the mount's entries", async (t) => {
   const storage = createStorage().mount(
     'mine',
     ringcache({ cache: { nodes: [address], connectTimeout: '60s', timeout: '30s' }, base: 'own' }),
@@ -128,7 +134,7 @@ test('unstorage keeps values, bytes, metadata and long keys, and clears only the
   assert.deepEqual(await cache.keys('own*'), ['owner'])
 })
 
-test('the driver has the type that unstorage asks for', async () => {
+test("the driver satisfies unstorage's Driver type", async () => {
   const options = ['--noEmit', '--strict', '--skipLibCheck', '--module', 'nodenext', '--types', 'node']
   await run('node_modules/.bin/tsc', ['--ignoreConfig', ...options, 'typed.ts'])
 })

@@ -1,4 +1,7 @@
-/** Socket.IO and Spring Session, first on Redis and then through proxies. Needs redis-server, Maven and a JDK of version 17 or later. */
+/**
+ * Tests Socket.IO and Spring Session, first on Redis and then through ringcache proxies. The tests need redis-server,
+ * Maven and a JDK of version 17 or later.
+ */
 
 import assert from 'node:assert/strict'
 import { execFileSync, spawn } from 'node:child_process'
@@ -24,7 +27,7 @@ execFileSync('mvn', ['--batch-mode', '--quiet', 'dependency:copy-dependencies', 
 })
 execFileSync('javac', ['-cp', 'lib/*', '-d', 'classes', 'Visits.java'])
 
-/** Resolves when the program has printed `readyText`. */
+/** Starts a program, and resolves once the program has printed `readyText`. */
 function startProgram(program, args, readyText) {
   const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
   let output = ''
@@ -44,7 +47,7 @@ async function startRedis() {
   return { url: `redis://127.0.0.1:${port}`, stop }
 }
 
-/** A Socket.IO server with one client. */
+/** Starts a Socket.IO server and connects one client to it. */
 async function startChat(t, url) {
   const [publisher, subscriber] = [new Redis(url), new Redis(url)]
   const http = createServer().listen(0, '127.0.0.1')
@@ -58,7 +61,7 @@ async function startChat(t, url) {
     await server.close()
     await Promise.all([publisher.quit(), subscriber.quit()])
   })
-  // The reply to PING follows the replies to the adapter's subscriptions.
+  // Use PING to wait for the adapter's subscriptions, whose replies arrive before the reply to PING.
   await Promise.all([once(client, 'connect'), subscriber.ping()])
   return { server, client }
 }
@@ -71,7 +74,7 @@ for (const [name, start] of Object.entries({ Redis: startRedis, ringcache: start
     })
     after(() => store.stop())
 
-    test('three Socket.IO servers find and reach the clients of each other', async (t) => {
+    test("three Socket.IO servers list and reach each other's clients", async (t) => {
       const urls = [store.url, store.url, (await store.addProxy?.()) ?? store.url]
       const chats = await Promise.all(urls.map((url) => startChat(t, url)))
       const ids = chats.map(({ client }) => client.id).sort()
@@ -92,7 +95,7 @@ for (const [name, start] of Object.entries({ Redis: startRedis, ringcache: start
       )
     })
 
-    test('Spring Session keeps sessions through logins, and through the death of a node if there is one', async (t) => {
+    test('Spring Session keeps sessions across logins and, on ringcache, while a node is killed', async (t) => {
       const port = await freePort()
       const settings = [
         '--server.address=127.0.0.1',

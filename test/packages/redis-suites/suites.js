@@ -1,4 +1,7 @@
-/** The tests of other projects, against a proxy. One may fail only for a reason that docs/reference/redis-proxy.md gives. */
+/**
+ * Runs the test suites of other projects against the Redis proxy. A test may fail only for a reason that
+ * docs/reference/redis-proxy.md documents.
+ */
 
 import assert from 'node:assert/strict'
 import { execFileSync, spawnSync } from 'node:child_process'
@@ -23,7 +26,7 @@ const TOOLS = [
 const PYTHON = resolve('venv/bin/python')
 
 const REFUSAL = /the ringcache proxy (has no|does not)|must be in one partition/
-/** Tests whose failure does not show the proxy's reason. */
+/** Tests that are expected to fail without quoting a refusal from the proxy, mapped to the reason for their failure. */
 const DIFFERENCES = {
   test_expiretime: 'an expiry is at most 100 years away',
   test_pexpiretime: 'an expiry is at most 100 years away',
@@ -69,11 +72,11 @@ function pytest(folder, selected, args, passedMin) {
   assert.ok(passed >= passedMin, output.slice(-3000))
 }
 
-test('Keyv', () => {
+test("Keyv's test suite passes against the proxy", () => {
   assert.match(run('node_modules/.bin/vitest', ['run']), /Tests +42 passed \(42\)/)
 })
 
-test('Django', () => {
+test("Django's Redis cache tests pass against the proxy", () => {
   const output = run(
     PYTHON,
     'tests/runtests.py cache.tests.RedisCacheTests --settings proxy_settings --parallel 1'.split(' '),
@@ -83,15 +86,15 @@ test('Django', () => {
   assert.equal(ran - skipped, 59, output)
 })
 
-test('django-redis', () => {
+test('the tests of django-redis pass against the proxy, apart from documented differences', () => {
   const settings = `${djangoRedis}/tests/settings/sqlite.py`
   writeFileSync(settings, readFileSync(settings, 'utf8').replaceAll('redis://127.0.0.1:6379', cluster.url))
   const files = ['backend', 'session', 'cache_options'].map((name) => `tests/test_${name}.py`)
-  // The other settings are variants, such as sqlite_sharding.
+  // Run only the tests with the base `sqlite` settings, and skip variants such as `sqlite_sharding`.
   pytest(djangoRedis, '^(?!.*sqlite_)', files, 108)
 })
 
-test('redis-py', () => {
+test('the selected tests of redis-py pass against the proxy, apart from documented differences', () => {
   run(PYTHON, ['-c', `import redis; redis.from_url('${cluster.url}').flushall()`])
   const files = ['commands', 'pipeline', 'encoding', 'pubsub', 'lock', 'scripting'].map(
     (name) => `tests/test_${name}.py`,

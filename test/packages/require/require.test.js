@@ -22,7 +22,7 @@ test('the other entry points load', () => {
 })
 
 for (const entry of ['lib/index.js', 'commonjs/index.js']) {
-  test(`a stack trace from ${entry} leads to readable lines`, async () => {
+  test(`a stack trace from ${entry} has readable function names and points to unminified lines`, async () => {
     const library = require(join(require.resolve('ringcache/package.json'), '../dist', entry))
     const error = await library.connect({ nodes: [] }).catch((failure) => failure)
     const frames = [...error.stack.matchAll(/at (?:async )?(\S+) \(.*ringcache.dist.*:\d+:(\d+)\)/g)]

@@ -1,4 +1,7 @@
-/** Uses what differs between runtimes: TLS, HTTP/2, native modules, ciphers and asynchronous context. */
+/**
+ * An application that exercises the features in which JavaScript runtimes differ: TLS, HTTP/2, native modules, ciphers
+ * and asynchronous context.
+ */
 
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -13,7 +16,8 @@ const tls = { ca: 'certs/ca.crt', cert: 'certs/shop.crt', key: 'certs/shop.key' 
 const options = { nodes, tls, connectTimeout: '120s', timeout: '30s' }
 const cache = await connect(options)
 
-// A server of another name or authority is refused, and so is a client without a certificate.
+// Connecting must fail if the server's certificate has the wrong name or authority, or if the client has no
+// certificate.
 await assert.rejects(connect({ ...options, nodes: [misnamed] }), /is not for .*elsewhere\.invalid/)
 await assert.rejects(connect({ ...options, tls: { ...tls, ca: 'stranger/certs/ca.crt' } }), /authority/)
 await assert.rejects(connect({ ...options, tls: { ca: tls.ca } }), { code: 'UNAUTHENTICATED' })

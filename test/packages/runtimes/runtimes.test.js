@@ -1,4 +1,4 @@
-/** The client on Bun and Deno, against three nodes on Node.js that require TLS with a client certificate. */
+/** Tests the client on Bun and Deno, against three nodes on Node.js that require TLS with a client certificate. */
 
 import assert from 'node:assert/strict'
 import { execFile, execFileSync, spawn } from 'node:child_process'
@@ -11,7 +11,7 @@ import { promisify } from 'node:util'
 
 const COMMAND = path.resolve('node_modules/.bin/ringcache')
 const ADDRESSES = ['127.0.0.1:21881', '127.0.0.1:21882', '127.0.0.1:21883']
-/** The permissions are those of docs/reference/packaging.md. */
+/** The Deno permissions that docs/reference/packaging.md recommends. */
 const DENO_FLAGS = ['--allow-net=127.0.0.1', '--allow-env', '--allow-read', '--allow-ffi']
 const RUNTIMES = {
   bun: [programOf('@oven', 'bin/bun'), '--no-install'],
@@ -38,7 +38,10 @@ before(() => {
   execFileSync(COMMAND, ['cert', 'issue', 'elsewhere', '--host', 'elsewhere.invalid'])
 })
 
-/** npm installs the package of this platform. The install scripts, which would link it, do not run. */
+/**
+ * Returns the path of a runtime's binary inside the platform-specific package that npm has installed. The install
+ * scripts that would link the binary are not run.
+ */
 function programOf(scope, file) {
   const folder = path.resolve('node_modules', scope)
   return path.join(folder, readdirSync(folder)[0], file)
@@ -62,7 +65,8 @@ for (const [runtime, [program, ...flags]] of Object.entries(RUNTIMES)) {
     await once(misnamed, 'listening')
     const args = [...flags, 'application.js', `127.0.0.1:${misnamed.address().port}`, ...ADDRESSES]
     const running = promisify(execFile)(program, args, { env })
-    // The application asks for the death of a node, and goes on at the end of its input.
+    // Kill a node when the application prints its request for that, and then close the application's input so that it
+    // continues.
     running.child.stdout.once('data', () => end(nodes[1]).then(() => running.child.stdin.end()))
     const { stdout, stderr } = await running
     assert.equal(stderr, '')

@@ -1,4 +1,4 @@
-/** What an installation of ringcache adds to an application. */
+/** Tests how much disk space and how many packages an installation of ringcache adds to an application. */
 
 import assert from 'node:assert/strict'
 import { lstatSync, readdirSync, readFileSync } from 'node:fs'
@@ -7,12 +7,15 @@ import { test } from 'node:test'
 
 const MEGABYTES_MAX = 60
 const PACKAGES_MAX = 80
-/** File systems allocate whole blocks. */
+/** The size to which each file is rounded up, because file systems allocate whole blocks. */
 const BLOCK_BYTES = 4096
 
 const { packages } = JSON.parse(readFileSync('node_modules/.package-lock.json', 'utf8'))
 
-/** The folder in which `from` finds the package `name`, or undefined if it is not installed. */
+/**
+ * Returns the folder to which the package `name` resolves from the folder `from`, or undefined if the package is not
+ * installed.
+ */
 function placeOf(name, from) {
   for (let folder = from; ; folder = folder.slice(0, folder.lastIndexOf('/node_modules/'))) {
     const place = `${folder}/node_modules/${name}`
@@ -34,7 +37,7 @@ function installed() {
   return [...places]
 }
 
-/** Bytes on disk, without nested packages, which count by themselves. */
+/** Returns the disk usage of a folder in bytes. Nested packages are excluded, because they are counted separately. */
 function bytesOf(folder) {
   let bytes = BLOCK_BYTES
   for (const entry of readdirSync(folder, { withFileTypes: true })) {

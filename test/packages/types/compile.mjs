@@ -1,4 +1,7 @@
-/** Compiles the sources with each way in which TypeScript finds the types of a package, and checks the declarations of ringcache, too. */
+/**
+ * Compiles the sample sources with each of TypeScript's module resolution modes, and also type-checks ringcache's
+ * declaration files.
+ */
 
 import { spawnSync } from 'node:child_process'
 
@@ -16,7 +19,7 @@ for (const [compiler, ...settings] of SETTINGS) {
     [
       `node_modules/${compiler}/bin/tsc`,
       ...['--noEmit', '--strict', '--target', 'es2022', '--skipLibCheck', 'false', ...settings],
-      // An ECMAScript module and a CommonJS module: their types are in different files.
+      // Compile both an ECMAScript module and a CommonJS module, because they resolve to different declaration files.
       ...['module.mts', 'commonjs.cts', 'plain.ts'],
     ],
     { encoding: 'utf8' },

@@ -10,7 +10,7 @@ interface User {
 
 export async function nameOf(cache: Cache<User>, key: string): Promise<string | undefined> {
   const user = await cache.get(key)
-  // @ts-expect-error a user has no such member, so the type is not `any`
+  // @ts-expect-error `User` has no `nickname`, so this error proves that the type is not `any`
   user?.nickname
   return user?.name
 }
@@ -18,7 +18,7 @@ export async function nameOf(cache: Cache<User>, key: string): Promise<string | 
 export async function start(): Promise<void> {
   await using cache = await connect<User>({ embedded: true })
   await cache.set('user:1', { name: 'Ada' }, { ttl: '10m' })
-  // @ts-expect-error a user is not a number
+  // @ts-expect-error the value must be a `User`, not a number
   await cache.set('user:2', 2)
   const users: Cache<User> = cache.region<User>('users')
   await nameOf(users, 'user:1')
@@ -26,16 +26,17 @@ export async function start(): Promise<void> {
 
 export const codeOf = (error: unknown): string | undefined =>
   error instanceof CacheError ? error.code : undefined
-// The Kafka client is not installed, so the declarations must not name it.
+// This checks that ringcache's type declarations do not refer to the Kafka client, which is not installed here.
 export const bus: Bus = kafka({ brokers: ['kafka:9092'], topic: 'ringcache' })
 export const nodeOf: typeof CacheNode.start = CacheNode.start
 export const clusterOf: typeof createTestCluster = createTestCluster
 
-// The declarations of the ECMAScript module only export those of the CommonJS module. Merging has to reach through them.
+// This checks that declaration merging works, although the ECMAScript declarations merely re-export the CommonJS
+// declarations.
 declare module 'ringcache' {
   interface KeyPatterns {
     invoice: [year: number]
   }
 }
-// @ts-expect-error the year is a number
+// @ts-expect-error the year of an invoice key must be a number
 export const keyOf = (cache: Cache): string => cache.generateKey('invoice', 'last')

@@ -1,4 +1,7 @@
-/** Follows the README of the example: copies the strategy, and compiles it and the configuration against Vendure's types. */
+/**
+ * Follows the README of the example: copies the strategy, and compiles it and the configuration against Vendure's
+ * types.
+ */
 
 import { execFileSync } from 'node:child_process'
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs'

@@ -1,4 +1,7 @@
-/** One Vendure server: `server.cjs DATABASE_URL create|use`. Without CACHE_NODES it has Vendure's default cache. */
+/**
+ * Runs one Vendure server. Usage: `server.cjs DATABASE_URL create|use`. If CACHE_NODES is not set, the server uses
+ * Vendure's default cache.
+ */
 
 process.env.VENDURE_DISABLE_TELEMETRY = 'true'
 
@@ -8,7 +11,7 @@ process.on('disconnect', () => process.exit())
 
 void bootstrap({
   apiOptions: { hostname: '127.0.0.1', port: 0 },
-  // No test may pass because a cached session has aged.
+  // Cache sessions for a day, so that no test passes merely because a cached session has expired.
   authOptions: { tokenMethod: 'bearer', sessionCacheTTL: '1d' },
   dbConnectionOptions: { type: 'postgres', url: process.argv[2], synchronize: process.argv[3] === 'create' },
   paymentOptions: { paymentMethodHandlers: [] },

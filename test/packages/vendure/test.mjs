@@ -1,8 +1,9 @@
 /**
- * examples/vendure in two Vendure servers on one PostgreSQL and one cluster of three nodes.
+ * Tests examples/vendure with two Vendure servers that share one PostgreSQL database and a cluster of three nodes.
  *
- * Each scenario acts in the first server and returns a function that tells whether that shows in the second. The database
- * alone must never make it true, which the same scenarios prove on two servers with Vendure's default cache.
+ * Each scenario makes a change through the first server, and returns a function that checks whether the second server
+ * sees the change. The shared database alone must never make that check pass. To prove this, the same scenarios also
+ * run on two servers with Vendure's default cache.
  */
 
 import assert from 'node:assert/strict'
@@ -44,7 +45,10 @@ const keyOf = (token) => `vendure-session-cache:${token}`
 const permit = (permissions) =>
   first.mutate(owner, `updateRole(input: { id: ${role.id}, permissions: [${permissions}] }) { id }`)
 
-/** Whether the second server accepts the session while the database says that it is over. */
+/**
+ * Returns whether the second server has the session in its cache, by checking that it accepts the session while the
+ * database marks it as invalidated.
+ */
 async function secondHasCached(token) {
   const hide = (hidden) =>
     database.query('UPDATE session SET invalidated = $1 WHERE token = $2', [hidden, token])
@@ -61,11 +65,16 @@ async function cachedSession() {
   return token
 }
 
-/** Vendure asks its database when the cache is slow, so a right answer alone does not show that the entry is gone. */
+/**
+ * Returns whether the session's cache entry is gone and the second server refuses the request. The refusal alone is no
+ * proof, because Vendure falls back to its database when the cache is slow.
+ */
 const isRefused = async (token, what) =>
   !(await cache.has(keyOf(token))) && !(await second.mayList(token, what))
 
-/** `disturb` is called with the token of the session, just before the step that has to show. */
+/**
+ * Each scenario calls `disturb` with the session's token just before the step whose effect the second server must see.
+ */
 const SCENARIOS = {
   async 'a login'(disturb) {
     const token = await first.logIn(...CLERK)
@@ -78,7 +87,7 @@ const SCENARIOS = {
     await first.mutate(token, 'logout { success }')
     return () => isRefused(token, 'products')
   },
-  // Vendure invalidates the tag of all sessions.
+  // When a role changes, Vendure invalidates the tag that all cached sessions carry.
   async 'a permission that a role has lost'(disturb) {
     await permit('ReadCatalog, ReadCustomer')
     const token = await cachedSession()
@@ -89,7 +98,7 @@ const SCENARIOS = {
   },
 }
 
-/** Returns the node that is the primary of the session, once the cluster can lose it. */
+/** Waits until the cluster can safely lose a node, and returns the node that is the primary of the session's entry. */
 async function primaryOf(token) {
   await admin.checkSafe({ wait: true })
   let entry
@@ -101,7 +110,7 @@ async function primaryOf(token) {
   return cluster.nodes.find(({ id }) => id === entry.nodeId)
 }
 
-/** The first call also fills the database. */
+/** Starts both Vendure servers. The first call also creates the tables, the role and the test user. */
 async function startServers(nodes) {
   const isEmpty = role === undefined
   first = await startVendure({ database: postgres.url, nodes, createsTables: isEmpty })
@@ -121,14 +130,14 @@ describe("with Vendure's default cache", () => {
   after(stopServers)
 
   for (const [name, scenario] of Object.entries(SCENARIOS)) {
-    test(`${name} does not show in the other server`, async () => {
+    test(`${name} is not visible to the other server`, async () => {
       const shows = await scenario(() => {})
       assert.equal(await shows(), false)
     })
   }
 })
 
-describe('the strategy', () => {
+describe('RingcacheStrategy', () => {
   let strategy
   before(() => {
     strategy = new RingcacheStrategy({ nodes: cluster.addresses, region: 'vendure', ...PATIENT })
@@ -149,7 +158,7 @@ describe('the strategy', () => {
     assert.equal(await strategy.get('early'), 1)
   })
 
-  test('takes long keys, and times to live in milliseconds, where 0 is none', async () => {
+  test('accepts long keys and times to live in milliseconds, where 0 means no expiry', async () => {
     await store('k'.repeat(2000), 1)
     await store('day', 1, { ttl: 86_400_000 })
     assert.equal(Math.round((await cache.ttl('day')) / 3_600_000), 24)
@@ -172,14 +181,14 @@ describe('the strategy', () => {
     await Promise.all([call(), resumed])
   }
 
-  test('leaves neither the old value nor the new one if a removal follows a write that is late', async () => {
+  test('leaves no value behind if a delete follows a delayed write', async () => {
     await store('late', 'old')
     const large = randomBytes(1_100_000).toString('hex')
     await duringPause(() => Promise.all([strategy.set('late', large), strategy.delete('late')]))
     assert.equal(await strategy.get('late'), undefined)
   })
 
-  test('lets removals wait longer than the timeout of its options', async (t) => {
+  test('lets removals wait longer than the configured timeout', async (t) => {
     const hasty = new RingcacheStrategy({ nodes: cluster.addresses, region: 'vendure', timeout: 100 })
     t.after(() => hasty.destroy())
     await store('by key', 1)
@@ -194,11 +203,11 @@ describe('with ringcache', () => {
   after(stopServers)
 
   for (const [name, scenario] of Object.entries(SCENARIOS)) {
-    test(`${name} shows in the other server`, async () => {
+    test(`${name} is visible to the other server`, async () => {
       await until(await scenario(() => {}))
     })
 
-    test(`${name} shows in the other server while the primary of the session is killed`, async (t) => {
+    test(`${name} is visible to the other server even if the session's primary is killed`, async (t) => {
       const shows = await scenario(async (token) => {
         const { id, child } = await primaryOf(token)
         child.kill('SIGKILL')
@@ -208,7 +217,7 @@ describe('with ringcache', () => {
     })
   }
 
-  test('a server starts, and logs in and out, while the whole cluster is down', async () => {
+  test('a server starts and handles a login and a logout while the whole cluster is down', async () => {
     await second.stop()
     await Promise.all(cluster.nodes.map(({ id }) => cluster.kill(id)))
     second = await startVendure({ database: postgres.url, nodes: cluster.addresses })

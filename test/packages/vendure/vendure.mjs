@@ -1,4 +1,4 @@
-/** A Vendure server as a process, and the calls of its Admin API that the test needs. */
+/** Runs a Vendure server as a child process, and wraps the calls of its Admin API that the test needs. */
 
 import assert from 'node:assert/strict'
 import { fork } from 'node:child_process'

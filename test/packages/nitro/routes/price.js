@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
 import { defineCachedEventHandler } from 'nitropack/runtime'
 
-// The plugin of the guide mounts `late`.
+// This route is cached in the storage mount `late`, which the guide's plugin creates.
 export default defineCachedEventHandler(() => randomUUID(), { base: 'late', maxAge: 600, swr: false })

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { defineEventHandler } from 'h3'
 
-// Cached by a route rule. Long enough to be compressed, which needs the native module in the build.
+// A route rule caches this response. The response is long enough to be compressed, which checks that the build includes
+// the native module.
 export default defineEventHandler(() => randomUUID().repeat(100))
