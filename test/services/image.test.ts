@@ -1,4 +1,7 @@
-/** The image in real containers: Podman builds the Dockerfile, and runs its example, the proxy and compose.yaml. */
+/**
+ * Tests the image in real containers. Podman builds the Dockerfile, and then runs the Dockerfile's example, the proxy
+ * and compose.yaml.
+ */
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -35,7 +38,7 @@ describe.skipIf(!hasPodman)('the image', () => {
   const command = (name: string, line: string) =>
     podman.call('exec', name, 'ringcache', ...line.split(' '), ...PATIENT_COMMAND)
 
-  /** Runs the command in the head of the Dockerfile. */
+  /** Runs the `docker run` example from the Dockerfile's header comment, and waits until the container is healthy. */
   async function startExample(...flags: readonly string[]): Promise<void> {
     const [, example = ''] = /docker run (.*)/.exec(textOf('Dockerfile').replaceAll('\\\n#', '')) ?? []
     await podman.run('--detach', '--name=one', ...flags, ...example.split(/ +/))
@@ -54,7 +57,10 @@ describe.skipIf(!hasPodman)('the image', () => {
     await command(COMPOSED[0], 'cluster safe --wait')
   }
 
-  /** The client reaches the nodes through their published ports. */
+  /**
+   * Runs a task of the test client in a container, and returns its result. The client reaches the nodes through their
+   * published ports.
+   */
   async function client<Result = number>(task: string, nodes: readonly string[]): Promise<Result> {
     const program = '--volume=./test/support/image/client.mjs:/app/client.mjs:ro'
     const flags = ['--rm', `--name=${task}`, '--network=host', '--entrypoint=node', program]
@@ -63,7 +69,7 @@ describe.skipIf(!hasPodman)('the image', () => {
   }
 
   describe('with one node', () => {
-    it('keeps its entries for a new container, which is read-only and has no capabilities', async () => {
+    it('keeps its entries when it restarts in a new, read-only container without capabilities', async () => {
       await startExample()
       const written = await client('write', ONE)
       await stopExample()
@@ -71,7 +77,7 @@ describe.skipIf(!hasPodman)('the image', () => {
       expect(await client('read', ONE)).toBe(written)
     })
 
-    it('shows its status by exec', async () => {
+    it('answers `ringcache status` through `podman exec`', async () => {
       await startExample()
       expect(await command('one', 'status')).toContain('1 of 1 up')
     })
@@ -85,7 +91,7 @@ describe.skipIf(!hasPodman)('the image', () => {
       await startExample(...memoryFlags('512m'))
       expect(await podman.call('logs', 'one')).toContain('the node takes 384mb')
       expect(await command('one', 'metrics show')).toMatch(new RegExp(`memory_limit_bytes.* ${384 * MIB}\n`))
-      // The check fails, because one node has no second copy.
+      // Catch the error, because `cluster check` always fails on a single node, whose data has no second copy.
       const findings = await command('one', 'cluster check').catch(String)
       expect(findings).toContain('have one copy')
       expect(findings).not.toContain('was edited')
@@ -93,7 +99,7 @@ describe.skipIf(!hasPodman)('the image', () => {
 
     it('fills a container of 512 MB, and survives a backup, an orderly stop and a warm start', async () => {
       await startExample(...memoryFlags('512m'))
-      // The health check needs its memory beside the node's, as often as Docker runs it.
+      // Run the health check as often as Docker would, because it needs memory in the same container as the node.
       const checks = setInterval(() => checkHealth('one').catch(() => {}), 5000)
       try {
         expect(await client('fill', ONE)).toBeGreaterThan(128 * MIB)
@@ -110,7 +116,7 @@ describe.skipIf(!hasPodman)('the image', () => {
     })
   })
 
-  it('divides its memory among the nodes of `ringcache up`', async () => {
+  it("divides the container's memory among the nodes that `ringcache up` starts", async () => {
     const nodes = [1, 2, 3].map((n) => ({ id: `node${n}`, address: `127.0.0.1:740${n}` }))
     const script = `echo '${JSON.stringify({ nodes })}' >cluster.yaml && ringcache up --detach && cat .ringcache/*.log`
     const flags = [...memoryFlags('1g'), '--workdir=/app/data', '--entrypoint=sh']
@@ -140,7 +146,7 @@ describe.skipIf(!hasPodman)('the image', () => {
       await checkHealth('proxy')
     })
 
-    it('is unhealthy if a node beside the proxy does not serve', async () => {
+    it('is unhealthy if a node in the same container as the proxy does not serve', async () => {
       const script = 'ringcache start -c /etc/ringcache/cluster.yaml -n node1 & ringcache proxy --embedded'
       const flags = ['--hostname=node1', '--network=none', '--volume=./docker:/etc/ringcache:ro']
       await podman.run('--detach', '--name=both', ...flags, '--entrypoint=sh', IMAGE, '-c', script)
@@ -150,7 +156,7 @@ describe.skipIf(!hasPodman)('the image', () => {
   })
 
   describe('with compose.yaml', () => {
-    it('loses and doubles no write while a killed node returns in a new container', async () => {
+    it('neither loses nor duplicates a write while a killed node restarts in a new container', async () => {
       await composeUp()
       const written = await client('write', THREE)
       const counted = client<{ acknowledged: number; failed: number; sum: number }>('count', THREE)
@@ -167,7 +173,7 @@ describe.skipIf(!hasPodman)('the image', () => {
       expect(await command(COMPOSED[0], 'status')).toContain('3 of 3 up')
     })
 
-    it('restores the folder backup of the guide into new nodes', async () => {
+    it('restores a folder backup into new nodes, as the guide describes', async () => {
       await composeUp()
       const written = await client('write', THREE)
       await command(COMPOSED[0], 'backup create before-upgrade --to ./backups')

@@ -1,4 +1,4 @@
-/** `ringcache/kafka` with a real broker: first by itself, then between two clusters. */
+/** Tests `ringcache/kafka` with a real broker, first in isolation and then as the link between two clusters. */
 
 import { once } from 'node:events'
 import { createServer, type Socket } from 'node:net'
@@ -33,13 +33,16 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
   afterEach(() => Promise.all(closers.splice(0).map((close) => close())))
   afterAll(() => broker?.stop())
 
-  /** The bus of one of three sites, with what it has received and reported. */
+  /**
+   * Opens the bus for one of three sites. The returned object records the messages that the site receives and the
+   * errors that it reports.
+   */
   async function open(site: string, topic: string, more: Partial<KafkaOptions> = {}) {
     const stop = new AbortController()
     const end = {
       received: [] as string[],
       errors: [] as unknown[],
-      /** Imports end when this does. */
+      /** The promise that `receive` returns. A test replaces it to delay or fail the import of a message. */
       importing: Promise.resolve(),
       send: (text: string) => connection.send(Buffer.from(text, 'latin1'), undefined),
       async close() {
@@ -88,7 +91,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     },
   )
 
-  it('a successor gets what was not imported, and not what was', async () => {
+  it('a restarted reader receives only the messages that its predecessor had not imported', async () => {
     const topic = await broker.createTopic('successor')
     const [eu, us] = await Promise.all([open('eu', topic), open('us', topic)])
     await eu.send('imported')
@@ -106,7 +109,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expect.poll(() => successor.received).toEqual(['not imported'])
   })
 
-  it('messages stay in order when partitions are added, for a reader that runs and one that was away', async () => {
+  it('messages stay in order when partitions are added, for both a running and a restarted reader', async () => {
     const topic = await broker.createTopic('growing')
     const [us, asia] = await Promise.all([open('us', topic), open('asia', topic)])
     const sent: string[] = []
@@ -114,7 +117,8 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     for (const count of [1, 2, 3, 4, 5, 6]) {
       const topics = [{ name: topic, count, assignments: null }]
       if (count > 1) await broker.administer((admin) => admin.createPartitions({ topics }))
-      // A new writer learns the count at once, and the reader seconds later.
+      // Open a new writer, which learns the new partition count at once, whereas the running reader learns it seconds
+      // later.
       const eu = await open('eu', topic)
       for (const text of [`${count}a`, `${count}b`]) {
         sent.push(text)
@@ -127,7 +131,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
       await until(() => asia.received.length === 2)
       await us.close()
     }
-    // The writer has returned to a partition that it had left.
+    // Check that the test covered the case in which the writer returns to a partition that it had used before.
     expect(places.filter((place, i) => place !== places[i - 1]).length).toBeGreaterThan(new Set(places).size)
     const successor = await open('us', topic)
     await expect.poll(() => [...new Set(successor.received)]).toEqual(sent.slice(2))
@@ -137,7 +141,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
   it.each([
     ['closes its connections', (socket: Socket) => socket.once('data', () => socket.end())],
     ['never answers', (socket: Socket) => socket.resume()],
-  ])('a broker of the list that %s is passed over', async (how, serve) => {
+  ])('a listed broker that %s is skipped', async (how, serve) => {
     const down = createServer((socket) => serve(socket.on('error', () => {})))
     await once(down.listen(PORT + 4, '127.0.0.1'), 'listening')
     onTestFinished(() => void down.close())
@@ -148,7 +152,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expect.poll(() => us.received).toEqual(['arrives'])
   })
 
-  it('the heartbeats of an idle site reach a successor, also after the topic was emptied', async () => {
+  it('the last heartbeat of an idle site reaches a restarted reader, even after the topic was emptied', async () => {
     const topic = await broker.createTopic('idle')
     const [eu, us] = await Promise.all([open('eu', topic), open('us', topic)])
     const at = (timeMs: number): string => Buffer.from(heartbeat(timeMs)).toString('latin1')
@@ -166,7 +170,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expect.poll(() => late.received).toEqual([at(6)])
   })
 
-  it('a reader that retention has overtaken says so, and goes on at the oldest message', async () => {
+  it('a reader whose unread messages were deleted reports DATA_LOSS, and resumes at the oldest message left', async () => {
     const topic = await broker.createTopic('retention')
     const [eu, us] = await Promise.all([open('eu', topic), open('us', topic)])
     await eu.send('read')
@@ -179,7 +183,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     expect(late.errors).toContainEqual(failure('DATA_LOSS', 'messages of the site eu were deleted'))
   })
 
-  it('a missing topic is named, and is used once it exists, also after it was deleted', async () => {
+  it('a missing or deleted topic is reported by name, and is used as soon as it exists', async () => {
     const [eu, us] = await Promise.all([open('eu', 'late'), open('us', 'late')])
     const missing = failure(
       'CONFIGURATION',
@@ -206,7 +210,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expect.poll(() => us.received).toEqual(['secret'])
   })
 
-  it('says what to do about a wrong password, an unknown authority, a small limit and an absent broker', async () => {
+  it('errors give advice for a wrong password, an unknown CA, a low message size limit and an absent broker', async () => {
     const topic = await broker.createTopic('small', { messageBytesMax: 1_000 })
     const send = async (more: Partial<KafkaOptions>): Promise<void> =>
       (await open('eu', topic, more)).send('x'.repeat(2_000))
@@ -224,7 +228,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     )
   })
 
-  it('two sites lose no value to a cut, a killed synchronizer or a killed broker, and keep no old one', async () => {
+  it('two sites neither lose values nor keep stale values after a cut, a killed synchronizer or a killed broker', async () => {
     const topic = await broker.createTopic('faults', { partitions: 3 })
     await using sites = await TwoSites.start({
       ...SMALL_SITES,
@@ -247,7 +251,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expectValuesToTravel(sites)
   })
 
-  it('a delete that is lost to retention or with the topic is a gap, although no write follows', async () => {
+  it('a delete that is lost to retention or with its topic is detected as a gap, even if no write follows', async () => {
     const topic = await broker.createTopic('gaps')
     await using sites = await TwoSites.start({
       ...SMALL_SITES,
@@ -268,7 +272,8 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
       const { gaps } = await sites.counts()
       await sites.killSynchronizer('us')
       await sites.eu.cache.delete('session')
-      // This resolves when the broker has the copy, and so the delete before it.
+      // Wait until the broker has the delete. `sendAgain` resolves once the broker has the marker, which is sent after
+      // the delete.
       await sites.eu.cache.set('marker', 1)
       await sites.synchronizer('eu').call('sendAgain', 'marker')
       await lose()

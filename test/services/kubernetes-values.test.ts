@@ -1,4 +1,4 @@
-/** What the Helm chart renders from the values that people write. Needs only Helm. */
+/** Tests the manifests that the Helm chart renders from typical user values. These tests need only Helm. */
 
 import { execFileSync } from 'node:child_process'
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -10,13 +10,13 @@ import { type ApiObject, HELM } from '../support/kubernetes/api-server.ts'
 
 const CHART = resolve(import.meta.dirname, '../../deploy/helm')
 
-describe.skipIf(!existsSync(HELM))('the values of the Helm chart', () => {
+describe.skipIf(!existsSync(HELM))('the Helm chart', () => {
   let home: string | undefined
   const folder = (): string => (home ??= mkdtempSync(join(tmpdir(), 'ringcache-values-')))
   afterAll(() => rmSync(folder(), { recursive: true }))
 
   function helm(input: string, ...args: string[]): string {
-    // With these Secrets, no keys are generated.
+    // Name existing Secrets, so that the chart does not generate keys.
     const values = ['-f', '-', '--set', 'image.repository=image,secrets.tls=tls,secrets.auth=auth']
     const env = { HOME: folder() }
     return execFileSync(HELM, [...args, ...values], { input, env, encoding: 'utf8', stdio: 'pipe' })
@@ -42,7 +42,7 @@ describe.skipIf(!existsSync(HELM))('the values of the Helm chart', () => {
     ['resources: { limits: { memory: 1G }, requests: { memory: 512Mi } }', '825mb', '512Mi', '1G'],
     ['resources: { requests: { memory: 2Gi } }', '1024mb', '2Gi', '2Gi'],
     ['{ memoryMiB: 512, resources: { limits: { memory: 1073741824 } } }', '512mb', 2 ** 30, 2 ** 30],
-  ])('%s gives a node %s, in a container of %s to %s', (values, limit, requested, most) => {
+  ])('turns %s into a node memory limit of %s, a container request of %s and a container limit of %s', (values, limit, requested, most) => {
     const { config, node } = render(values)
     expect(config.memory.limit).toBe(limit)
     expect(node.resources).toEqual({ requests: { cpu: '500m', memory: requested }, limits: { memory: most } })
@@ -54,11 +54,11 @@ describe.skipIf(!existsSync(HELM))('the values of the Helm chart', () => {
     ['{ cpu: 2, resources: { limits: { cpu: 1500m } } }', '1500m'],
     ['{ cpu: 500m, resources: { limits: { cpu: 2 } } }', '500m'],
     ['{ cpu: 2, resources: { requests: { cpu: 100m } } }', '100m'],
-  ])('%s requests %s', (values, cpu) => {
+  ])('turns %s into a CPU request of %s', (values, cpu) => {
     expect(render(values).node.resources.requests.cpu).toBe(cpu)
   })
 
-  it.each(['20261228', '1.2', 'v1'])('takes the tag %s', (tag) => {
+  it.each(['20261228', '1.2', 'v1'])('accepts the image tag %s', (tag) => {
     expect(render(`image: { tag: ${tag} }`).node.image).toBe(`image:${tag}`)
   })
 
@@ -89,20 +89,20 @@ describe.skipIf(!existsSync(HELM))('the values of the Helm chart', () => {
     expect(warningsOf(values)).toEqual([expect.stringMatching(warning)])
   })
 
-  it('takes a replicaCount that adds nodes', () => {
+  it('accepts a replicaCount above the default number of nodes', () => {
     const { find, config } = render('replicaCount: 5')
     expect([find('StatefulSet').spec.replicas, config.nodes.length]).toEqual([5, 5])
     expect(warningsOf('replicaCount: 5')).toEqual([])
   })
 
-  it('warns of none of its own values', () => {
+  it('does not warn about any value that its own values.yaml defines', () => {
     const { properties } = JSON.parse(readFileSync(join(CHART, 'values.schema.json'), 'utf8'))
     const names = Object.keys(parse(readFileSync(join(CHART, 'values.yaml'), 'utf8')))
     expect(Object.keys(properties).sort()).toEqual(names.sort())
     expect(warningsOf('resources: { requests: { cpu: 1 }, limits: { cpu: 1 } }')).toEqual([])
   })
 
-  it('takes security contexts, an account, labels and volumes', () => {
+  it('applies custom security contexts, a service account, labels and volumes', () => {
     const { find, metadata, pod, node, job } = render(`
       podSecurityContext: { runAsUser: 1000680000, fsGroup: null }
       securityContext: { readOnlyRootFilesystem: false }
@@ -127,7 +127,7 @@ describe.skipIf(!existsSync(HELM))('the values of the Helm chart', () => {
     expect([pod.volumes.at(-1).name, node.volumeMounts.at(-1).mountPath]).toEqual(['backups', '/backups'])
   })
 
-  it('lets a mesh give the job a native sidecar, unless that is switched off', () => {
+  it('lets a service mesh inject a native sidecar into the job, unless jobSidecar is false', () => {
     const values = 'podAnnotations: { linkerd.io/inject: enabled, other.example/inject: enabled }'
     const { labels, annotations } = render(values).job.metadata
     expect(Object.keys(labels)).not.toContain('sidecar.istio.io/inject')
@@ -142,13 +142,13 @@ describe.skipIf(!existsSync(HELM))('the values of the Helm chart', () => {
     })
   })
 
-  it('lets an existing account read the zones', () => {
+  it('grants an existing service account the permission to read zones', () => {
     const { find, pod } = render('{ zones: { enabled: true }, serviceAccount: { name: mine } }')
     expect(find('ServiceAccount')).toBeUndefined()
     expect([pod.serviceAccountName, find('RoleBinding').subjects[0].name]).toEqual(['mine', 'mine'])
   })
 
-  it('renders the same pods from the defaults of the first chart, as --reuse-values does', () => {
+  it("renders the same pods from the first chart version's defaults, which --reuse-values would supply", () => {
     const chart = join(folder(), 'chart')
     cpSync(CHART, chart, { recursive: true })
     const values = parse(readFileSync(join(CHART, 'values.yaml'), 'utf8'))

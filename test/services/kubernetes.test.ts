@@ -1,4 +1,7 @@
-/** The Helm chart, installed into a real kube-apiserver. What that then holds runs as processes: no pod is run. */
+/**
+ * Installs the Helm chart into a real kube-apiserver. No real pods run. Instead, the workloads that the API server
+ * holds are run as local processes.
+ */
 
 import { execFile } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -16,11 +19,13 @@ const CHART = join(ROOT, 'deploy/helm')
 const PORTS = { grpc: 22_450, http: 22_451 }
 const SET = 'ringcache'
 
-/** The pods share one machine, so each listens on its own address. */
+/**
+ * The chart values for these tests. All simulated pods share one machine, so each pod listens on its own IP address.
+ */
 const VALUES = {
   image: { repository: 'registry.test/ringcache' },
   ports: PORTS,
-  // biome-ignore lint/suspicious/noTemplateCurlyInString: a variable of cluster.yaml
+  // biome-ignore lint/suspicious/noTemplateCurlyInString: this is a variable reference for cluster.yaml
   listenHost: '${POD_IP}',
   env: [{ name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } }],
   config: { replication: { partitions: 64 } },
@@ -43,12 +48,12 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     rmSync(folder, { recursive: true, force: true })
   })
 
-  /** A namespace that admits only pods of the restricted security standard. */
+  /** Creates a namespace that admits only pods which meet the "restricted" Pod Security Standard. */
   async function siteIn(namespace: string): Promise<Site> {
     const labels = { 'pod-security.kubernetes.io/enforce': 'restricted' }
     await api.call('/api/v1/namespaces', { metadata: { name: namespace, labels } })
     const path = `/api/v1/namespaces/${namespace}`
-    // What the controllers of a cluster would add.
+    // Create the service account and the CA ConfigMap that the controllers of a real cluster would add.
     await api.call(`${path}/serviceaccounts`, { metadata: { name: 'default' } })
     await api.call(`${path}/configmaps`, {
       metadata: { name: 'kube-root-ca.crt' },
@@ -66,7 +71,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     return api.helm(...upgrade(...settings), '-n', namespace, '--no-hooks')
   }
 
-  /** Runs Helm, and the job that it waits for. */
+  /** Runs a Helm command together with the hook job that Helm waits for. */
   async function withJob(site: Site, args: string[]): Promise<{ isDone: boolean; printed: string }> {
     const [[helm], printed] = await Promise.all([
       Promise.allSettled([api.helm(...args, '-n', site.namespace)]),
@@ -100,7 +105,8 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
       'needs one of the roles admin',
     )
 
-    // A rolling update, in which only the probes say when the next pod may stop, and no snapshot helps.
+    // Perform a rolling update with snapshots disabled. The probes alone must ensure that the next pod stops only when
+    // no data can be lost.
     const before = await templateOf(site)
     await install(site, 'config.snapshots=null')
     const updated = await templateOf(site)
@@ -127,7 +133,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     expect(await count()).toBe('200')
   })
 
-  it('applies edited rules and regions in an upgrade and a rollback, or stops before anything changes', async () => {
+  it('applies edited rules and regions on upgrade and rollback, and changes nothing if an edit is invalid', async () => {
     const site = await siteIn('edits')
     const notes = await install(site, 'replicas=1')
     const [pod] = podsOf(site, 1) as [Pod]
@@ -159,7 +165,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     await write()
   })
 
-  it('comes back after all pods are lost, and after two of three volumes are', async () => {
+  it('recovers after all pods have stopped, and after two of three volumes are lost', async () => {
     const site = await siteIn('loss')
     const notes = await install(site)
     const pods = podsOf(site, 3)
@@ -170,13 +176,13 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     await run(pods)
 
     await Promise.all(others.map((pod) => pod.stop('SIGKILL')))
-    // Kubernetes starts the pods again before an operator looks.
+    // Restart the pods with empty volumes, as Kubernetes would do before an operator notices the loss.
     for (const pod of others) {
       pod.loseVolume()
       await pod.start()
     }
     for (const pod of others) await expect.poll(() => pod.passes('liveness')).toBe(true)
-    // The survivor is not ready, and is not restarted.
+    // The surviving pod fails its readiness probe but passes its liveness probe, so Kubernetes would not restart it.
     await expect.poll(() => first.passes('readiness')).toBe(false)
     expect(await first.passes('liveness')).toBe(true)
     await command(first, `kubectl exec ${first.name} -- ringcache cluster recover --force --accept-loss`)
@@ -188,13 +194,13 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     ['config.groups.pages.factor=2', true],
     ['config.groups.pages.factor=1', false],
     ['config.groups.pages.nodes={ringcache-0}', false],
-  ])('with %s, a pod waits for a safe cluster: %s', async (setting, waits) => {
+  ])('derives from %s whether a pod waits for a safe cluster (expected: %s)', async (setting, waits) => {
     const values = ['-f', join(folder, 'values.json'), '--set', setting]
     const rendered = await api.helm('template', SET, CHART, ...values)
     expect(rendered.includes('ringcache cluster safe')).toBe(waits)
   })
 
-  it('gives each node the zone of its machine, and Prometheus what it needs to scrape', async () => {
+  it("gives each node its machine's zone, and creates a ServiceMonitor with working scrape credentials", async () => {
     const site = await siteIn('zones')
     await api.call('/apis/apiextensions.k8s.io/v1/customresourcedefinitions', SERVICE_MONITORS)
     const monitors = '/apis/monitoring.coreos.com/v1/namespaces/zones/servicemonitors'
@@ -203,7 +209,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     const pods = podsOf(site, 3)
     const [first] = pods as [Pod]
     const zones = ['north', 'south', '3']
-    // The founder waits for pods that are scheduled later.
+    // Start the first pod before any pod is scheduled. As the founder of the cluster, it must wait for the other pods.
     const founder = first.start()
     for (const [i, zone] of zones.entries()) {
       await api.call('/api/v1/nodes', {
@@ -224,7 +230,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     expect([await statusOf(url, { ...tls, headers }), await statusOf(url, tls)]).toEqual([200, 401])
   })
 
-  it('runs a single node with the Secrets of the operator', async () => {
+  it('runs a single node with Secrets that the user supplies', async () => {
     const site = await siteIn('own')
     await install(site)
     for (const kind of ['tls', 'auth']) {
@@ -249,7 +255,10 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
   })
 })
 
-/** Accepts any fields: the definition of the Prometheus Operator is not at hand. */
+/**
+ * A stand-in definition of the ServiceMonitor resource that accepts any fields, because the Prometheus Operator's real
+ * definition is not available here.
+ */
 const SERVICE_MONITORS = {
   metadata: { name: 'servicemonitors.monitoring.coreos.com' },
   spec: {
@@ -282,13 +291,13 @@ async function statusAt(pod: Pod): Promise<ApiObject> {
   return JSON.parse(await pod.exec('ringcache', 'status', '-o', 'json', ...PATIENT_COMMAND))
 }
 
-/** Runs a `kubectl exec` that stands in the guide. */
+/** Asserts that the guide contains this `kubectl exec` line, and runs its command in the pod. */
 function command(pod: Pod, line: string): Promise<string> {
   expect(readFileSync(join(ROOT, 'docs/guide/kubernetes.md'), 'utf8')).toContain(line)
   return pod.exec(...(line.split(' -- ')[1] ?? '').split(' '), ...PATIENT_COMMAND)
 }
 
-/** Writes 200 entries as an application that follows the notes of Helm. */
+/** Writes 200 entries from an application that connects as the chart's installation notes describe. */
 async function fill(site: Site, notes: string) {
   const nodes = notes.match(/\S+\.svc\.cluster\.local:\d+/g) ?? []
   const env = {
@@ -301,7 +310,7 @@ async function fill(site: Site, notes: string) {
   return { nodes, env, count }
 }
 
-/** Runs `code` in a process of its own, with `cache` and 200 `keys`. */
+/** Runs `code` in a separate process, where `cache` is a connected client and `keys` is an array of 200 keys. */
 async function application(site: Site, nodes: readonly string[], env: object, code = ''): Promise<string> {
   const program = `import { connect } from 'ringcache'
     const cache = await connect(${JSON.stringify({ nodes, ...PATIENT })})

@@ -1,4 +1,4 @@
-/** Clients and nodes on both sides of a real nginx, which has the settings of docs/reference/deployment.md. */
+/** Tests clients that reach a node through a real nginx, which is configured as in docs/reference/deployment.md. */
 
 import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
@@ -24,7 +24,10 @@ describe.skipIf(spawnSync('nginx', ['-v'], { env: ENV }).status !== 0).concurren
   const folder = folderForSuite()
   let nextPort = FIRST_PORT
 
-  /** A node that clients reach only this way: `before`, nginx, `behind`. */
+  /**
+   * Starts a node that clients can reach only through nginx. The relay `before` sits between the clients and nginx, and
+   * the relay `behind` sits between nginx and the node.
+   */
   async function proxiedNode() {
     const [front, proxy, back, node] = [nextPort++, nextPort++, nextPort++, nextPort++]
     const file = join(folder, `${proxy}.conf`)
@@ -37,7 +40,7 @@ describe.skipIf(spawnSync('nginx', ['-v'], { env: ENV }).status !== 0).concurren
          ${SETTINGS.replace('127.0.0.1:8401', local(proxy)).replace('127.0.0.1:7401', local(back))}
        }`,
     )
-    // Its workers would outlive a SIGKILL.
+    // Stop nginx with SIGTERM, because its worker processes would survive a SIGKILL of the master process.
     const nginx = new Recorded('nginx', ['-p', folder, '-e', 'stderr', '-c', file], {
       env: ENV,
       killSignal: 'SIGTERM',
@@ -76,7 +79,7 @@ describe.skipIf(spawnSync('nginx', ['-v'], { env: ENV }).status !== 0).concurren
   it.for([
     ['between nginx and the node', 'behind'],
     ['to an nginx that was reloaded', 'before'],
-  ] as const)('a subscriber replaces a connection that is lost %s', async ([, place]) => {
+  ] as const)('a subscriber reconnects after the silent loss of the connection %s', async ([, place]) => {
     await using node = await proxiedNode()
     await using subscriber = await connect(node.options)
     let received = 0
@@ -87,7 +90,7 @@ describe.skipIf(spawnSync('nginx', ['-v'], { env: ENV }).status !== 0).concurren
     await until(() => publisher.publish('news', 1).then(() => received > 0), 250)
   })
 
-  it('the node frees the subscription of a client that is gone, and keeps that of an idle one', async () => {
+  it('the node removes the subscription of a vanished client, but keeps the subscription of an idle client', async () => {
     await using node = await proxiedNode()
     const gone = await connect(node.options)
     await gone.subscribe('news', () => {})

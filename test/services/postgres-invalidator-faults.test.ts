@@ -1,4 +1,7 @@
-/** Real applications, nodes and PostgreSQL. Whatever fails, no entry differs from its row once all is at rest. */
+/**
+ * Tests the invalidator under faults, with real applications, nodes and PostgreSQL. After any fault, every cached entry
+ * must match its row once activity has stopped.
+ */
 
 import { execFile } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -24,7 +27,7 @@ import { PATIENT, until } from '../support/patience.ts'
 const APPLICATION = fileURLToPath(new URL('../support/invalidating-process.ts', import.meta.url))
 const PORT = 21435
 const ROWS = 100_000
-/** The applications use these, so that each is often changed and read. */
+/** The number of rows that the applications use. The number is small, so that each row is changed and read often. */
 const BUSY = 200
 
 describe.skipIf(!postgresInstalled)('invalidators of several applications', () => {
@@ -49,7 +52,10 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     await until(async () => (await sum()) >= before + count, 20)
   }
 
-  /** @returns how many entries there are, and the ids of those that differ from their rows */
+  /**
+   * Compares the cached entries with the first `count` rows.
+   * @returns the number of cached entries, and the ids of the entries that differ from their rows
+   */
   async function compare(count: number): Promise<{ cached: number; outdated: number[] }> {
     const { rows } = await pool.query('select id, cents from products where id < $1 order by id', [count])
     const pages = await cache.mget(rows.map(({ id }) => `page:${id}`))
@@ -66,7 +72,10 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     expect([...(await cache.mset(pages)).values()].filter((outcome) => outcome instanceof Error)).toEqual([])
   }
 
-  /** The applications work during the fault, and stop before it ends: later changes would repair what it left. */
+  /**
+   * Injects `fault` while the applications work, runs `repair`, and asserts that no entry is outdated. The applications
+   * stop before the repair, because later changes would hide any outdated entries.
+   */
   async function during(
     fault: () => Promise<void>,
     repair: () => Promise<void>,
@@ -114,7 +123,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     await during(kill, restart, [])
   })
 
-  it.each([0, 1])('go on while application %i is paused', async (index) => {
+  it.each([0, 1])('keep working while application %i is paused', async (index) => {
     const [paused, other] = [apps[index], apps[1 - index]] as [(typeof apps)[number], (typeof apps)[number]]
     const pause = async (): Promise<void> => {
       process.kill(paused.pid, 'SIGSTOP')
@@ -167,7 +176,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     )
   })
 
-  it('find a transaction that commits after many later ones', async () => {
+  it('process a transaction that commits after many transactions that began later', async () => {
     const session = await pool.connect()
     await session.query(`begin; update products set cents = cents + 1 where id = ${BUSY}`)
     await during(
@@ -181,7 +190,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     expect(await compare(BUSY + 1)).toEqual({ cached: BUSY, outdated: [] })
   })
 
-  it('work off an UPDATE of 100,000 rows from psql', async () => {
+  it('process an UPDATE of 100,000 rows from psql', async () => {
     await fill(ROWS)
     await promisify(execFile)('psql', [url, '-X', '-c', 'update products set cents = cents + 1'])
     await until(async () => (await backlog()) === 0, 200)

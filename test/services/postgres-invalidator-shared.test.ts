@@ -1,4 +1,6 @@
-/** The invalidator in a database that other clusters, roles and tools use too. Each test has a database of its own. */
+/**
+ * Tests the invalidator in a database that other clusters, roles and tools also use. Each test gets its own database.
+ */
 
 import { readFileSync } from 'node:fs'
 import pg from 'pg'
@@ -32,7 +34,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
     for (const role of ['billing', 'carrier']) await server.sql(`create user ${role} password 'p'`)
   })
 
-  /** It has the table `products`. */
+  /** Creates a database with the table `products`, and returns helpers for using it. */
   async function database() {
     const name = `shared${++databases}`
     await server.sql(`create database ${name}`)
@@ -77,14 +79,14 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       column,
       open,
       as: (role: string, text: string) => sql(`set local role ${role}; ${text}`),
-      /** How many triggers and how many functions of triggers there are. */
+      /** Returns the number of triggers and the number of ringcache's trigger functions. */
       objects: () =>
         column(`select count(*)::integer from pg_trigger union all
           select count(*)::integer from pg_proc where proname like 'ringcache%' and prorettype = 'trigger'::regtype`),
     }
   }
 
-  /** Tells of each statement, and waits for what `seen` returns. */
+  /** Wraps a pool so that it calls and awaits `seen` before each SQL statement. */
   function watched(pool: pg.Pool, seen: (text: string) => unknown): PostgresPool {
     return {
       async connect() {
@@ -103,7 +105,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
   }
 
   describe('a migration', () => {
-    it('leaves the triggers of other outboxes and regions', async () => {
+    it('does not touch the triggers of other outboxes and regions', async () => {
       const { sql, open, objects } = await database()
       await sql('create schema green')
       await sql(migration().up + migration({}, 'green').up + migration({ region: 'other' }).up)
@@ -113,7 +115,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect([await blue.follows(), await green.follows(), await objects()]).toEqual([true, false, [2, 1]])
     })
 
-    it('finds its triggers after a rename and by another spelling, and leaves them to no table of the old name', async () => {
+    it('finds its triggers under a renamed or qualified table name, even if a new table has the old name', async () => {
       const { sql, open, objects } = await database()
       await sql(migration().up + migration({ table: 'public.products' }).up + migration().up)
       expect(await objects()).toEqual([2, 1])
@@ -128,7 +130,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect(await objects()).toEqual([0, 0])
     })
 
-    it('tells tables of one name apart by the search_path, which it leaves as it is', async () => {
+    it('distinguishes tables of the same name by the search_path, and leaves the search_path unchanged', async () => {
       const { sql, open, column } = await database()
       for (const tenant of ['a', 'b'])
         await sql(`create schema ${tenant}; set local search_path = ${tenant}; ${migration().down}
@@ -142,7 +144,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       ])
     })
 
-    it('of a partition leaves the triggers that it has from its parent', async () => {
+    it('of a partition does not touch the triggers that the partition inherits from its parent table', async () => {
       const { sql, open } = await database()
       await sql(`create table orders (id integer, cents integer) partition by list (id);
         alter table orders attach partition products default; ${migration({ table: 'orders' }).up} ${migration().up}`)
@@ -152,7 +154,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect(await follows()).toBe(true)
     })
 
-    it('keeps the owner of the function and ENABLE ALWAYS', async () => {
+    it("preserves the trigger function's owner and the ENABLE ALWAYS setting when it runs again", async () => {
       const { sql, as, open, column } = await database()
       await sql('alter table products owner to app')
       await as('app', migration().up)
@@ -166,7 +168,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       ).toEqual(['app', 'app'])
     })
 
-    it('works with any names, as does the invalidator', async () => {
+    it('handles schema and table names with special characters, as does the invalidator', async () => {
       const { sql, open, poolOf } = await database()
       const [schema, table] = [`o'$$ %s \\ "x`, `T'$$ %I \\ $1`]
       const triggers = [{ ...PRODUCTS, table }]
@@ -178,14 +180,14 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect(await follows(`${refused}; ${raise(`"${table}"`)}`)).toBe(true)
     })
 
-    it('creates its schema, also when several run at once', async () => {
+    it('creates its schema, even when several migrations run concurrently', async () => {
       const { sql, open, objects } = await database()
       await Promise.all([1, 2, 3, 4].map(() => sql(migration({}, 'ringcache_outbox').up)))
       const { follows } = await open({ schema: 'ringcache_outbox' })
       expect([await follows(), await objects()]).toEqual([true, [2, 1]])
     })
 
-    it('of a second role runs, unless its triggers could not write', async () => {
+    it('by a second role succeeds only if that role may insert into the outbox', async () => {
       const { sql, as, open, urlOf } = await database()
       const { follows } = await open({ url: urlOf('carrier') })
       await as('billing', create('invoices'))
@@ -201,7 +203,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
     const LOST = expect.stringContaining('invalidations may be lost')
 
     it.each(['table ringcache_invalidations', 'function ringcache_invalidate'])(
-      'is restored and reported, so that the triggers of another role work again: drop %s',
+      "is reported and recreated after `drop %s`, so that another role's triggers work again",
       async (what) => {
         const { sql, as, open, urlOf } = await database()
         await sql('alter table products owner to app')
@@ -223,7 +225,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       await expect(invalidator.check()).rejects.toThrow('are missing')
     })
 
-    it('is reported at the start, and if somebody else has restored it, whatever was warned of before', async () => {
+    it('is reported at startup, and also if another session has recreated it, despite earlier warnings', async () => {
       const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
       onTestFinished(() => warn.mockRestore())
       const { sql, open } = await database()
@@ -265,7 +267,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       await expect(session.query('commit')).resolves.toMatchObject({ command: 'COMMIT' })
     })
 
-    it('do not put functions of the application in the place of those of PostgreSQL', async () => {
+    it("cannot make the application's functions shadow PostgreSQL's built-in functions", async () => {
       const { sql, open, poolOf } = await database()
       const trap = (signature: string, type: string): string =>
         `create function public.${signature} returns ${type} language plpgsql as $$ begin raise 'trapped'; end $$;`
@@ -276,7 +278,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect(await follows()).toBe(true)
     })
 
-    it('do not set the time limits, and stay as they are in the pool of the application', async () => {
+    it("do not set the invalidator's timeouts, and remain unchanged in the application's pool", async () => {
       const { sql, open, poolOf, column } = await database()
       const pool = poolOf({ max: 1, options: '-c lock_timeout=1 -c statement_timeout=1500' })
       const SHOW = `select current_setting(name) from unnest(array['search_path', 'lock_timeout', 'statement_timeout']) as name`
@@ -291,7 +293,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect([errors, await settings()]).toEqual([[], before])
     })
 
-    it('keep a session read-only', async () => {
+    it('are respected if they make the session read-only, so the invalidator refuses to start', async () => {
       const { sql, open, poolOf, column } = await database()
       const pool = poolOf({ options: '-c default_transaction_read_only=on' })
       await expect(open({ pool })).rejects.toThrow(/read-only.*connect to the primary/)
@@ -301,7 +303,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
     })
   })
 
-  it('no transaction waits for the invalidator, whose process may be paused with its locks', async () => {
+  it('the invalidator never idles in a transaction, so pausing its process cannot block other transactions', async () => {
     const { sql, open, poolOf, column } = await database()
     await sql(migration().up)
     const waiting: unknown[] = []
@@ -320,7 +322,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
   })
 
   describe('after a failover', () => {
-    it('the invalidator leaves a connection that has become read-only, though it shows no rows', async () => {
+    it('the invalidator drops a connection that has become read-only, even if its outbox looks empty', async () => {
       const [former, next] = [await database(), await database()]
       for (const { sql } of [former, next]) await sql(migration().up)
       const pool = former.poolOf({ max: 1 })
@@ -334,7 +336,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect(errors[0]).toContain('read-only')
     })
 
-    it('a row is not deleted for another that had its id', async () => {
+    it('the invalidator does not delete a new outbox row that reuses the id of a processed row', async () => {
       const { sql, open, poolOf } = await database()
       const pool = poolOf()
       let atDeletion: (() => Promise<unknown>) | undefined
@@ -354,7 +356,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
     })
   })
 
-  it('the reference has remedies that work for changes that fire no trigger', async () => {
+  it('the documented remedies work for changes that fire no trigger', async () => {
     const page = readFileSync(new URL('../../docs/reference/invalidator.md', import.meta.url), 'utf8')
     const [detach, clear] = page.slice(page.indexOf('### Changes that fire')).matchAll(/```sql(.*?)```/gs)
     const { sql, open } = await database()
@@ -370,7 +372,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
     expect(await follows(raise('heir'))).toBe(true)
   })
 
-  it('row security on the outbox is an error if no policy passes rows', async () => {
+  it('row security on the outbox causes an error if no policy lets the invalidator see the rows', async () => {
     const { sql, open, urlOf, poolOf } = await database()
     await sql(`${migration().up} grant all on ringcache_invalidations to carrier`)
     const pool = poolOf({ connectionString: urlOf('carrier'), options: '-c row_security=off' })
@@ -397,7 +399,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
   })
 
   it.each([`using (current_user = 'carrier')`, `as restrictive using (region = 'pages')`])(
-    'a policy with a condition is reported once and by check(), and stops no invalidation: %s',
+    'the conditional policy %s is reported once and by check(), but blocks no invalidation',
     async (rest) => {
       const { sql, open, urlOf } = await database()
       await sql(`${migration().up} grant all on ringcache_invalidations to carrier;

@@ -1,4 +1,7 @@
-/** The outbox, its triggers and the invalidator on a real PostgreSQL. Faults and a shared database have files of their own. */
+/**
+ * Tests the outbox, its triggers and the invalidator on a real PostgreSQL server. Faults and shared databases are
+ * tested in separate files.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
@@ -57,12 +60,15 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     return { invalidator, errors }
   }
 
-  /** Each entry is named for its one tag. */
+  /** Opens a cache with an invalidator, and stores one entry for each tag. The key of each entry equals its tag. */
   async function open(tags: readonly string[], options?: PostgresInvalidatorOptions) {
     const cache = await openCache()
     const { invalidator, errors } = await start(cache, options)
     const fill = () => cache.mset(tags.map((tag) => [tag, 1, { tags: [tag] }] as const))
-    /** @returns the entries that are gone. They are stored again */
+    /**
+     * Flushes the invalidator, and then stores all entries again.
+     * @returns the keys of the entries that had been invalidated
+     */
     const dropped = async (): Promise<string[]> => {
       await invalidator.flush(FLUSH)
       const values = await cache.mget(tags)
@@ -74,7 +80,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     return { cache, invalidator, errors, dropped }
   }
 
-  /** A pool that tells of each statement. It waits for what `seen` returns. */
+  /** Returns a pool that calls and awaits `seen` before each SQL statement. */
   function watched(seen: (text: string) => unknown): PostgresPool {
     const pool = new pg.Pool({ connectionString: url }).on('error', () => {})
     onTestFinished(() => pool.end())
@@ -95,7 +101,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   }
 
   describe('ringcache_invalidate', () => {
-    it('is created by invalidators that start together, and takes effect by itself', async () => {
+    it('is created by invalidators that start concurrently, and takes effect without a flush', async () => {
       const cache = await openCache()
       await Promise.all([start(cache), start(cache), start(cache)])
       await cache.set('page', 1, { tags: ['product:7'] })
@@ -104,7 +110,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect.poll(waiting).toBe(0)
     })
 
-    it('takes effect with the commit, however late, and not after a rollback', async () => {
+    it('takes effect when its transaction commits, however late, and not after a rollback', async () => {
       const { dropped } = await open(['late', 'early', 'undone'])
       const end = await hold(`select ringcache_invalidate('pages', array['late'])`)
       await sql(`begin; select ringcache_invalidate('pages', array['undone']); rollback`)
@@ -114,7 +120,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped()).toEqual(['late'])
     })
 
-    it('takes any number of tags and keys, and they stay text', async () => {
+    it('accepts any number of tags and keys, and treats special characters as plain text', async () => {
       const odd = [`a'b"c\\`, '{x,y}', 'NULL', 'käse 🧀', '$$; drop table ringcache_invalidations; --']
       const many = Array.from({ length: 2500 }, (_, i) => `t${i}`)
       const { dropped } = await open([...odd, ...many, 'other'])
@@ -124,7 +130,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped()).toEqual([...odd, ...many])
     })
 
-    it('refuses what a load has read before the commit', async () => {
+    it('prevents a load that began before the commit from storing its outdated value', async () => {
       const { cache, invalidator } = await open([])
       const load = async (): Promise<string> => {
         await commit('pages', ['tag'], ['by key'])
@@ -136,7 +142,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await cache.mget(['by tag', 'by key'])).toEqual([undefined, undefined])
     })
 
-    it('drops the copy of a row, and neither the row nor a pending write', async () => {
+    it('removes the cached copy of a row, but neither the row itself nor a pending write', async () => {
       await sql(
         `create table users (id integer primary key, name text); insert into users values (1, 'a'), (2, 'a')`,
       )
@@ -154,7 +160,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   })
 
   it.each([50, 1000])(
-    'a write-through that stalls for %i ms after its commit leaves no older row',
+    'a write-through that stalls for %i ms after its commit leaves no outdated row in the cache',
     async (ms) => {
       const table = `stalled${ms}`
       await sql(`create table ${table} (id integer primary key, name text)`)
@@ -180,8 +186,8 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     },
   )
 
-  describe('a bad row', () => {
-    it('with tags and keys that no entry can have is reported, and its others are invalidated', async () => {
+  describe('a bad outbox row', () => {
+    it('with invalid tags and keys is reported, and its valid tags and keys are still invalidated', async () => {
       const { cache, dropped, errors } = await open(['a', 'b', 'c'])
       const long = 'x'.repeat(2_000_000)
       await expect(cache.set('k', 1, { tags: [long] })).rejects.toMatchObject({
@@ -195,7 +201,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       ])
     })
 
-    it('with an unknown region holds up nothing, is counted, and is dropped if the region stays unknown', async () => {
+    it('with an unknown region blocks no other row, is reported, and is dropped if the region stays unknown', async () => {
       const { invalidator, dropped, errors } = await open(['a'])
       await sql(`select ringcache_invalidate('pagse', array['a']) from generate_series(1, 1500);
         select ringcache_invalidate(null, array['a']), ringcache_invalidate('pages', array['a']);
@@ -208,7 +214,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect.poll(waiting).toBe(0)
     })
 
-    it('that the client may not invalidate stays until one may, also without the right to the lock', async () => {
+    it('that the client may not invalidate stays for an authorized client, even if the lock is forbidden too', async () => {
       const roles = ['web', 'admin']
       const tokens = roles.map((_, i) => newToken(new SeededRandom(i + 1)))
       await using cluster = await startNodeCluster(PORT + 2, 1, {
@@ -242,7 +248,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   })
 
   describe('an invalidator', () => {
-    it('deletes a row only after the cache has taken it, and shows the backlog meanwhile', async () => {
+    it('deletes an outbox row only after the cache has applied it, and reports the backlog meanwhile', async () => {
       await using away = await connect({ nodes: [`127.0.0.1:${PORT + 3}`], lazy: true, timeout: 200 })
       const { invalidator } = await start(away)
       await commit('pages', ['a'])
@@ -252,7 +258,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect([backlog, failed, Math.floor(lagMs / 3_600_000)]).toEqual([1, 0, 1])
     })
 
-    it('does not let flush share a pass that began before it', async () => {
+    it('starts a new pass over the outbox for a flush, instead of joining a pass that began earlier', async () => {
       let gate: Promise<void> | undefined
       let isHeld = false
       const pool = watched((text) => {
@@ -274,7 +280,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await cache.has('second')).toBe(false)
     })
 
-    it('polls for all others, and another one goes on when it is closed', async () => {
+    it('polls on behalf of all other invalidators, and is replaced by another invalidator when closed', async () => {
       const cache = await openCache()
       const polls = Array.from({ length: 8 }, () => 0)
       const all = await Promise.all(
@@ -295,7 +301,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect.poll(waiting).toBe(0)
     })
 
-    it('does not hold up a cache that drains, whether it polls or waits', async () => {
+    it('does not delay closing the cache with drain, whether it is polling or on standby', async () => {
       const { cache } = await open([])
       await start(cache)
       await sleep(300)
@@ -303,7 +309,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(cache.status).toBe('closed')
     })
 
-    it('ends with its cache, and without onError warns once', async () => {
+    it('closes with its cache, and emits a single process warning if onError is not set', async () => {
       const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
       onTestFinished(() => warn.mockRestore())
       const cache = await openCache()
@@ -314,7 +320,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect(invalidator.stats()).rejects.toMatchObject({ code: 'CLOSED' })
     })
 
-    it('needs no superuser, and says what it lacks', async () => {
+    it('needs no superuser, and names a missing privilege, schema or option', async () => {
       const cache = await openCache()
       const refusal = (options: object) => postgresInvalidator(cache, options).then(String, String)
       expect(await refusal({ url: appUrl })).toMatch(/permission denied.*grant the privilege/)
@@ -357,7 +363,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       return (text: string) => sql(text).then(dropped)
     }
 
-    it('invalidate by old and new values, and only for what has changed', async () => {
+    it('invalidate the tags of both the old and the new values, and only for changed rows', async () => {
       await products()
       const dropped = await droppedBy()
       expect(await dropped(`insert into products values (1, 'a'), (2, null)`)).toEqual([
@@ -387,7 +393,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped('truncate products')).toEqual(TAGS)
     })
 
-    it('with columns pass over updates of others', async () => {
+    it('with the option `columns` ignore updates of other columns', async () => {
       await products({ columns: ['details'] })
       await sql(`insert into products values (1, 'a')`)
       const dropped = await droppedBy()
@@ -396,7 +402,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped('update products set id = 2')).toEqual(['product:1', 'product:2', 'category:a'])
     })
 
-    it('see writes to a partition, by a role that knows nothing of the outbox', async () => {
+    it('fire for writes to a partition, even by a role that has no access to the outbox', async () => {
       await products({}, 'partition by list (id)')
       await sql('create table part partition of products default; grant all on part to app')
       const dropped = await droppedBy()
@@ -408,7 +414,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped('truncate products')).toEqual(['product:1', 'category:a'])
     })
 
-    it('keep names and values as text, and spell keys as a store does', async () => {
+    it('treat special characters in names and values as plain text, and format keys as a store does', async () => {
       const table = `Shop.it's $$ "odd"`
       const definition = `create extension citext; create domain email as citext; create schema "Shop"; create table "Shop"."it's $$ ""odd""" ("a'\\b" text, day date, name email, code char(4))`
       await install(definition, {
@@ -424,7 +430,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
 
     it.each(PRINT_SETTINGS)(
-      'see each change, and give the same names, in a session with %s',
+      'detect each change and produce the same tags in a session with %s',
       async (setting) => {
         await install(
           `drop table if exists scores; create table scores (score real, at timestamptz, span interval, b bytea, f float8, origin regclass);
@@ -444,7 +450,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       },
     )
 
-    it('can be installed again beside a transaction that has invalidated something', async () => {
+    it('can be reinstalled while an open transaction has written to the outbox', async () => {
       await products()
       await hold(`select ringcache_invalidate('pages', array['a'])`)
       const { up } = invalidatorSql({ triggers: [{ table: 'products', region: 'pages', tags: ['a'] }] })
@@ -457,11 +463,11 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped(`insert into products values (1, repeat('x', 100000))`)).toEqual(['product:1'])
     })
 
-    it('fail in the migration for a wrong column', async () => {
+    it('make the migration fail if a tag refers to an unknown column', async () => {
       await expect(products({ tags: ['product:{di}'] })).rejects.toThrow('column t.di does not exist')
     })
 
-    it('are removed by their own SQL, and the outbox by its', async () => {
+    it('are removed by their down migration, which leaves the outbox to its own down migration', async () => {
       await sql('create schema removed; create table removed.products (id integer, category text)')
       const options = { schema: 'removed', triggers: [{ ...PRODUCTS, table: 'removed.products' }] }
       const objects = () =>
