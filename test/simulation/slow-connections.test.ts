@@ -1,4 +1,4 @@
-/** Connections that take long to open, as with a slow resolver or a throttled pod, and are fast afterwards. */
+/** Tests connections that take long to open and are fast afterwards, as with a slow DNS resolver or a throttled pod. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { CacheError } from '../../src/kernel/errors.ts'
@@ -13,7 +13,7 @@ interface Attempt {
   readonly limitMs: number
 }
 
-/** Keeps the handshake until there is a connection. */
+/** A stream that buffers the handshake frames until its connection is established. */
 class LateStream implements FrameStream {
   isClosed = false
   readonly #early: Uint8Array[] = []
@@ -50,7 +50,10 @@ class LateStream implements FrameStream {
   }
 }
 
-/** A new stream reaches its peer after `openingMs`. An attempt with a lower limit times out. */
+/**
+ * A cluster in which a new stream reaches its peer only after `openingMs`. A connection attempt with a shorter timeout
+ * fails.
+ */
 class SlowCluster extends TestCluster {
   openingMs = 0
   attempts: Attempt[] = []
@@ -99,7 +102,7 @@ class SlowCluster extends TestCluster {
     }
   }
 
-  /** Advances to just after the start of the next attempt that has the highest limit. */
+  /** Advances time to just after the start of the next connection attempt with the longest timeout, 8 s. */
   async untilLongestAttempt(from: string, address: string, lane: DialOptions['lane']): Promise<void> {
     this.attempts = []
     const isIt = (one: Attempt): boolean =>
@@ -115,24 +118,25 @@ async function formed(nodes: number): Promise<SlowCluster> {
 }
 
 describe('nodes', () => {
-  it.for([1300, 5200])('form a cluster although each connection takes %i ms', async (openingMs) => {
+  it.for([1300, 5200])('form a cluster even if opening each connection takes %i ms', async (openingMs) => {
     const cluster = new SlowCluster(3)
     cluster.openingMs = openingMs
     await cluster.form()
-    // The links for replication are created last, and begin with what the other lanes have learnt.
+    // The replication links are opened last, and start with the longer timeout that the earlier connections turned out
+    // to need.
     const late = cluster.attempts.filter(({ lane }) => lane === 'operations' || lane === 'bulk')
     expect(Math.min(...late.map(({ limitMs }) => limitMs))).toBeGreaterThan(openingMs)
     expect(late.length).toBeGreaterThanOrEqual(6)
   })
 
-  it('give a peer that refuses connections no more time', async () => {
+  it('do not raise the connect timeout for a peer that refuses connections', async () => {
     const cluster = await formed(3)
     cluster.killNode(cluster.node(2))
     await cluster.time.advance(5000)
     expect(new Set(cluster.limitsOf('node-1'))).toEqual(new Set([1000]))
   })
 
-  it('replace a long attempt as soon as the peer connects', async () => {
+  it('restart a pending connection attempt as soon as the peer connects to them', async () => {
     const cluster = await formed(3)
     const away = cluster.node(2)
     cluster.killNode(away, { what: 'power' })
@@ -145,7 +149,7 @@ describe('nodes', () => {
   })
 
   it.for([100, 1100, 3100])(
-    'meet within 4 s if a partition heals %i ms into the longest attempt',
+    'reconnect within 4 s if a network partition heals %i ms into the longest connection attempt',
     async (ms) => {
       const cluster = await formed(3)
       const away = cluster.node(2)
@@ -160,7 +164,7 @@ describe('nodes', () => {
 })
 
 describe('a client', () => {
-  it('connects although that takes 1.3 s, and then reconnects at the first attempt', async () => {
+  it('connects even if opening a connection takes 1.3 s, and later reconnects at the first attempt', async () => {
     const cluster = await formed(1)
     cluster.openingMs = 1300
     const cache = await cluster.connect({ timeout: 5000 }, 'app')
@@ -178,7 +182,7 @@ describe('a client', () => {
     expect(await reconnect()).toEqual([1000])
   })
 
-  it('lets its slow attempts at the other nodes finish when the first topology arrives', async () => {
+  it('does not restart its slow connection attempts to other nodes when the first topology arrives', async () => {
     const cluster = await formed(3)
     cluster.openingMs = 1300
     await cluster.connect({}, 'app')
@@ -186,7 +190,7 @@ describe('a client', () => {
     expect(cluster.limitsOf('app')).toEqual([1000, 1000, 1000, 2000, 2000, 2000])
   })
 
-  it('waits longer for a welcome that is late', async () => {
+  it("raises its connect timeout if the node's handshake response is late", async () => {
     const cluster = await formed(1)
     cluster.network.delay('node-1', 'app', 1300)
     await cluster.connect({}, 'app')
@@ -204,7 +208,7 @@ describe('a client', () => {
     expect(cluster.limitsOf('app')).toEqual([1000, 2000, 4000])
   })
 
-  it('tries the limit that has sufficed twice, doubles it up to 8 s, and then begins anew', async () => {
+  it('tries its last successful connect timeout twice, doubles it up to 8 s, and then starts over', async () => {
     const cluster = await formed(1)
     await cluster.connect({}, 'app')
     cluster.attempts = []
@@ -213,7 +217,7 @@ describe('a client', () => {
     expect(cluster.limitsOf('app').slice(0, 6)).toEqual([1000, 1000, 2000, 4000, 8000, 1000])
   })
 
-  it('takes a silent node for down after 2 s, although the attempt goes on', async () => {
+  it('treats an unresponsive node as down after 2 s, while the connection attempt continues', async () => {
     const cluster = await formed(1)
     cluster.openingMs = 1300
     const cache = await cluster.connect({ timeout: 20_000, retry: () => false }, 'app')
@@ -224,7 +228,7 @@ describe('a client', () => {
     expect(cluster.time.monotonicMs() - startMs).toBeLessThan(2200)
   })
 
-  it('replaces a long attempt as soon as the cluster reports that the node is back', async () => {
+  it('restarts a pending connection attempt as soon as the cluster reports that the node is back', async () => {
     const cluster = await formed(3)
     const cache = await cluster.connect({}, 'app')
     const away = cluster.node(2)

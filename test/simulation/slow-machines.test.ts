@@ -1,4 +1,6 @@
-/** Machines that are slow at every attempt: their disks, their round trips, or their event loops. */
+/**
+ * Tests machines whose disks, network round trips or event loops are permanently slow, so that every retry is slow too.
+ */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -31,7 +33,7 @@ class SlowCluster extends TestCluster {
     return this.node(at).core as NodeCore
   }
 
-  /** As the last node knows it, which no test kills. */
+  /** The topology as the last node knows it. No test kills that node. */
   get topology(): Topology {
     return this.core(this.nodes.length - 1).control.topology as Topology
   }
@@ -41,7 +43,7 @@ class SlowCluster extends TestCluster {
   }
 
   slowDisks(syncMs: number): void {
-    // A sync takes 2.25 ms on average.
+    // A sync takes 2.25 ms on average at a slowness of 1.
     for (const { disk } of this.nodes) disk.slowness = syncMs / 2.25
   }
 
@@ -51,7 +53,7 @@ class SlowCluster extends TestCluster {
         if (from !== to) this.network.delay(from.nodeId, to.nodeId, roundTripMs / 2)
   }
 
-  /** From now on, the node stands still and runs in turn. */
+  /** Makes the node alternate from now on between stalling for `stillMs` and running for `runningMs`. */
   stalls({ host }: TestNode, stillMs: number, runningMs: number): void {
     const stall = (): void => {
       host.pause()
@@ -67,7 +69,7 @@ class SlowCluster extends TestCluster {
     await this.run(Promise.all(KEYS.map((key) => cache.set(key, 1))))
   }
 
-  /** Tries to hand the first partition over. Writes go on between two attempts. */
+  /** Repeatedly tries to hand the first partition to another node. Writes continue between the attempts. */
   async handOver(limitMs: number): Promise<void> {
     const from = this.topology.partitions[0]?.primary ?? -1
     const to = (from + 1) % this.nodes.length
@@ -86,11 +88,11 @@ async function formed(options: TestClusterOptions = {}): Promise<SlowCluster> {
   return cluster
 }
 
-describe('voters that outbid each other', () => {
+describe('voters with competing Paxos proposals', () => {
   it.for([
     ['a sync takes 900 ms', (cluster: SlowCluster) => cluster.slowDisks(900)],
     ['a round trip takes 900 ms', (cluster: SlowCluster) => cluster.slowLinks(900)],
-  ] as const)('replace a dead node and take it back although %s', async ([, slowDown]) => {
+  ] as const)('replace a dead node and readmit it even if %s', async ([, slowDown]) => {
     const cluster = await formed()
     const cache = await cluster.connect({ timeout: 30_000 })
     slowDown(cluster)
@@ -120,8 +122,8 @@ describe('a machine without power', () => {
     await cluster.waitFor(() => !cluster.isUp(cluster.node(0)), 60_000)
   })
 
-  it('loses its partitions for its silence, although answers take longer than the interval of the questions', async () => {
-    // Gossip comes to no verdict during the test.
+  it("loses its partitions even if the followers' queries about it are answered more slowly than they repeat", async () => {
+    // Probe so rarely that gossip does not declare the node dead during the test.
     const cluster = await formed({ node: { membership: { probeIntervalMs: 60_000 } } })
     const cache = await cluster.connect({ timeout: 20_000 })
     cluster.slowLinks(400)
@@ -132,7 +134,7 @@ describe('a machine without power', () => {
 })
 
 describe('a partition is handed over', () => {
-  it('under steady writes, although a round trip takes longer than writes are held at first', async () => {
+  it('under steady writes, even if a round trip takes longer than the initial pause of writes', async () => {
     const cluster = await formed({ node: { partitionCount: 1 } })
     const cache = await cluster.connect({ timeout: 30_000, durability: 'one' })
     cluster.slowLinks(700)
@@ -146,7 +148,7 @@ describe('a partition is handed over', () => {
     await cluster.handOver(10_000)
   })
 
-  it('although all nodes stand still together for 5 s of every 14 s', async () => {
+  it('even if all nodes stall together for 5 s out of every 14 s', async () => {
     const cluster = await formed()
     for (const node of cluster.nodes) cluster.stalls(node, 5000, 9000)
     await cluster.time.advance(30_000)
@@ -155,7 +157,7 @@ describe('a partition is handed over', () => {
 })
 
 describe('a single node', () => {
-  it('decides although each sync takes longer than its disk may take at first', async () => {
+  it('commits a topology change even if each disk sync exceeds the initial disk timeout', async () => {
     let syncMs = 0
     const openStore = (disk: SimulatedDisk): DurableStore => {
       const open = async (): Promise<DurableStore> => {
@@ -180,7 +182,7 @@ describe('a single node', () => {
     await cluster.waitFor(() => cluster.topology.epoch > epoch, 60_000)
   })
 
-  it('serves the first call after it has stood still, before any of its timers has run', async () => {
+  it('serves the first call after a stall, even before any of its timers has run', async () => {
     const cluster = await formed({ nodes: 1 })
     const { selfFencing } = (cluster.core(0).dataPlane as DataPlane).replicator
     cluster.node(0).host.pause()
@@ -191,13 +193,13 @@ describe('a single node', () => {
 })
 
 describe('over long round trips', () => {
-  it('a node finds out that all primaries know a change', async () => {
+  it('a node can confirm that all primaries have received a topology change', async () => {
     const cluster = await formed()
     cluster.slowLinks(700)
     await cluster.run(cluster.core(0).admin.reachPrimaries())
   })
 
-  it('a node has another one say who a caller is', async () => {
+  it('a node can ask another node to authenticate a caller', async () => {
     const cluster = await formed()
     cluster.slowLinks(1400)
     const known = { identify: () => ANYONE }
@@ -207,7 +209,7 @@ describe('over long round trips', () => {
       clock: cluster.time,
       own: undefined,
       nodeId: cluster.node(0).nodeId,
-      // The authenticator reads nothing else of the security record.
+      // This partial security record is enough, because the authenticator reads only `callerKey`.
       topology: () => ({ ...cluster.topology, security: { callerKey: 'key' } }) as unknown as Topology,
       call: (...call) => calls.call(...call),
     })
@@ -216,7 +218,7 @@ describe('over long round trips', () => {
     await cluster.run(identify())
   })
 
-  it('a patient client gets an answer that takes 6 s', async () => {
+  it('a client with a long timeout receives a response that takes 6 s', async () => {
     const cluster = await formed({ nodes: 1 })
     const cache = await cluster.connect({ timeout: 30_000 })
     cluster.network.delay('node-1', 'app', 6000)

@@ -1,4 +1,7 @@
-/** What becomes of snapshots, and of the node, when their disk fails: service goes on, and nothing waits for ever. */
+/**
+ * Tests snapshots and their node when the snapshot disk fails. The node must keep serving, and nothing may wait
+ * forever.
+ */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -39,7 +42,7 @@ async function start(seed: number, snapshots: Partial<SnapshotOptions> = {}): Pr
 }
 
 const random = new SeededRandom(1)
-/** Can't be packed. */
+/** Random text for building values that cannot be compressed. */
 const noise = Array.from({ length: 500_000 }, () => String.fromCharCode(32 + (random.uint32() % 95))).join('')
 const text = (value: string, i: number): string => `${value} ${i} ${noise.slice(i * 1000, i * 1000 + 1500)}`
 
@@ -48,7 +51,7 @@ async function fill(value: string, keys = 200): Promise<void> {
   await cluster.run(Promise.all(done))
 }
 
-/** In small steps: what a simulated disk does takes little time. */
+/** Waits for `condition` in very small time steps, because the operations of a simulated disk are short. */
 async function soon(condition: () => boolean): Promise<void> {
   for (let steps = 0; !condition(); steps++) {
     expect(steps).toBeLessThan(50_000)
@@ -68,7 +71,7 @@ async function snapshot(node: TestNode): Promise<void> {
 
 const eventsOf = ({ core }: TestNode, ...kinds: string[]) => core?.observer.events.list({ kinds }) ?? []
 
-/** Undefined: there is no such series. */
+/** Returns the value of a metric of the node, or undefined if there is no such series. */
 function figure(node: TestNode, name: string, labels: Readonly<Record<string, string>> = {}) {
   const family = node.core?.metrics().find((one) => one.name === name)
   return family?.samples.find((one) =>
@@ -93,7 +96,7 @@ async function heldAll(value: string, keys = 200): Promise<void> {
 }
 
 describe('a disk that hangs', () => {
-  it('while a snapshot is written does not hold up the stop of the node, nor what it serves', async () => {
+  it("while a snapshot is written blocks neither the node's calls nor its stop", async () => {
     await start(1, { bytesPerSecond: 50_000 })
     await fill('a')
     await snapshot(at(0))
@@ -108,7 +111,7 @@ describe('a disk that hangs', () => {
     await heldAll('c')
   })
 
-  it('as a node starts does not keep it from coming back, empty, before the others replace it', async () => {
+  it('at startup does not keep the node from rejoining, empty, before the cluster replaces it', async () => {
     await start(2)
     await fill('a')
     await snapshot(at(2))
@@ -131,10 +134,10 @@ describe('a disk that hangs', () => {
     expect(figure(at(2), 'ringcache_snapshot_last_failed')).toBe(0)
   })
 
-  it('while snapshots are loaded ends the loading, and what it gives later is left out', async () => {
+  it('while snapshots are loaded aborts the loading, and data that it delivers later is ignored', async () => {
     await start(3)
     await fill('old')
-    // More than is read ahead, so that loading takes several accesses to the disk.
+    // Write more data than the loader reads ahead, so that loading takes several disk reads.
     const long = Array.from({ length: 150 }, (_, i) =>
       cache.set(`long-${i}`, noise.slice(i * 3000, i * 3000 + 20_000)),
     )
@@ -159,7 +162,7 @@ describe('a disk that hangs', () => {
 })
 
 describe('a disk that is full', () => {
-  it('costs this snapshot; what it left goes once there is room again', async () => {
+  it('fails the current snapshot, whose partial data is removed once there is space again', async () => {
     await start(4, { bytesPerSecond: 500_000 })
     await fill('a')
     await snapshot(at(0))
@@ -175,7 +178,7 @@ describe('a disk that is full', () => {
     expect(idsOn(disk).all.size).toBeGreaterThan(idsOn(disk).valid.size)
     await cluster.time.advance(10_000)
     expect(said(failed).length).toBe(1)
-    // Each attempt counts; all of them are one event.
+    // The metric counts every failed attempt, but all attempts are merged into one event.
     const [event, ...others] = eventsOf(at(0), 'snapshot')
     expect(others).toEqual([])
     expect(event).toMatchObject({ kind: 'snapshot.failed', severity: 'error', nodeId: 'node-1' })
@@ -199,15 +202,16 @@ describe('a disk that is full', () => {
     )
     expect(figure(at(0), 'ringcache_snapshot_last_entries')).toBe(400)
     expect(figure(at(0), 'ringcache_snapshot_last_bytes')).toBeGreaterThan(0)
-    // At the next interval at the latest: this attempt may have begun before there was room.
+    // The partial data is removed by the next snapshot interval at the latest. The attempt above may have begun before
+    // there was space.
     await cluster.waitFor(() => idsOn(disk).all.size === idsOn(disk).valid.size)
     expect(idsOn(disk).all).toEqual(idsOn(disk).valid)
     expect(statusOf(at(0))?.failure).toBeUndefined()
   })
 })
 
-describe('damage', () => {
-  it('that is found while loading is not built upon: the next snapshot is a full one', async () => {
+describe('snapshot corruption', () => {
+  it('that is found while loading makes the next snapshot a full snapshot', async () => {
     await start(5)
     await fill('a')
     await snapshot(at(1))
@@ -234,7 +238,7 @@ describe('damage', () => {
     expect(next?.fields['kind']).toBe('full')
   })
 
-  it('of a manifest costs that snapshot, and is reported', async () => {
+  it('in a manifest makes that snapshot unusable, and is reported', async () => {
     await start(7)
     await fill('a')
     await snapshot(at(1))
@@ -255,7 +259,7 @@ describe('damage', () => {
   })
 })
 
-it('a snapshot that takes longer than an interval is followed by the next at once', async () => {
+it('a snapshot that takes longer than the interval is immediately followed by the next snapshot', async () => {
   await start(6, { intervalMs: 5000, bytesPerSecond: 25_000 })
   const stop = cluster.time.monotonicMs() + 35_000
   const times: number[] = []
@@ -271,7 +275,7 @@ it('a snapshot that takes longer than an interval is followed by the next at onc
 })
 
 describe('the snapshot of an orderly stop', () => {
-  /** Stops a single node with 200 entries, after `harm` has been done to its disk. */
+  /** Starts a single node with 200 entries, applies the fault `harm` to its snapshot disk, and stops the node. */
   async function stop(harm: (disk: SimulatedDisk) => void, stopTimeoutMs = 60_000) {
     const snapshots = { ...SNAPSHOTS, intervalMs: 3_600_000, stopTimeoutMs }
     cluster = await createTestCluster({ nodes: 1, node: { snapshots } })
@@ -296,13 +300,13 @@ describe('the snapshot of an orderly stop', () => {
     expect(statusOf(at(0))?.entries).toBe(200)
   })
 
-  it('is given up at the configured limit, with an error that names the option', async () => {
+  it('is aborted after stopTimeout, with an error that names the option', async () => {
     const { unsaved, tookMs } = await stop(slow, 1000)
     expect(unsaved).toMatchObject({ code: 'STORAGE_FAILED', message: expect.stringContaining('stopTimeout') })
     expect(tookMs).toBeLessThan(2000)
   })
 
-  it('is given up long before the limit if the disk hangs', async () => {
+  it('is aborted long before stopTimeout if the disk hangs', async () => {
     const { unsaved, tookMs } = await stop((disk) => {
       disk.hangs = true
     })
@@ -317,7 +321,7 @@ describe('the snapshot of an orderly stop', () => {
     expect(unsaved?.message).toMatch(/^the shutdown snapshot was not saved: .*(full|space)/i)
   })
 
-  /** Stops the first nodes of three on slow disks, with a write that arrives during their first snapshot. */
+  /** Stops the first `count` of three nodes on slow disks, and writes while they save their first snapshot. */
   async function stopUnderLoad(count: number) {
     await start(1, { intervalMs: 3_600_000 })
     await fill('a')
@@ -337,12 +341,12 @@ describe('the snapshot of an orderly stop', () => {
     return hasLeftEarly
   }
 
-  it('does not keep clients waiting for the last changes while other nodes stay, and saves them', async () => {
+  it('saves the last changes only after the node has left, so clients need not wait, if other nodes remain', async () => {
     expect(await stopUnderLoad(1)).toBe(true)
     expect(statusOf(at(0))?.entries).toBe(400)
   })
 
-  it('has the last changes if the other nodes are stopping, too', async () => {
+  it('includes the last changes when all nodes stop at once', async () => {
     await stopUnderLoad(3)
     expect(cluster.nodes.map((node) => statusOf(node)?.entries)).toEqual([400, 400, 400])
   })

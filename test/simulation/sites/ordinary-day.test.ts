@@ -1,4 +1,4 @@
-/** Two sites on an ordinary day: what applications and operators do every day must cost no values. */
+/** Tests that two linked sites lose no values during the everyday work of applications and operators. */
 
 import { expect, test } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -16,7 +16,10 @@ import { isFull } from '../../support/test-size.ts'
 import { unhealed } from '../harness/healing.ts'
 
 const DELAY_MS = 100
-/** Virtual time. The slowest value waits for two runs of three round trips each. */
+/**
+ * The longest allowed replication lag, in virtual time. The slowest value waits for two rounds of importing
+ * invalidations, each of which takes three round trips.
+ */
 const LAG_MS_MAX = 15 * DELAY_MS
 
 interface Span {
@@ -24,7 +27,7 @@ interface Span {
   readonly toMs: number
 }
 
-/** Whether all copies are whole, and the primaries have moved back to where they belong. */
+/** Returns whether all replicas are in sync and every partition is back on its preferred primary. */
 function isAtRest(cluster: TestCluster): boolean {
   const topology = cluster.nodes[0]?.core?.control.topology
   if (topology === undefined || unhealed(cluster).length > 0) return false
@@ -59,7 +62,7 @@ async function farApart(cluster: TestClusterOptions, mode: SiteMode = 'copy') {
   return { ...linked, deploy }
 }
 
-test('with one invalidation in 100 calls in both sites, tagged values arrive and stay', async () => {
+test('tagged values are replicated and kept when one in 100 calls in each site is a tag invalidation', async () => {
   const { eu, us, run, settle } = await farApart({ node: { partitionCount: 64 } })
   const { time } = eu.cluster
   const rounds = isFull ? 40 : 4
@@ -76,7 +79,7 @@ test('with one invalidation in 100 calls in both sites, tagged values arrive and
       return cache.set(keys.at(-1) ?? '', time.monotonicMs(), { tags: [tag, 'all'] })
     }
     for (let round = 0; round < rounds; round++) {
-      // The page of a product whose price has changed is rendered again at once.
+      // Invalidate a tag and write it again at once, as when a product page is rendered again after a price change.
       await cache.invalidateTags(`${name}:${round}`)
       await set(`${name}:${round}`)
       for (let step = 0; step < 7; step++) {
@@ -96,7 +99,7 @@ test('with one invalidation in 100 calls in both sites, tagged values arrive and
 })
 
 test.each(['copy', 'invalidate'] as const)(
-  'in the mode %s, an invalidation crosses the link once',
+  'in %s mode, an invalidation takes effect in the other site in less than one round trip',
   async (mode) => {
     const { eu, us, run, settle } = await farApart({ nodes: 1 }, mode)
     const tags = ['a', 'b', 'c']
@@ -112,7 +115,7 @@ test.each(['copy', 'invalidate'] as const)(
 )
 
 test.runIf(isFull)(
-  'new releases and a rolling restart make no gap, and drop only the values that are on their way',
+  'redeploying synchronizers and a rolling restart cause no gap, and drop only values in transit',
   async () => {
     const { eu, us, run, settle, deploy } = await farApart({ node: { partitionCount: 16 } })
     const { time } = eu.cluster
@@ -162,8 +165,9 @@ test.runIf(isFull)(
     await settle()
     await settle()
     for (const site of [eu, us]) {
-      // A value that travels must arrive before a restart, or begin after its site has heard of that one. In its own site,
-      // only a load that a restart interrupts is not stored.
+      // Select the values that must be present. A value from the other site is safe if it arrived before a restart, or
+      // was written after its site had learned of the restart. A value from this site is lost only if a restart
+      // interrupted its load.
       const safe = written.filter((one) => {
         const lagMs = one.site === site ? 0 : LAG_MS_MAX
         return restarts.every(({ fromMs, toMs }) => one.toMs + lagMs < fromMs || one.fromMs > toMs + lagMs)
@@ -190,7 +194,7 @@ test('a synchronizer that waits for changes does not hold up the stop of a node'
   expect(time.monotonicMs() - begunMs).toBeLessThan(50)
 })
 
-test('a full region takes arriving values, and its evictions stay in their site', async () => {
+test('a full region accepts replicated values, and its evictions are not replicated', async () => {
   const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
     cluster: { regions: [{ maxEntries: 50 }] },
   })
@@ -204,7 +208,7 @@ test('a full region takes arriving values, and its evictions stay in their site'
   ])
 })
 
-test('a copy made between the announcement of an invalidation and its search does not outlive it', async () => {
+test('an entry copied to another site after an invalidation is announced but before it runs is still removed', async () => {
   const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
   await run(eu.cache.set('page', 'old', { tags: ['t'] }))
   const client = new SiteClient(eu.cache, 'default')
@@ -220,7 +224,7 @@ test('a copy made between the announcement of an invalidation and its search doe
   expect([await run(eu.cache.get('page')), await run(us.cache.get('page'))]).toEqual([undefined, undefined])
 })
 
-test('thousands of invalidations during a cut that overflows the queue clear nothing else', async () => {
+test('thousands of invalidations during a cut that overflows the send queue remove no unrelated entry', async () => {
   const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'], {
     queueBytes: 512 * 1024,
     client: { compression: false },

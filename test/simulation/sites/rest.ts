@@ -1,4 +1,7 @@
-/** What must hold once the faults have ended: the sites agree, they fall quiet, and they are of use again. */
+/**
+ * Checks the sites once the faults have ended: their values agree, they send only heartbeats, and new changes are
+ * replicated again.
+ */
 
 import type { Entry } from '../../../src/client/operations/entry.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
@@ -14,10 +17,16 @@ export interface Member {
   readonly synchronizers: Synchronizers
 }
 
-/** After a loss, no lock is granted for 30 s, and so no sender is elected. */
+/**
+ * The time allowed for the sites to catch up. It is long because no lock is granted for 30 s after a data loss, so no
+ * sender can be elected meanwhile.
+ */
 const SETTLING_MS_MAX = 75_000
 const QUIET_MS = 1500
-/** For each other site: heartbeats, with room for those that answer the heartbeats of others. */
+/**
+ * How many messages an idle site may send to each other site in `QUIET_MS`. This covers its heartbeats and its answers
+ * to the other sites' heartbeats.
+ */
 const QUIET_MESSAGES_MAX = 8
 const ARRIVAL_MS_MAX = 3000
 
@@ -34,7 +43,10 @@ export class Rest {
     this.#sleep = (ms) => sleep(members[0].site.cluster.time, ms)
   }
 
-  /** Waits until each site reports a lag that reaches back no further than the last write. So a lag that lies is found, too. */
+  /**
+   * Waits until the lag that each site reports says that it has caught up with the last write. Because the later checks
+   * rely on this, they also detect a wrongly reported lag.
+   */
   async settle(): Promise<void> {
     const { nowMs, skewMs } = this.#world
     const startMs = nowMs()
@@ -51,7 +63,7 @@ export class Rest {
       }
       return undefined
     }
-    // Twice in a row, since a conflict may be on its way from a node to the synchronizer.
+    // Require two clean checks in a row, because a conflict may still be on its way from a node to the synchronizer.
     for (let calm = 0; calm < 2; ) {
       await this.#sleep(250)
       const found = (await Promise.all(this.#members.map(problem))).find((one) => one !== undefined)
@@ -59,7 +71,8 @@ export class Rest {
       if (found !== undefined && nowMs() - startMs > SETTLING_MS_MAX)
         throw new Error(`the sites never come to rest: ${found}`)
     }
-    // After a restart, a client refuses calls until its next attempt to connect.
+    // Wait until the clients have reconnected. After a restart, a client fails all calls until its next connection
+    // attempt.
     for (const { cache, near } of this.#members.map(({ application }) => application))
       for (const client of near === undefined ? [cache] : [cache, near])
         await this.#until('a client does not reconnect', () =>
@@ -70,7 +83,10 @@ export class Rest {
         )
   }
 
-  /** All sites hold the same value or none. Where loads do not travel, each site has its own. */
+  /**
+   * Checks that all sites hold the same value or no value for each key. In modes that do not replicate loads, each site
+   * may have its own loaded value.
+   */
   async checkAgreement(): Promise<void> {
     const world = this.#world
     const { keys, witness, mode } = world
@@ -116,7 +132,7 @@ export class Rest {
         await Promise.all(world.keys.map((key) => application.readNear(key)))
   }
 
-  /** Dropping everything would pass all other checks. */
+  /** Checks that new changes reach all sites. Without this check, sites that simply drop every entry would pass. */
   async checkUse(): Promise<void> {
     const sender = this.#world.pick(this.#senders)
     for (const { synchronizers } of this.#members) synchronizers.resolves = false
@@ -153,7 +169,7 @@ export class Rest {
       const values = await Promise.all(this.#members.map(({ application }) => application.read([key])))
       return values.every(([value]) => value !== undefined && value.id === values[0]?.[0]?.id)
     })
-    // A set that was slow may have seen the other.
+    // Expect a conflict only if both sets were fast. A slow set may have been applied after the other set had arrived.
     if (writes.every(({ begunMs, storedMs }) => storedMs - begunMs < 4))
       await this.#until('two sets at once raise no conflict', async () => conflictCount() > 0)
     if (conflictCount() > 1) this.#world.log.violation(`two sets at once raise ${conflictCount()} conflicts`)
@@ -167,7 +183,7 @@ export class Rest {
     await Promise.all(others.flatMap((one) => [stays, set, tagged].map((key) => load(one, key))))
     await load(application, stays)
     const { id } = await application.set(set, REGION_TTL_MS, [])
-    // No entry of this site carries the tag.
+    // Invalidate a tag that only the entries in the other sites have.
     await application.invalidateTag(tagged)
     await this.#everywhere('a set', set, (entry) => entry === undefined || entry.value.id === id)
     await this.#everywhere('the invalidation of a tag', tagged, (entry) => entry === undefined)

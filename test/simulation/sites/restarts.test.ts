@@ -1,4 +1,4 @@
-/** A whole site stops and starts again from its snapshots. */
+/** Tests a site whose nodes all stop and restart from their snapshots. */
 
 import { describe, expect, test } from 'vitest'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
@@ -27,7 +27,7 @@ async function start(cluster: TestCluster): Promise<void> {
   await cluster.time.advance(3000)
 }
 
-/** The causes, of all nodes. */
+/** Returns the distinct reasons for which the site's nodes have emptied partitions. */
 function emptied({ cluster }: LinkedSite): string[] {
   const rows = cluster.nodes.flatMap(({ core }) => core?.dataPlane?.replicator.sites.emptyings() ?? [])
   return [...new Set(rows.map(({ cause }) => cause))]
@@ -38,7 +38,7 @@ describe.each([1, 3])('a site of %i nodes', (nodes) => {
     ['an active site', ''],
     ['the source', 'eu'],
     ['a standby', 'us'],
-  ])('loses nothing anywhere when it restarts in order as %s', async (_, source) => {
+  ])('loses no entry in any site when it restarts gracefully as %s', async (_, source) => {
     const { eu, us, run, settle } = await filled(nodes, { sites: { source: source && 'eu' } })
     const { cluster } = source === 'us' ? us : eu
     await stop(cluster)
@@ -51,7 +51,7 @@ describe.each([1, 3])('a site of %i nodes', (nodes) => {
     }
   })
 
-  test('exchanges what both sites changed while no synchronizer ran, also if that starts late', async () => {
+  test('exchanges the changes made while no synchronizer ran, even if the synchronizers start late', async () => {
     const { eu, us, run, settle } = await filled(nodes)
     await run(Promise.all([eu.sync.close(), us.sync.close()]))
     await run(eu.cache.mset(KEYS.slice(0, 16).map((key) => [key, 'of eu'] as const)))
@@ -69,7 +69,7 @@ describe.each([1, 3])('a site of %i nodes', (nodes) => {
     for (const site of [eu, us]) expect(await run(site.cache.mget(KEYS))).toEqual(wanted)
   })
 
-  test('serves nothing of an orderly stop after a later crash, and both sites say why they are empty', async () => {
+  test('does not serve the snapshot of a graceful stop after a later crash, and both sites report being emptied', async () => {
     const { eu, us, run, settle } = await filled(nodes)
     await stop(eu.cluster)
     await start(eu.cluster)
@@ -86,7 +86,7 @@ describe.each([1, 3])('a site of %i nodes', (nodes) => {
   })
 })
 
-test('a write that waits in vain for its quorum at the last node to stop costs no other entry', async () => {
+test('a write that cannot reach a quorum on the last node to stop causes no loss of other entries', async () => {
   const { eu, us, run, settle } = await filled(3)
   const { cluster } = eu
   const [first, second, last] = cluster.nodes as [TestNode, TestNode, TestNode]
@@ -107,7 +107,7 @@ test('a write that waits in vain for its quorum at the last node to stop costs n
   }
 })
 
-test('the orderly stop of one node does not vouch for what the others took before they crashed', async () => {
+test('the snapshot of a gracefully stopped node is not trusted if the other nodes took writes and then crashed', async () => {
   const { eu, run } = await filled(3)
   const { cluster } = eu
   const [first, ...others] = cluster.nodes
@@ -120,7 +120,7 @@ test('the orderly stop of one node does not vouch for what the others took befor
   expect(emptied(eu)).toEqual(['restart'])
 })
 
-test('a last snapshot does not vouch for what a later member took before it crashed', async () => {
+test('a shutdown snapshot is not trusted if a replica that joined later took writes and then crashed', async () => {
   const { eu, run } = await filled(3)
   const { cluster } = eu
   const [late, ...stopping] = cluster.nodes
@@ -128,7 +128,7 @@ test('a last snapshot does not vouch for what a later member took before it cras
   await run(eu.sync.close())
   await run(cluster.stopNode(late))
   await cluster.time.advance(2000)
-  // They have saved each partition, and linger as if their disks were slow.
+  // Let these nodes save every partition and then keep running, as if their disks were slow.
   for (const { core } of stopping) {
     await run(Promise.resolve(core?.snapshots?.save()))
     core?.drain()
@@ -148,7 +148,7 @@ test('a last snapshot does not vouch for what a later member took before it cras
   expect(emptied(eu)).toContain('restart')
 })
 
-test('an orderly stop in the middle of a start after a crash does not vouch for the loaded entries', async () => {
+test('entries loaded after a crash stay untrusted even if the nodes stop gracefully during the recovery', async () => {
   const { eu, run } = await filled(3)
   const { cluster } = eu
   await stop(cluster)
@@ -168,7 +168,7 @@ test('an orderly stop in the middle of a start after a crash does not vouch for 
   expect(await run(eu.cache.mget(KEYS))).toEqual(all(undefined))
 })
 
-test('the sender knows for how long a receiver has been away', async () => {
+test('the sending site reports how long the receiving site has been unreachable', async () => {
   const { eu, us, run, settle } = await filled(1, { sites: { source: 'eu' } })
   const waitedMs = () => eu.cluster.nodes[0]?.core?.dataPlane?.replicator.sites.deliveries()[0]?.waitedMs
   expect(waitedMs()).toBeLessThan(1000)

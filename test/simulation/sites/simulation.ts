@@ -1,7 +1,7 @@
 /**
- * One run of two or three sites: real clusters and synchronizers on one virtual clock. Applications work in all sites while
- * links, synchronizers and nodes fail. In half of the runs a site is also restarted, lost, rebuilt, added, removed or promoted meanwhile.
- * witness.ts judges each read, and rest.ts the state after the faults.
+ * Simulates two or three sites with real clusters and synchronizers on one virtual clock. Applications make calls in
+ * all sites while links, synchronizers and nodes fail. In half of the runs, a site is also restarted, lost, rebuilt,
+ * added, removed or promoted meanwhile. witness.ts checks each read, and rest.ts checks the state after the faults.
  */
 
 import { sleep } from '../../../src/kernel/sleep.ts'
@@ -21,7 +21,10 @@ import { EVENTS, World } from './world.ts'
 
 const RUN_MS_MAX = 600_000 + PARTLY_HEALED_MS_MAX
 
-/** The report's `errors` also count the events of world.ts. */
+/**
+ * Runs the simulation of sites for one seed. Besides errors, the report's `errors` map counts the events listed in
+ * world.ts.
+ */
 export async function simulateSites(seed: number, options: RunOptions = {}): Promise<SimulationReport> {
   const sites: Site[] = []
   const world = new World(seed, options, () => sites[0]?.cluster.time.monotonicMs() ?? 0)
@@ -48,7 +51,7 @@ export async function simulateSites(seed: number, options: RunOptions = {}): Pro
   }
 }
 
-/** The events that a batch with these counts never met. */
+/** Returns the required events that never occurred according to `counts`. */
 export function missingEvents(counts: ReadonlyMap<string, number>): string[] {
   return EVENTS.filter((event) => !counts.has(event))
 }

@@ -1,4 +1,7 @@
-/** One site of a run: its cluster, the processes that synchronize it, and what can happen to its nodes. */
+/**
+ * Models one site of a simulation run: its cluster, the processes that synchronize it, and the faults that can hit its
+ * nodes.
+ */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { openLazyClient } from '../../../src/client/cache-client.ts'
@@ -23,16 +26,25 @@ const SNAPSHOTS = { intervalMs: 3000, onStop: true, keepFulls: 2, bytesPerSecond
 export class Site {
   readonly name: string
   readonly cluster: TestCluster
-  /** Whether nothing ever happens to its nodes, so that no call has a reason to wait. */
+  /** Whether the site's nodes suffer no faults, so that no call has a reason to wait. */
   isSpared: boolean
-  /** With a tiny backlog a follower falls behind by itself, and calls wait while it leaves the in-sync set. */
+  /**
+   * Whether the backlog is so small that a follower can fall behind without any fault. Calls then wait while the
+   * follower leaves the in-sync set.
+   */
   readonly losesFollowers: boolean
-  /** Whether a fault of its nodes is under way. There is one at a time, so that only a disaster loses data. */
+  /**
+   * Whether a node fault is in progress. A site has one such fault at a time, so that data is lost only when the whole
+   * site fails.
+   */
   isTroubled = false
-  /** Since when its changes travel. Undefined while they don't, and while the operator changes that. */
+  /**
+   * The time since which the site has been sending its changes to other sites. It is undefined while the site does not
+   * send, or while the operator changes its role.
+   */
   sendsSinceMs: number | undefined
   isMember = false
-  /** When it last ceased to be a member. */
+  /** The time at which the site was last removed from the linked sites. */
   aloneSinceMs = 0
   readonly #world: World
   readonly #wallOffsetMs: number
@@ -40,9 +52,12 @@ export class Site {
   readonly #skewed = new Set<SimulatedHost>()
   readonly #slowness: Slowness
   readonly #speeds: Speeds
-  /** The nodes that have not left. */
+  /** The nodes that have not been decommissioned. */
   #nodes: TestNode[]
-  /** In regions that have no other site. Undefined once the site was rebuilt. */
+  /**
+   * The check of all data, whose entries are in regions that are not linked to other sites. It is undefined once the
+   * site was rebuilt.
+   */
   #data: WholeData | undefined
 
   constructor(world: World, name: string, beside: Site | undefined) {
@@ -93,7 +108,7 @@ export class Site {
     return this.#nodes.map(({ address }) => address)
   }
 
-  /** Whether its changes have travelled throughout the time since `begunMs`. */
+  /** Returns whether the site has been sending its changes continuously since `begunMs`. */
   hasSentSince(begunMs: number): boolean {
     return this.sendsSinceMs !== undefined && this.sendsSinceMs <= begunMs
   }
@@ -112,7 +127,7 @@ export class Site {
     )
   }
 
-  /** Kills, pauses or cuts off a node, or changes their number. Resolves once the cluster is whole again. */
+  /** Kills, pauses, cuts off, adds or removes a node. Resolves once the cluster has healed. */
   async trouble(): Promise<void> {
     const world = this.#world
     const { cluster } = this
@@ -135,7 +150,10 @@ export class Site {
     })
   }
 
-  /** Gives its disks and event loops their speeds for a while. Its connections share their network with other sites. */
+  /**
+   * Slows down the site's disks and event loops for `forMs`. Connections stay fast, because all sites share one
+   * simulated network.
+   */
   slowDown(forMs: number): void {
     if (!this.isSpared) this.#slowness.begin({ ...this.#speeds, openingMs: 0 }, forMs)
   }
@@ -144,12 +162,12 @@ export class Site {
     return this.#hasFollowers && !this.isSpared && this.isMember
   }
 
-  /** Some of its nodes stay away for minutes, and it must serve without them. */
+  /** Keeps some of the site's nodes unavailable for minutes, and checks that the site serves without them. */
   healPartly(): Promise<void> {
     const { cluster } = this
     const world = this.#world
     const slowness = this.#slowness
-    // Only in this mode may every site write to the linked region.
+    // Probe the linked region only in `active` mode, the only mode in which every site may write to it.
     const region = world.mode === 'active' ? REGION : 'default'
     const cache = this.connect(this.host(PROBER), { region, timeout: 5000 }) as Cache
     const random = new SeededRandom(world.newSeed())
@@ -172,7 +190,7 @@ export class Site {
     })
   }
 
-  /** All nodes lose their memory. Without their disks they found a new cluster. */
+  /** Crashes and restarts all nodes. If `disk` is `empty`, the nodes form a new cluster. */
   lose(disk: 'kept' | 'empty'): Promise<void> {
     const { cluster } = this
     this.isSpared = false
@@ -184,7 +202,10 @@ export class Site {
     })
   }
 
-  /** All nodes stop in order, at once or one after the other, and start again. Among other faults, one may crash instead. */
+  /**
+   * Stops all nodes gracefully, at once or one after the other, and starts them again. In a run with faults, one node
+   * may crash instead.
+   */
   restart(): Promise<void> {
     const world = this.#world
     const { cluster } = this
@@ -212,19 +233,20 @@ export class Site {
     })
   }
 
-  /** What its nodes have emptied of the linked region since they started. */
+  /** The nodes' reports of partitions of the linked region that they have emptied since they started. */
   get emptyings(): SiteEmptying[] {
     return this.#nodes.flatMap(({ core }) => core?.dataPlane?.replicator.sites.emptyings() ?? [])
   }
 
-  /** The whole-data check. For the linked region it compares the replicas. */
+  /** Checks all data of the site. In the linked region, the check only compares the replicas with each other. */
   async checkData(mayLose = true): Promise<void> {
     for (const problem of (await this.#data?.check(mayLose)) ?? []) this.#world.log.violation(problem)
   }
 
   /**
-   * Resolves once no primary has to move any more. A value that a new primary writes before the synchronizer has asked it for
-   * changes may be dropped by another site (X12), so a site is not at rest until then.
+   * Resolves once every partition is on its preferred primary. The final checks must wait for this, because another
+   * site may drop a value that a new primary writes before the synchronizer has first asked that primary for changes
+   * (X12).
    */
   whenBalanced(): Promise<void> {
     return this.#until(() => {
@@ -248,7 +270,10 @@ export class Site {
     this.#world.witness.troubled(this.name, true)
   }
 
-  /** Clients still reach the node, so it logs writes that will be rolled back. */
+  /**
+   * Cuts a node off from its peers for a while. Clients still reach the node, so it logs writes that will be rolled
+   * back.
+   */
   async #cutOff({ nodeId }: TestNode): Promise<void> {
     const { network, time } = this.cluster
     const peers = this.#nodes.map((node) => node.nodeId).filter((one) => one !== nodeId)
@@ -288,7 +313,7 @@ export class Site {
     }
   }
 
-  /** The clocks within a site agree. */
+  /** Applies the site's wall clock offset to a host once, so that all clocks within the site agree. */
   #skew(host: SimulatedHost): SimulatedHost {
     if (!this.#skewed.has(host)) host.jumpWallClock(this.#wallOffsetMs)
     this.#skewed.add(host)

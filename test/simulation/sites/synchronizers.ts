@@ -1,4 +1,7 @@
-/** The processes that synchronize one site. They resolve conflicts and send copies, and they are killed and paused. */
+/**
+ * Runs the synchronizer processes of one site. They resolve conflicts and copy entries to other sites, and the
+ * simulation kills and pauses them.
+ */
 
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
@@ -13,26 +16,29 @@ import type { Site } from './site.ts'
 import type { Value } from './witness.ts'
 import { REGION_TTL_MS, type World } from './world.ts'
 
-/** A queue may exceed its bound by what one read of the log brings. */
+/** How far a send queue may exceed its limit, which is the amount that one read of the log can add. */
 const QUEUE_SLACK_BYTES = 256 * 1024
-/** In bytes. The shortest holds the heartbeats of all streams and the few changes of rest.ts. */
+/**
+ * The choices for a small `queueBytes`. The smallest still fits the heartbeats of all streams and the few changes that
+ * rest.ts makes.
+ */
 const SHORT_QUEUES = [2200, 4096]
 
 interface Process {
   readonly host: SimulatedHost
   sync: Synchronizer<Value> | undefined
-  /** Whether it has a bus open. */
+  /** Whether the process has an open connection to the bus. */
   isSending: boolean
-  /** Resolvers and copies that have not ended. */
+  /** The number of conflict resolvers and copy calls that are still running. */
   tasks: number
 }
 
 export class Synchronizers {
-  /** Messages that they have handed to the bus. */
+  /** The number of messages that the site's synchronizers have sent on the bus. */
   sent = 0
-  /** The keys of the conflicts that they were told of. */
+  /** The keys of the conflicts that were reported to the site's synchronizers. */
   readonly conflicts: string[] = []
-  /** When a resolver or a copy last ended. */
+  /** The time at which a conflict resolver or a copy call last ended. */
   lastWriteMs = 0
   resolves: boolean
   readonly #world: World
@@ -61,7 +67,7 @@ export class Synchronizers {
     return this.#processes.every(({ sync, tasks }) => sync !== undefined && tasks === 0)
   }
 
-  /** Of the one that sends, if there is one. */
+  /** Returns the status of the sending synchronizer, or of a random synchronizer if none is sending. */
   async status(): Promise<SynchronizerStatus | undefined> {
     const status = await this.#sender().sync?.status()
     for (const { site, queuedBytes } of status?.outgoing ?? []) {
@@ -86,7 +92,9 @@ export class Synchronizers {
     this.#processes[this.#processes.indexOf(process)] = this.#start(host)
   }
 
-  /** A long pause outlasts the lock, and the process goes on with what it had. */
+  /**
+   * Pauses the sending process. After a long pause its election lock has expired, but it resumes with its old state.
+   */
   async pause(): Promise<void> {
     const { host, sync } = this.#sender()
     if (host.paused || sync === undefined) return
@@ -100,7 +108,8 @@ export class Synchronizers {
     const world = this.#world
     const process = world.pick(this.#processes)
     const { sync, host } = process
-    // A process that has just started may not know of the link yet.
+    // Skip the copy if the process is down or paused, or has just started and does not know yet that the region is
+    // linked.
     if (sync === undefined || host.paused || (await sync.status()).site === '') return
     const copy = world.witness.beginCopy(this.#site.name)
     world.log.say(`${host.name} copies ${JSON.stringify(what)}`)
@@ -108,7 +117,7 @@ export class Synchronizers {
       const options =
         world.upheaval === 'none' && world.chance(0.5) ? { regions: [world.pick(this.#others).name] } : {}
       const result = await sync.syncAcrossRegions(what, options).catch((error: unknown) => {
-        // Another site was promoted meanwhile.
+        // Ignore the error if another site was promoted meanwhile, so that this site may no longer send.
         if (this.#site.sendsSinceMs !== undefined || !/is sent by \w+ only/.test(String(error))) throw error
       })
       if (result === undefined) return
@@ -158,7 +167,8 @@ export class Synchronizers {
     const values = versions.map(({ value }) => value)
     world.count('conflicts', `${site.name} ${key}: ${values.map(({ id }) => id).join(' beats ')}`)
     this.conflicts.push(key)
-    // The others forget what they had seen of a site that is removed.
+    // Check the conflict only while this site is linked, because the other sites forget which changes they had received
+    // from a removed site.
     if (site.isMember) witness.conflict(key, values)
     if (!this.resolves) return
     await sleep(host, world.between(0, 200))
@@ -187,7 +197,8 @@ export class Synchronizers {
         const { messageBytesMax, inFlightMax, isBroadcast } = connection
         return {
           messageBytesMax,
-          // What is in flight does not fill the queue.
+          // Allow few messages in flight when the queue is small. Messages in flight do not count towards the queue, so
+          // it would otherwise not fill up.
           inFlightMax: this.#queueBytes === undefined ? inFlightMax : Math.min(2, inFlightMax),
           isBroadcast,
           send: (message, site) => {
@@ -206,7 +217,7 @@ export class Synchronizers {
   }
 }
 
-/** For traces: each section with its stream, its range and its changes. */
+/** Formats a message for the trace, listing the stream, log range and changes of each section. */
 function textOf(message: Uint8Array): string {
   const { part, parts, bytes } = decode(SITE_MESSAGE, message)
   if (parts > 1) return `part ${part + 1} of ${parts}`

@@ -1,12 +1,16 @@
 /**
- * Judges what applications read in several sites. It knows only their calls, on one true clock, and nothing of logs or cursors.
+ * Checks the values that applications read in several sites. The witness knows only the applications' calls and their
+ * true times, and nothing about logs or cursors.
  *
- * - A removal outdates each value that was decided before it began, in whichever site. That value can't have seen the removal.
- * - A set outdates the loads before it, and the values that its site had served. With true clocks it outdates all earlier sets.
- * - A change has arrived in its own site once it is acknowledged. It has arrived in another once that serves a later set of the
- *   same site and partition, or once the sites are at rest. Invalidations of tags travel apart, so for them only the latter holds.
+ * - A removal outdates each value, from any site, that was determined before the removal began. Such a value cannot
+ *   reflect the removal.
+ * - A set outdates earlier loads, and the values that its site had already served. If the clocks agree, it outdates all
+ *   earlier sets.
+ * - A change counts as arrived in its own site once it is acknowledged. It counts as arrived in another site once that
+ *   site serves a later set from the same origin and partition, or once replication has settled. Tag invalidations use
+ *   a separate stream, so they count as arrived only once replication has settled.
  *
- * No site may serve a value that is outdated by a change which has arrived there, or that has outlived its time.
+ * No site may serve a value that has expired, or that is outdated by a change which has arrived there.
  */
 
 export type Mode = 'active' | 'passive' | 'invalidate'
@@ -25,31 +29,37 @@ export interface Write {
   readonly tags: readonly string[]
   readonly ttlMs: number
   readonly begunMs: number
-  /** A removal that begins later outdates it: when its loader or resolver was called, or else `storedMs`. */
+  /**
+   * The time at which the value was determined: when its loader or resolver was called, or else `storedMs`. A removal
+   * that begins later outdates the value.
+   */
   decidedMs: number
-  /** When it was acknowledged or first read. */
+  /** The time at which the write was acknowledged or its value was first read. */
   storedMs: number
-  /** When its call returned. */
+  /** The time at which the writing call returned. */
   ackedMs?: number
-  /** By site, when it was first read there. */
+  /** The time at which each site first served the value. */
   readonly servedMs: Map<string, number>
-  /** Whether a further site may have sent it on as a copy, so that it may overtake the log of its own. */
+  /**
+   * Whether another site may have forwarded the value as a copy. Such a copy can overtake earlier changes from the
+   * value's own site.
+   */
   mayBeRelayed: boolean
-  /** Whether its site was a sender throughout the call. */
+  /** Whether the writing site was sending its changes throughout the call. */
   isSent: boolean
 }
 
 interface Act {
   readonly site: string
   readonly what: string
-  /** Whether later sets of the partition travel behind it. */
+  /** Whether the change reaches other sites before any later set of the same partition. */
   readonly isOrdered: boolean
 }
 
 interface Change extends Act {
   readonly ackedMs: number
   outdates: (write: Write) => boolean
-  /** By `placeOf`. */
+  /** The time at which the change arrived in each site and partition, keyed by the result of `placeOf`. */
   readonly arrivedMs: Map<string, number>
 }
 
@@ -68,9 +78,9 @@ interface WitnessPorts {
 }
 
 const UNKNOWN = Number.POSITIVE_INFINITY
-/** Logs hold whole milliseconds. */
+/** The tolerance for comparing times, because log records store whole milliseconds. */
 const ROUNDING_MS = 2
-/** The slowest frame of the simulated network. */
+/** The longest delay of a frame in the simulated network. */
 const RECORD_DELAY_MS = 100
 
 export class SiteWitness {
@@ -78,11 +88,11 @@ export class SiteWitness {
   readonly #writes: Write[] = []
   readonly #changes: Change[] = []
   readonly #expiries: Expiry[] = []
-  /** By site, until when its primaries may have changed. */
+  /** The time until which each site had node faults, during which its primaries may have changed. */
   readonly #troubledMs = new Map<string, number>()
   readonly #copies: { readonly site: string; endedMs: number }[] = []
   readonly #rebuiltMs = new Map<string, number>()
-  /** Reads of a value from another site, for the first time in the reader's. */
+  /** How often a site has served a value from another site for the first time. */
   arrivals = 0
 
   constructor(ports: WitnessPorts) {
@@ -112,7 +122,7 @@ export class SiteWitness {
     return write
   }
 
-  /** A set or a merge was acknowledged. */
+  /** Records that a set or a merge was acknowledged. */
   stored(write: Write, isSent: boolean): void {
     const { mode, skewMs } = this.#ports
     const { site, key, begunMs } = write
@@ -129,19 +139,25 @@ export class SiteWitness {
     this.#changed({ site, what, isOrdered: true, outdates: (old) => old.key === key && beats(old) })
   }
 
-  /** A removal was acknowledged. */
+  /** Records that a removal was acknowledged. */
   removed(removal: Act, begunMs: number, covers: (write: Write) => boolean): void {
     this.#changed({ ...removal, outdates: (old) => old.decidedMs < begunMs && covers(old) })
   }
 
-  /** The caller sets `ackedMs`. */
+  /**
+   * Records the start of a call that changes a key's expiry. The caller must set `ackedMs` of the result once the call
+   * succeeds.
+   */
   beginExpiry(key: string, ttlMs: number): Expiry {
     const expiry = { key, ttlMs, ackedMs: UNKNOWN }
     this.#expiries.push(expiry)
     return expiry
   }
 
-  /** The caller sets `endedMs`. */
+  /**
+   * Records that a site begins to copy entries to other sites. The caller must set `endedMs` of the result once the
+   * copy ends.
+   */
   beginCopy(site: string): { endedMs: number } {
     for (const write of this.#writes) if (write.site !== site) write.mayBeRelayed = true
     const copy = { site, endedMs: UNKNOWN }
@@ -149,7 +165,7 @@ export class SiteWitness {
     return copy
   }
 
-  /** Checks an answer that has to show all that had arrived by `sinceMs`. */
+  /** Checks the result of a read, which must reflect every change that had arrived in the site by `sinceMs`. */
   check(reader: string, site: string, key: string, value: Value | undefined, sinceMs: number): void {
     if (value === undefined) return
     const write = this.writeOf(value)
@@ -166,17 +182,19 @@ export class SiteWitness {
         fail(`though ${what} of ${origin} (at ${ackedMs.toFixed(1)}) had arrived by ${knownMs.toFixed(1)}`)
     }
     const hadTrouble = (one: string): boolean => (this.#troubledMs.get(one) ?? -1) >= write.begunMs
-    // A site that loses its memory may execute a call again.
+    // After node faults, count the time to live from the acknowledgement, because a site that loses its memory may
+    // execute a call again.
     let endMs = ((hadTrouble(write.site) && write.ackedMs) || write.storedMs) + write.ttlMs
     for (const expiry of this.#expiries)
       if (expiry.key === key && expiry.ackedMs >= write.begunMs)
         endMs = Math.max(endMs, expiry.ackedMs + expiry.ttlMs)
-    // The clock of a new primary is late by the delay of its last record (`PartitionClock`).
+    // Allow a later expiry after node faults, because a new primary's clock lags by the delay of the last log record
+    // that it received (`PartitionClock`).
     if (hadTrouble(site) || hadTrouble(write.site)) endMs += RECORD_DELAY_MS
     if (sinceMs > endMs + this.#ports.skewMs + ROUNDING_MS) fail(`which expired at ${endMs.toFixed(1)}`)
   }
 
-  /** Checks the answer of a linearizable read, and learns from it what has arrived. */
+  /** Checks the result of a linearizable read, and infers from it which changes have arrived in the site. */
   read(site: string, key: string, value: Value | undefined, sinceMs: number): void {
     this.check('a read', site, key, value, sinceMs)
     if (value === undefined) return
@@ -195,14 +213,17 @@ export class SiteWitness {
     this.#troubledMs.set(site, isOver ? this.#ports.nowMs() : UNKNOWN)
   }
 
-  /** A new cluster knows nothing of what had arrived in the one before. */
+  /** Records that a site was rebuilt. Its new cluster has none of the changes that had arrived in the old cluster. */
   rebuilt(site: string): void {
     this.#rebuiltMs.set(site, this.#ports.nowMs())
     for (const { arrivedMs } of this.#changes)
       for (const place of arrivedMs.keys()) if (place.startsWith(`${site}{`)) arrivedMs.delete(place)
   }
 
-  /** A promoted site keeps its entries, so the changes that it has not got are void. */
+  /**
+   * Records that a site was promoted. The site keeps its entries, so changes that have not reached it no longer outdate
+   * any value.
+   */
   promoted(site: string): void {
     for (const change of this.#changes) {
       const { outdates } = change
@@ -211,13 +232,16 @@ export class SiteWitness {
     }
   }
 
-  /** Everything that was sent so far has to have arrived in these sites. */
+  /** Marks every change so far as arrived in the given sites. Call this once replication has settled. */
   atRest(sites: readonly string[], keys: readonly string[]): void {
     for (const change of this.#changes)
       for (const site of sites) for (const key of keys) this.#arrived(change, site, key)
   }
 
-  /** Two sets conflict only if neither site had served the other's before. */
+  /**
+   * Checks that a reported conflict is real. Two sets conflict only if neither site had served the other site's value
+   * before making its own set.
+   */
   conflict(key: string, values: readonly Value[]): void {
     const writes = values.map((value) => this.writeOf(value))
     const [a, b] = writes
@@ -245,7 +269,10 @@ export class SiteWitness {
   }
 }
 
-/** Keys begin with a `{group}`, and those of one group share a partition. */
+/**
+ * Returns an identifier for the site and the key's partition. Keys begin with a `{group}` hash tag, and the keys of one
+ * group share a partition.
+ */
 function placeOf(site: string, key: string): string {
   return site + key.slice(0, key.indexOf('}'))
 }

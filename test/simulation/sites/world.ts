@@ -1,4 +1,7 @@
-/** What the parts of one run of several sites share: the choices that its seed made, its dice, and its records. */
+/**
+ * Holds the shared state of one simulation run with several sites: the parameters chosen by the seed, the random
+ * generator, and the logs and counters.
+ */
 
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { RunLog } from '../harness/run-log.ts'
@@ -8,7 +11,7 @@ import { type Mode, SiteWitness } from './witness.ts'
 export const REGION = 'shared'
 export const REGION_TTL_MS = 120_000
 
-/** A batch in which one of these never happened has shown nothing about it. */
+/** The events that a batch of runs must cover. A batch proves nothing about an event that never occurred in it. */
 export const EVENTS = [
   'sets',
   'large sets',
@@ -52,7 +55,7 @@ export const EVENTS = [
 
 export type SiteEvent = (typeof EVENTS)[number]
 
-/** What the operator or a disaster does in the middle of a run. */
+/** The change or failure of a whole site that happens in the middle of a run. */
 export type Upheaval = 'none' | 'restart' | 'loss' | 'rebuild' | 'add' | 'remove' | 'promote'
 
 const MODES: readonly Mode[] = ['active', 'active', 'active', 'passive', 'invalidate']
@@ -71,10 +74,10 @@ export class World {
   readonly keys: readonly string[]
   readonly log: RunLog
   readonly witness: SiteWitness
-  /** Events, and the codes of the errors that applications got. */
+  /** Counts the events of the run, and the errors that applications got by error code. */
   readonly counts: Map<string, number> = new Map()
   readonly nowMs: () => number
-  /** Until when clients may wait to learn of a change of the sites. */
+  /** The time until which calls may be slow because clients are still learning of a change to the list of sites. */
   changingUntilMs = 0
   readonly #random: SeededRandom
 
@@ -90,7 +93,7 @@ export class World {
     const upheavals: Upheaval[] = ['none', 'none', 'none', 'none', 'loss', 'rebuild', 'add', 'remove']
     if (this.mode === 'passive') upheavals.push('promote', 'promote', 'promote', 'promote')
     upheavals.push('restart', 'restart', 'restart')
-    // Without other faults, a restart must empty nothing.
+    // Runs without faults may still restart a site, to check that a restart alone empties nothing.
     this.upheaval = this.hasFaults ? this.pick(upheavals) : this.pick(['none', 'restart', 'restart'])
     this.partitionCount = this.between(1, 3)
     this.skewMs = this.pick([0, 0, 40, 1500])
@@ -102,12 +105,12 @@ export class World {
   }
 
   /**
-   * A site with followers was stopped again before its streams had caught up. Those lack the log, so a gap is allowed
-   * (X15).
+   * Whether a site with followers was stopped again before its replication streams had caught up. Its followers lack
+   * the restored log, so a gap is allowed (X15).
    */
   isResumptionCut = false
 
-  /** Whether nothing but orderly restarts happens, so that no entry may be lost. */
+  /** Whether graceful restarts are the only disruption of the run, so that no entry may be lost. */
   get keepsEntries(): boolean {
     return !this.hasFaults && this.upheaval === 'restart' && !this.isResumptionCut
   }

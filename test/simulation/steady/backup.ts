@@ -1,4 +1,7 @@
-/** Backs up a test cluster. Real nodes ask each other for their parts through gRPC, which direct calls replace here. */
+/**
+ * Backs up a test cluster. Real nodes request the parts of a backup from each other through gRPC, but this helper uses
+ * direct calls.
+ */
 
 import { BackupRun, type BackupRunPorts } from '../../../src/backup/backup-run.ts'
 import { PartAgent } from '../../../src/backup/part-agent.ts'
