@@ -1,4 +1,7 @@
-/** All nodes of a cluster with snapshots stop in order, and start again. Nothing is lost, in this site or in another. */
+/**
+ * Tests that nothing is lost, in this site or in a linked site, when all nodes of a cluster with snapshots stop
+ * gracefully and start again.
+ */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -20,7 +23,7 @@ const patient = { ...snapshots, stopTimeoutMs: 600_000 }
 const network = { slowShare: 0, bufferBytes: 4e6, receiveBytes: 4e6 }
 const MIB = 2 ** 20
 const random = new SeededRandom(1)
-/** 16,000 bytes that cannot be compressed. */
+/** Returns 16,000 random bytes, which cannot be compressed. */
 const page = (): Uint8Array =>
   new Uint8Array(Uint32Array.from({ length: 4000 }, () => random.uint32()).buffer)
 const pages = (count: number) => Array.from({ length: count }, (_, i) => [`page:${i}`, page()] as const)
@@ -35,7 +38,7 @@ async function filled(nodes: number, node: Partial<NodeOptions>) {
 
 const read = (cluster: TestCluster, cache: Cache) => cluster.run(cache.mget(KEYS))
 
-/** Stops the nodes at once, and expects that each exits with 0. */
+/** Stops the nodes at the same time, and asserts that each node exits without an error. */
 async function stop(cluster: TestCluster, ...nodes: readonly TestNode[]): Promise<void> {
   const errors = await cluster.run(Promise.all(nodes.map((node) => cluster.stopNode(node))), 600_000)
   expect(errors.filter(Boolean)).toEqual([])
@@ -56,14 +59,14 @@ function holders({ nodes }: TestCluster): TestNode[] {
   return inSync.flatMap((index) => nodes[index] ?? [])
 }
 
-describe('while the cluster goes on', () => {
+describe('when some nodes stop while the cluster keeps running', () => {
   it('the last copy of a partition is handed over', async () => {
     const { cluster, cache } = await filled(5, { replicationFactor: 2 })
     for (const node of holders(cluster)) await stop(cluster, node)
     expect(await read(cluster, cache)).toEqual(ALL)
   })
 
-  it('a node drains until a quorum holds the writes that it has acknowledged alone', async () => {
+  it('a node keeps draining until a quorum holds the writes that it acknowledged with durability one', async () => {
     const { cluster, cache } = await filled(3, { partitionCount: 1 })
     const [primary, ...followers] = holders(cluster) as [TestNode, ...TestNode[]]
     for (const { nodeId } of followers) cluster.network.delay(primary.nodeId, nodeId, 200)
@@ -73,13 +76,13 @@ describe('while the cluster goes on', () => {
     expect(followers.map(({ core }) => core?.status().entries)).toContain(KEYS.length + 1)
   })
 
-  it('all copies of a partition can stop at once', async () => {
+  it('all replicas of a partition can stop at the same time without losing data', async () => {
     const { cluster, cache } = await filled(5, { replicationFactor: 2 })
     await stop(cluster, ...holders(cluster))
     expect(await read(cluster, cache)).toEqual(ALL)
   })
 
-  it('no partition starts over whose primary stops at once with one of its two followers', async () => {
+  it('a partition does not start over if its primary and one of its two followers stop at the same time', async () => {
     const { cluster, cache } = await filled(5, { replicationFactor: 3 })
     await stop(cluster, ...holders(cluster).slice(0, 2))
     expect(await read(cluster, cache)).toEqual(ALL)
@@ -87,7 +90,7 @@ describe('while the cluster goes on', () => {
     expect(partitions.map(({ recoveredAt }) => recoveredAt)).toEqual(Array(8).fill(0))
   })
 
-  it('a node that cannot hand over in time says so', async () => {
+  it('a node that cannot hand its partitions over in time exits with an error', async () => {
     const { cluster } = await filled(3, {
       replicationFactor: 1,
       snapshots: { ...snapshots, stopTimeoutMs: 2000 },
@@ -97,7 +100,7 @@ describe('while the cluster goes on', () => {
     expect((await cluster.run(cluster.stopNode(first)))?.message).toMatch(/not handed over in time/)
   })
 
-  it('a node does not wait for a coordinator of an earlier release to hand over', async () => {
+  it('a node does not wait for a handover if the coordinator runs an earlier release', async () => {
     const { cluster, cache } = await filled(3, { replicationFactor: 1, featureLevels: { min: 1, max: 8 } })
     const [coordinator, , last] = cluster.nodes as [TestNode, TestNode, TestNode]
     coordinator.core?.control.calls.serve(STOPPING_TOPIC, async () => ({ isStopping: false }))
@@ -121,7 +124,7 @@ describe('with little memory', () => {
   const entriesOf = ({ nodes }: TestCluster): number =>
     nodes.reduce((sum, { core }) => sum + (core?.status().entries ?? 0), 0)
 
-  /** A node has room for about 520 pages. */
+  /** Starts a cluster and writes `count` values of 16,000 bytes. Each node has room for about 520 such values. */
   async function withPages(nodes: number, count: number): Promise<TestCluster> {
     const memory = { memoryLimitBytes: 16 * MIB, backlogBytes: MIB }
     const { cluster, cache } = await filled(nodes, { replicationFactor: 1, partitionCount: 30, ...memory })
@@ -134,10 +137,10 @@ describe('with little memory', () => {
 
   it.each([
     { nodes: 3, stopping: 1, count: 1300 },
-    // The others have room for the partitions of either node, but not of both.
+    // The remaining nodes have room for the partitions of either stopping node, but not of both.
     { nodes: 5, stopping: 2, count: 1900 },
   ])(
-    '$stopping of $nodes nodes keep what the others have no room for, and return with it',
+    '$stopping of $nodes nodes stop with the partitions that fit nowhere else, and restore them on restart',
     async ({ nodes, stopping, count }) => {
       const cluster = await withPages(nodes, count)
       const stopped = cluster.nodes.slice(0, stopping)
@@ -150,7 +153,7 @@ describe('with little memory', () => {
     },
   )
 
-  it('nodes that are more than half full take what fits', async () => {
+  it("nodes that are more than half full still take over a stopping node's partitions if these fit", async () => {
     const cluster = await withPages(5, 1500)
     await stop(cluster, ...cluster.nodes.slice(0, 1))
     await cluster.time.advance(5000)
@@ -162,18 +165,18 @@ it.each([
   { what: 'process', afterMs: 200 },
   { what: 'power', afterMs: 20_000 },
 ] as const)(
-  'the last node does not wait for others that have lost their $what',
+  'the last node stops without waiting for nodes that have lost their $what',
   async ({ what, afterMs }) => {
     const { cluster } = await filled(3, { snapshots: { ...snapshots, stopTimeoutMs: 2000 } })
     const [last, ...others] = cluster.nodes as [TestNode, ...TestNode[]]
-    // At once, so that the record still names both as up.
+    // Kill both nodes at the same time, so that the topology still lists them as up.
     for (const node of others) cluster.killNode(node, { what })
     await cluster.time.advance(afterMs)
     await stop(cluster, last)
   },
 )
 
-it('a founder that stops while its store opens does not blame its disk', async () => {
+it('a founding node that stops while its snapshot store is opening logs no disk warning', async () => {
   const warnings: string[] = []
   const warn = (message: string): void => void warnings.push(message)
   const log = { debug: () => {}, info: () => {}, warn, error: warn }
@@ -192,7 +195,7 @@ it('a founder that stops while its store opens does not blame its disk', async (
 })
 
 describe('on slow disks', () => {
-  it('calls do not wait for the last changes of a node that others can replace', async () => {
+  it('calls do not wait while a stopping node with replicas elsewhere saves its last changes', async () => {
     const { cluster, cache } = await filled(3, {})
     setSpeed(cluster.nodes, 5000)
     const [node] = cluster.nodes as [TestNode]
@@ -208,17 +211,17 @@ describe('on slow disks', () => {
     expect(longestMs).toBeLessThan(300)
   })
 
-  it('nodes that are still saving start no partition over that a faster one has left', async () => {
+  it('nodes that are still saving do not make the partitions of an already stopped node start over', async () => {
     const { cluster, cache } = await filled(3, { replicationFactor: 1 })
     await cluster.run(cache.mset(pages(150)))
-    // Longer than the cluster waits for a node that is away.
+    // Slow down two disks, so that saving takes longer than the cluster waits for an absent node.
     setSpeed(cluster.nodes.slice(0, 2), 30_000)
     await stop(cluster, ...cluster.nodes)
     await start(cluster)
     expect(await read(cluster, cache)).toEqual(ALL)
   })
 
-  it('a node saves and loads for as long as its disk progresses, and the others wait for it', async () => {
+  it('a node keeps saving and loading as long as its disk makes progress, and the other nodes wait for it', async () => {
     const { cluster, cache } = await filled(3, { replicationFactor: 1, snapshots: patient })
     await cluster.run(cache.mset(pages(300)))
     setSpeed(holders(cluster), 25_000)
@@ -245,7 +248,7 @@ describe('with another site', () => {
     for (const { cluster, cache } of all) expect(await read(cluster, cache)).toEqual(ALL)
   }
 
-  it('nodes on slow disks stop one after the other', async () => {
+  it('nothing is lost when nodes with slow disks stop one after the other', async () => {
     const { eu, us, run } = await sites(3)
     await run(eu.cache.region('pages').mset(pages(50)))
     setSpeed(eu.cluster.nodes, 300_000)
@@ -281,7 +284,7 @@ describe('with another site', () => {
     expect(node.core?.status().entries).toBeGreaterThanOrEqual(2 * KEYS.length)
   })
 
-  it('five nodes stop one after the other, first those that share a partition', async () => {
+  it('nothing is lost when five nodes stop one after the other, starting with the replicas of one partition', async () => {
     const { eu, us } = await sites(5, { replicationFactor: 2 })
     for (const node of holders(eu.cluster)) await stop(eu.cluster, node)
     await eu.cluster.time.advance(11_000)
@@ -303,7 +306,7 @@ describe('with another site', () => {
   })
 
   it.each([1, 3])(
-    'one of %i nodes says so if a partition has more undelivered changes than a snapshot takes',
+    "one of %i nodes exits with an error if a partition's undelivered changes do not fit in the snapshot",
     async (nodes) => {
       const { eu, run } = await sites(nodes, { partitionCount: 1, backlogBytes: 64 * MIB })
       await run(eu.sync.close())
@@ -316,7 +319,7 @@ describe('with another site', () => {
     },
   )
 
-  it('a node says so if its partitions go on without changes that the other site lacks', async () => {
+  it('a node exits with an error if it hands over partitions whose changes the other site still lacks', async () => {
     const { eu, run } = await sites(3, { replicationFactor: 1 })
     await run(eu.sync.close())
     await run(eu.cache.mset(ENTRIES))

@@ -12,7 +12,7 @@ afterEach(() => cluster.close())
 const WORKERS = 8
 const LARGE = new Uint8Array(300_000).fill(7)
 
-/** Calls of every kind, one after another per worker, until `stop`. */
+/** Runs several workers that each make calls of every kind, one after another, until `stop` is called. */
 class Load {
   readonly failures: string[] = []
   readonly newest = new Map<string, { readonly version: Version; readonly value: string }>()
@@ -89,7 +89,7 @@ async function expectNothingLost(cache: Cache, load: Load): Promise<void> {
   }
 }
 
-/** Each makes `other` wait, and returns a function that ends the wait and checks its result. */
+/** Ways to make the client `other` wait. Each returns a function that ends the wait and checks its result. */
 const WAITS: Record<string, (key: string, cache: Cache, other: Cache) => Promise<() => Promise<void>>> = {
   async 'a lock'(key, cache, other) {
     const held = await cache.lock(key)
@@ -117,7 +117,7 @@ const WAITS: Record<string, (key: string, cache: Cache, other: Cache) => Promise
 
 describe('an orderly stop of a node', () => {
   it.each(sized([1], [1, 2, 3, 4]))(
-    'shows nothing to clients but a moment, node after node (seed %i)',
+    'causes clients only a short delay and no errors during a rolling restart (seed %i)',
     async (seed) => {
       cluster = await createTestCluster({ nodes: 3, seed })
       const cache = await cluster.connect({ timeout: 5000 })
@@ -125,7 +125,7 @@ describe('an orderly stop of a node', () => {
       await cluster.time.advance(300)
       for (const node of cluster.nodes) {
         await cluster.run(cluster.stopNode(node))
-        // It went only once the others lead what it led.
+        // The node must have exited only after other nodes had become the primaries of all its partitions.
         expect(cluster.nodes.flatMap((other) => led(other, node.nodeId))).toEqual([])
         await cluster.time.advance(300)
         cluster.startNode(node)
@@ -142,7 +142,7 @@ describe('an orderly stop of a node', () => {
   it.each(Object.entries(WAITS))('is not held up by clients that wait for %s', async (_, begin) => {
     cluster = await createTestCluster({ nodes: 3, seed: 6 })
     const [cache, other] = [await cluster.connect({ timeout: 5000 }), await cluster.connect({}, 'other')]
-    // Enough to have some at each node.
+    // Use enough keys that every node is the primary of some of them.
     const keys = Array.from({ length: 20 }, (_, i) => `awaited-${i}`)
     const ends = await cluster.run(Promise.all(keys.map((key) => begin(key, cache, other))))
     const load = new Load(cache)
@@ -154,7 +154,7 @@ describe('an orderly stop of a node', () => {
     await expectNothingLost(cache, load)
   })
 
-  it('answers writes that reach their replicas late', async () => {
+  it('still completes pending writes whose replication is delayed', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 5, node: { replicaTimeoutMs: 60_000 } })
     const cache = await cluster.connect({ timeout: 8000 })
     await cluster.run(cache.increment('counter'))
@@ -173,7 +173,7 @@ describe('an orderly stop of a node', () => {
   })
 })
 
-/** What a node believes that `nodeId` leads. */
+/** Returns the partitions whose primary is `nodeId`, according to the topology that `node` has. */
 function led(node: TestNode, nodeId: string): number[] {
   const topology = node.core?.control.topology
   return (topology?.partitions ?? []).flatMap(({ primary }, partition) =>
@@ -181,7 +181,7 @@ function led(node: TestNode, nodeId: string): number[] {
   )
 }
 
-/** Every partition has all its copies again. */
+/** Returns whether every partition has all three copies in sync. */
 function isWhole(): boolean {
   const topology = cluster.nodes[0]?.core?.control.topology ?? cluster.nodes[1]?.core?.control.topology
   return topology?.partitions.every((partition) => partition.inSync.length === 3) === true

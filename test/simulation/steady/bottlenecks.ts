@@ -1,8 +1,9 @@
 /**
- * The cases in which the work itself is the limit, because calls have to run one at a time.
+ * Describes the bottlenecks: cases in which throughput is inherently limited because calls have to run one at a time.
  *
- * A run admits such calls at half of the capacity, in bursts of a few, and then they must meet a bound. An overloaded run
- * admits all of them. A call may then take long or fail, but its error must name the busy key.
+ * A normal run admits such calls at half of the bottleneck's capacity, in small bursts, and they must meet their
+ * latency bound. An overloaded run admits every call. A call may then be slow or fail, but its error must name the busy
+ * key.
  */
 
 import { busyKeys, type Call, roundTripMs, type Workload } from './workload.ts'
@@ -15,17 +16,18 @@ export interface Bottleneck {
   takesTurn(call: Call, workload: Workload): boolean
   /** The longest time for which a call occupies the bottleneck, including the pause before a retry. */
   turnMs(workload: Workload, call: Call): number
-  /**
-   * Whether calls that do not pass through the bottleneck wait behind those that do, to keep the order of their key.
-   */
+  /** Whether other calls on the same key also wait behind the bottleneck, because calls on a key keep their order. */
   readonly delaysOthers: boolean
 }
 
-/** Writes of larger values to one key are sent one at a time. */
+/** The value size above which the writes to one key are sent one at a time. */
 export const LARGE_VALUE_BYTES: number = 32 * 1024
-/** `getAndDelete` and `getAndTouch` of a larger value are refused, read the entry, and then change it. */
+/**
+ * The largest value that `getAndDelete` and `getAndTouch` return directly. With a larger value, the node refuses the
+ * call, and the client reads the entry and then changes it.
+ */
 const RETURNED_VALUE_BYTES_MAX = 64 * 1024
-/** Calls that may arrive at the bottleneck at the same time. */
+/** The number of calls that may arrive at a bottleneck at the same time. */
 const BURST = 3
 const UTILIZATION = 0.5
 /** The longest pause of a writer that has found another process writing its row. */
@@ -37,7 +39,8 @@ const BOTTLENECKS: readonly Bottleneck[] = [
   {
     name: 'lock',
     takesTurn: (call) => call.locks === true,
-    // The holder works and releases the lock, and the next one is told and acquires it.
+    // One turn consists of the holder's work, its release, the notification of the next client, and that client's
+    // acquisition of the lock.
     turnMs: (workload) => workload.loadMs + 3 * roundTripMs(workload),
     delaysOthers: false,
   },
@@ -45,7 +48,8 @@ const BOTTLENECKS: readonly Bottleneck[] = [
     name: 'write-through',
     takesTurn: ({ effect }, { store }) =>
       store === 'write-through' && (effect === 'store' || effect === 'delete'),
-    // The writer leaves a pending record, writes the row, and settles the record. One round trip is to spare.
+    // The writer logs a pending record, writes the row, and marks the record as done. The third round trip is a safety
+    // margin.
     turnMs: (workload) =>
       workload.loadMs + 3 * roundTripMs(workload) + (workload.clients > 1 ? WRITE_THROUGH_BACKOFF_MS : 0),
     delaysOthers: true,
@@ -60,7 +64,7 @@ const BOTTLENECKS: readonly Bottleneck[] = [
   },
   {
     name: 'optimistic retries',
-    // Any write of another proxy makes an optimistic command begin again.
+    // Every write counts, because any write by another proxy forces an optimistic command to retry.
     takesTurn: ({ effect }, { calls, clients }) =>
       effect !== 'none' && clients > 1 && calls.some(({ call }) => call.isOptimistic),
     turnMs: (workload) => 2 * roundTripMs(workload) + CONFLICT_BACKOFF_MS,
@@ -72,7 +76,10 @@ export function bottlenecksOf(workload: Workload): Bottleneck[] {
   return BOTTLENECKS.filter(({ takesTurn }) => workload.calls.some(({ call }) => takesTurn(call, workload)))
 }
 
-/** How long a call may wait for turns, in addition to its bound. It is 0 if no bottleneck concerns the call. */
+/**
+ * Returns how long a call may queue at bottlenecks, in addition to its latency bound. The result is 0 if no bottleneck
+ * affects the call.
+ */
 export function queueingMarginMs(call: Call, workload: Workload): number {
   return bottlenecksOf(workload)
     .filter(({ takesTurn, delaysOthers }) => delaysOthers || takesTurn(call, workload))
@@ -82,7 +89,7 @@ export function queueingMarginMs(call: Call, workload: Workload): number {
 /** Keeps the calls that run one at a time below the capacity, with a token bucket (GCRA) for each bottleneck. */
 export class Admission {
   readonly #workload: Workload
-  /** For each bottleneck, the time at which its bucket is full again. */
+  /** The time at which each bottleneck's token bucket is full again. */
   readonly #fullAtMs: Map<Bottleneck, number>
 
   constructor(workload: Workload) {
@@ -93,7 +100,8 @@ export class Admission {
   admits(call: Call, nowMs: number): boolean {
     const needed = [...this.#fullAtMs].filter(([{ takesTurn }]) => takesTurn(call, this.#workload))
     const intervalMs = ({ turnMs }: Bottleneck): number => turnMs(this.#workload, call) / UTILIZATION
-    // All calls have the same limit, because calls with long turns would otherwise keep the others out.
+    // Use the same burst limit for all calls, because calls that occupy the bottleneck for long would otherwise starve
+    // the other calls.
     const burstMs = (one: Bottleneck): number =>
       ((BURST - 1) * longestTurnMs(one, this.#workload)) / UTILIZATION
     if (needed.some(([one, fullAtMs]) => fullAtMs - nowMs > burstMs(one))) return false

@@ -1,54 +1,88 @@
 /**
- * How long a call may take in a healthy cluster, whatever other calls are under way. Bounds are counted in round trips
- * (`roundTripMs`) and in loads. None depends on the rate of calls or on the length of the run, so a queue that keeps
- * growing exceeds every one of them.
+ * Defines how long a call may take in a healthy cluster, regardless of concurrent calls. The bounds are counted in
+ * round trips (`roundTripMs`) and in loads. No bound depends on the call rate or the length of the run, so a queue that
+ * keeps growing eventually exceeds every bound.
  */
 
 import { BUSY_TAG, type Call, type LongCall, roundTripMs, type Workload } from './workload.ts'
 
-/** For timers that do not scale with the network, such as the 4 ms by which a primary may delay shipping its log. */
+/**
+ * The allowance for timers that do not scale with network latency, such as the 4 ms by which a primary may delay
+ * sending its log.
+ */
 const TIMERS_MS = 10
-/** A call on keys waits about three round trips for earlier calls, and needs up to two itself. One is to spare. */
+/**
+ * The bound of a call on keys: about three round trips of waiting for earlier calls, up to two for the call itself, and
+ * one as a margin.
+ */
 const KEY_ROUND_TRIPS = 6
-/** A caller may find a load under way that is too old for it. The next one is new enough. */
+/**
+ * The most loads that a caller waits for with a single client. A load in progress may be too old for the caller, but
+ * the next load is new enough.
+ */
 const LOADS_IN_ONE_PROCESS = 2
-/** The load of its process may in addition wait for the lease of another process. */
+/**
+ * The most loads that a caller waits for with several clients. Its own process may additionally wait for another
+ * process that holds the lease.
+ */
 const LOADS_ACROSS_PROCESSES = 3
-/** Each load asks for a lease, stores its value, and has the waiting processes told. */
+/** The round trips of one load: requesting the lease, storing the value, and notifying the waiting processes. */
 const ROUND_TRIPS_PER_LOAD = 3
-/** `getOrSetMany` waits so long to learn which of its other keys are missing, before it calls the loader. */
+/** How long `getOrSetMany` waits to learn which of its other keys are missing before it calls the loader. */
 const GATHERING_MS = 20
-/** A lock, a subscription or a watch is opened and closed, which are two calls. */
+/** The bound for using a lock, a subscription or a watch, which takes one call to open it and one to close it. */
 const SESSION_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
-/** An invalidation of tags marks all partitions. Then it waits for the client's earlier writes, and removes them. */
+/**
+ * The bound of a tag invalidation, which first stamps the tags in all partitions, and then waits for the client's
+ * earlier writes and removes them.
+ */
 const TAGS_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
-/** A search reads all partitions and deletes what it has found. Then it removes the client's earlier writes. */
+/**
+ * The bound of a search, which reads all partitions, deletes the matches, and then removes the client's earlier writes.
+ */
 const SEARCH_ROUND_TRIPS = 3 * KEY_ROUND_TRIPS
-/** After its search, a sweep reads and rewrites a busy key up to five times, at two round trips for each step. */
+/**
+ * The bound of a sweep such as `reencrypt`. After its search, it reads and rewrites a busy key up to five times, at two
+ * round trips per step.
+ */
 const SWEEP_ROUND_TRIPS = SEARCH_ROUND_TRIPS + 5 * 2 * 2
-/** A pass of a flush takes a lock, lists and reads the pending writes, calls the store, settles them, and unlocks. */
+/**
+ * The round trips of one flush pass, which takes a lock, lists and reads the pending writes, calls the store, marks the
+ * writes as done, and unlocks.
+ */
 const FLUSH_PASS_ROUND_TRIPS = 8
-/** The proxy runs the commands of a key in batches. A command waits for one batch, and then for its own. */
+/**
+ * The bound of a Redis command. The proxy runs the commands of a key in batches, so a command waits for the previous
+ * batch and then for its own batch.
+ */
 const PROXY_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
-/** A long call sends at least so many keys at a time. */
+/** The minimum number of keys that a call with many keys sends at a time. */
 const PORTION_KEYS = 1024
-/** Without a store, a portion takes one round trip. One is to spare. */
+/** The bound for one portion of keys in a region without a store: one round trip, plus one as a margin. */
 const ROUND_TRIPS_PER_PORTION = 2
 
 /**
- * The timers of a planned change of primaries: a stopping node checks its pending calls every 10 ms, handovers are collected
- * for up to 40 ms, the coordinator looks for work every 100 ms, and a refused call is repeated within 100 ms.
+ * The allowance for timers during a planned change of primaries. A stopping node checks its pending calls every 10 ms,
+ * handovers are collected for up to 40 ms, the coordinator looks for work every 100 ms, and a refused call is retried
+ * within 100 ms.
  */
 const PAUSE_TIMERS_MS = 250
 /**
- * The old primary ends its writes and announces the change (2). The change may wait for another commit, and each of the
- * two takes 3. The new primary collects the log (2), and the client connects and repeats its call (2).
+ * The round trips of a planned change of primaries. The old primary finishes its writes and announces the change (2).
+ * The change may wait for another commit (3) and is then committed (3). The new primary collects the log (2), and the
+ * client connects and retries its call (2).
  */
 const PAUSE_ROUND_TRIPS = 12
-/** In each of the two commits, a voter writes its promise, its vote and the result. */
+/**
+ * The disk writes of a voter during a planned change of primaries. In each of up to two commits, the voter writes its
+ * promise, its vote and the result.
+ */
 const PAUSE_VOTER_WRITES = 6
 
-/** A write or an invalidation may end a load that is under way, and may also remove or expire the value of the next. */
+/**
+ * The most extra loads that one write or invalidation can cause. It may cancel a load in progress, and may also remove
+ * or expire the value of the next load.
+ */
 export const LOADS_PER_CHANGE = 2
 
 function loadsMax(workload: Workload): number {
@@ -81,14 +115,15 @@ function stepsMs(steps: Call['steps'], workload: Workload): number {
     case 'sweep':
       return SWEEP_ROUND_TRIPS * tripMs
     case 'flush':
-      // It waits for a pass of its own process that is too old, and before each of the two for one of every other process.
+      // A flush may need two passes of its own process, because a pass in progress is too old. Each may first wait for
+      // one pass of every other process.
       return 2 * workload.clients * (FLUSH_PASS_ROUND_TRIPS * tripMs + 2 * workload.loadMs)
     case 'proxy':
       return PROXY_ROUND_TRIPS * tripMs
   }
 }
 
-/** The bound of a call that has no bottleneck, while there is no long call. */
+/** Returns the latency bound of a call, without the margins for bottlenecks and for a concurrent long call. */
 export function callBoundMs(call: Call, workload: Workload): number {
   return stepsMs(call.steps, workload) + TIMERS_MS
 }
@@ -99,7 +134,10 @@ export function longCallBoundMs({ keyCount }: LongCall, workload: Workload): num
   return stepsMs('key', workload) + Math.ceil(keyCount / PORTION_KEYS) * portionMs + TIMERS_MS
 }
 
-/** A call may wait for a long call only if it has to remove, or to go through, what that writes. */
+/**
+ * Returns the extra time that a call may wait for the workload's long call. It may wait only if it has to remove or
+ * scan the entries that the long call writes.
+ */
 export function longCallMarginMs(call: Call, workload: Workload): number {
   const { longCall } = workload
   if (longCall === undefined || longCall.method === 'mget') return 0
@@ -107,7 +145,10 @@ export function longCallMarginMs(call: Call, workload: Workload): number {
   return removesItsTag || call.concernsLongCall ? longCallBoundMs(longCall, workload) : 0
 }
 
-/** What planned operations may add to the bound of a call. The disks for snapshots and backups have no part in it. */
+/**
+ * Returns the extra time that planned operations may add to a call. The speed of the snapshot and backup disks must not
+ * affect it.
+ */
 export function plannedMarginMs(workload: Workload): number {
   const { plan } = workload
   if (plan === undefined) return 0

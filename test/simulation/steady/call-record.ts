@@ -1,23 +1,26 @@
-/** Judges the calls of one kind: how long each took, and how it ended. */
+/** Checks the calls of one kind: whether each call succeeded, and whether it met its latency bound. */
 
 import { CacheError } from '../../../src/kernel/errors.ts'
 
 export interface CallLimits {
   readonly name: string
   readonly boundMs: number
-  /** The unit in which times are reported. */
+  /** The duration of a round trip, which is the unit of the reported times. */
   readonly roundTripMs: number
-  /** The keys that are overloaded on purpose. If there are any, a call may be slow, or fail with an error that names one. */
+  /**
+   * The keys that are overloaded on purpose. If the list is not empty, a call may be slow, or fail with an error that
+   * names one of these keys.
+   */
   readonly overloadedKeys: readonly string[]
 }
 
-/** This advice misleads when the nodes are healthy and a key is busy. */
+/** Matches advice that an error must not give when the nodes are healthy and only a key is busy. */
 const BLAMES_CLUSTER = /check the cluster/i
 
 export class CallRecord {
-  /** Calls that have begun. */
+  /** The number of calls that have begun. */
   count = 0
-  /** Calls that have failed as an overloaded run allows. */
+  /** The number of calls that failed with an error that is allowed in an overloaded run. */
   refused = 0
   readonly #limits: CallLimits
   #ended = 0
@@ -34,7 +37,7 @@ export class CallRecord {
     return this.count - this.#ended
   }
 
-  /** Calls that were too slow, or have failed when they must not. */
+  /** The number of calls that were too slow or failed with an error that is not allowed. */
   get wrong(): number {
     return this.#slow + this.#failed
   }

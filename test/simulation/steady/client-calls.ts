@@ -1,4 +1,7 @@
-/** The calls that a seed draws from: every method of the client that makes a request, each with some choices of options. */
+/**
+ * Lists the calls from which random workloads are built: every client method that sends a request, each with several
+ * choices of options.
+ */
 
 import type { StoredCache } from '../../../src/client/cache.ts'
 import type { GetOrSetOptions } from '../../../src/client/loading/load-options.ts'
@@ -7,7 +10,7 @@ import type { ReadOptions, SetOptions } from '../../../src/client/options/client
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { BUSY_PREFIX, BUSY_TAG, type CallContext, type ClientCall } from './workload.ts'
 
-/** The members of `Cache` that are not drawn, each with the reason. */
+/** The members of `Cache` that no workload uses, each with the reason. */
 export const NOT_DRAWN = {
   peek: 'It reads only the near cache.',
   generateKey: 'It computes a string.',
@@ -38,7 +41,7 @@ const SEARCH: Traits = { keyType: 'any', steps: 'search', effect: 'none', concer
 const REMOVAL: Traits = { ...SEARCH, effect: 'invalidate' }
 const SWEEP: Traits = { ...REMOVAL, keyType: 'value', steps: 'sweep', store: 'refused' }
 
-/** Longer than any run. */
+/** A time to live that is longer than any run. */
 const TTL = '1h'
 const TAGGED = { tags: BUSY_TAG, ttl: TTL, grace: TTL } as const
 const BUSY_PATTERN = `${BUSY_PREFIX}*`
@@ -72,7 +75,7 @@ function call(name: string, traits: Traits, run: ClientCall['run']): ClientCall 
   return { ...traits, name, run }
 }
 
-/** One call for each choice of options. */
+/** Creates one variant of the call for each choice of options. */
 function each<Options>(
   method: string,
   traits: Traits,
@@ -84,7 +87,10 @@ function each<Options>(
   )
 }
 
-/** `mset` and `batch` report the failures of single keys in their results. */
+/**
+ * Throws the first error in the results of `mset` or `batch`, which report the failures of single keys instead of
+ * rejecting.
+ */
 export function throwFailures(results: Map<string, unknown> | readonly BatchResult<unknown>[]): void {
   if (results instanceof Map) {
     for (const result of results.values()) if (result instanceof CacheError) throw result
@@ -95,7 +101,7 @@ async function loadOne({ key, load }: CallContext): Promise<unknown> {
   return (await load([key]))[0]
 }
 
-/** The first call of each method has no special options. */
+/** The variants of each client method. The first variant of a method uses no special options. */
 export const CLIENT_CALLS: Readonly<Record<DrawnMethod, readonly ClientCall[]>> = {
   get: each('get', READ, READ_OPTIONS, (c, options) => c.cache.get(c.key, options)),
   getEntry: each('getEntry', READ, READ_OPTIONS, (c, options) => c.cache.getEntry(c.key, options)),
@@ -175,7 +181,7 @@ export const CLIENT_CALLS: Readonly<Record<DrawnMethod, readonly ClientCall[]>> 
       c.cache.batch().increment(c.key).get(c.key).execute().then(throwFailures),
     ),
   ],
-  // The values of a group must be small.
+  // These calls do not use the workload's value, because the values of an atomic group must be small.
   atomic: [
     call('atomic(check, set)', { ...CHANGE, keyType: 'value' }, (c) =>
       c.cache.atomic().check(c.key, 'present').set(c.key, 1).set(`${c.key}:part`, 1).execute(),

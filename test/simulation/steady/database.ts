@@ -7,7 +7,7 @@ import { memoryStore } from '../../../src/testing/memory-data-store.ts'
 import { busyKeys, type Workload } from './workload.ts'
 
 export class Database {
-  /** For each key, how many loads have found a value. */
+  /** Counts, for each key, the loads that have found a value. */
   readonly loads: Map<string, number> = new Map()
   readonly store: DataStore<unknown>
   readonly #scheduler: Scheduler

@@ -1,4 +1,4 @@
-/** The cluster of a workload, and the clients or proxies that make its calls. */
+/** Creates the cluster for a workload, and the clients or proxies that make the workload's calls. */
 
 import type { StoredCache } from '../../../src/client/cache.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
@@ -16,21 +16,21 @@ import { pick } from './draw.ts'
 import { BUSY_TAG, busyKeys, type Call, type LongCall, type Plan, uses, type Workload } from './workload.ts'
 
 export const REGION = 'default'
-/** The network is fast for its latency, so that its bandwidth limits no call. */
+/** The size of the network buffers, large enough that bandwidth limits no call. */
 const BUFFER_BYTES = 16 * 1024 * 1024
-/** The fastest frame between nodes takes this share of the time of the slowest. */
+/** The ratio of the lowest to the highest latency between nodes. */
 const LATENCY_SPREAD = 0.7
 const CONNECTIONS_PER_PROXY = 4
-/** The longest write of a simulated disk whose slowness is 1. */
+/** The longest time that a write takes on a simulated disk whose slowness is 1. */
 const DISK_WRITE_MS = 4
 const FLUSH_INTERVAL_MS = 100
-/** A long call writes this. It is too short to be compressed. */
+/** The value that a long call writes to each of its keys. The value is too short to be compressed. */
 const LISTED_VALUE = 'x'.repeat(1000)
 const OTHER_KEYS = Array.from({ length: 32 }, (_, i) => `other:${i}`)
 
 /** One process of the application. */
 export interface Caller {
-  /** Rejects if the call fails for any of its keys. */
+  /** Makes one call, and rejects if the call fails for any of its keys. */
   call(call: Call, key: string, keys: readonly string[]): Promise<unknown>
   callLong(call: LongCall): Promise<unknown>
   close(): Promise<unknown>
@@ -93,14 +93,15 @@ export async function startClient(parts: CallerParts, host: string): Promise<Cal
   const client = await cluster.connect(connectOptions(workload), host)
   const version = uses(workload, 'removeOldVersions') ? ({ version: 'v1' } as const) : {}
   const stored = workload.store && { store: database.store, ttl: '1h', flushInterval: FLUSH_INTERVAL_MS }
-  // Every region has the methods of StoredCache, although its type has them only with a store.
+  // The cast is safe: every region has the methods of `StoredCache` at run time, although its type declares them only
+  // with a store.
   const cache = client.region(REGION, { ...version, ...stored }) as StoredCache
   const nextVersion = stored ? cache : (client.region(REGION, { version: 'v2' }) as StoredCache)
-  // This opens the streams to all nodes, which the bounds do not include.
+  // Open the streams to all nodes in advance, because the latency bounds do not include connecting.
   await cluster.run(client.mget(OTHER_KEYS))
   if (uses(workload, 'publish'))
     await cluster.run(Promise.all(busyKeys(workload, 'any').map((key) => cache.subscribe(key, () => {}))))
-  // Otherwise a run without writes would read only misses.
+  // Store initial values, because a run without writes would otherwise read only misses.
   if (!stored)
     for (const key of busyKeys(workload, 'value'))
       await cluster.run(cache.set(key, value, { tags: BUSY_TAG, ttl: '1h', grace: '1h' }))
@@ -137,7 +138,10 @@ export async function startProxy(parts: CallerParts, host: string): Promise<Call
   }
 }
 
-/** Clients may be farther from the nodes than these are from each other. */
+/**
+ * Adds delay between a client's host and the nodes, because clients may be farther from the nodes than the nodes are
+ * from each other.
+ */
 export function placeHost(
   { cluster, workload }: Pick<CallerParts, 'cluster' | 'workload'>,
   host: string,
@@ -153,7 +157,7 @@ function connectOptions(workload: Workload): ConnectOptions {
   const { nearCache } = workload
   return {
     ...(nearCache && { nearCache: nearCache === 'hot' ? nearCache : { mode: nearCache } }),
-    // Values are written in clear, so that each sweep finds some to encrypt.
+    // Values are written unencrypted, so that each `reencrypt` call finds values to encrypt.
     ...(uses(workload, 'reencrypt') && { encryption: { keys: keysText('first'), enabled: false } }),
   }
 }

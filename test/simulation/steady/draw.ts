@@ -1,4 +1,4 @@
-/** Draws the workload of a seed. It combines only calls and features that are valid together. */
+/** Generates the random workload of a seed. A workload combines only calls and features that are valid together. */
 
 import { integerBetween, type Random, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { type BottleneckName, LARGE_VALUE_BYTES, queueingMarginMs } from './bottlenecks.ts'
@@ -16,16 +16,25 @@ import {
   type Workload,
 } from './workload.ts'
 
-/** A run lasts so many times as long as its largest bound. A queue that grows by a twentieth of the calls then exceeds it. */
+/**
+ * The length of a run, as a multiple of its largest latency bound. In that time, a queue that is served 5 % too slowly
+ * exceeds the bound.
+ */
 const BOUNDS_PER_RUN = 24
-/** An overloaded run outlasts the longest time limit, which is the 10 s of a lock. */
+/** The length of an overloaded run. It exceeds the longest timeout of any call, which is the 10 s of a lock. */
 const OVERLOAD_MS = 16_000
-/** Limits the CPU time of a run. A small call on one key counts 1. */
+/** The work budget that limits the CPU time of a run. A small call on one key counts as 1. */
 const WORK_MAX = 12_000
-/** Planned operations take seconds, so their runs have a low rate. Several calls still arrive during each pause. */
+/**
+ * The work per millisecond in runs with planned operations. It is low because these operations take seconds, but
+ * several calls still arrive during each handover.
+ */
 const PLANNED_WORK_PER_MS = 0.15
 
-/** Enough keys for a long call to outlast the bound of a short one. A batch sends all its calls at once. */
+/**
+ * The most keys of a long call, by method. They make it last longer than the bound of a short call. A batch has fewer
+ * keys because it sends all its calls at once.
+ */
 const LONG_KEYS_MAX = { mset: 24_000, mget: 100_000, mdelete: 70_000, batch: 10_000 } as const
 
 type Candidate = Omit<WeightedCall, 'share'>
@@ -39,7 +48,7 @@ const stores: Wish = ({ call }) => call.effect === 'store'
 const invalidates: Wish = ({ method }) => method === 'invalidate' || method === 'invalidateTags'
 const isAny: Wish = () => true
 
-/** The call that overloads each bottleneck. */
+/** Selects, for each bottleneck, the kind of call that overloads it. */
 const OVERLOADS: Readonly<Record<BottleneckName, Wish>> = {
   lock: ({ call }) => call.locks === true,
   'write-through': stores,
@@ -58,7 +67,7 @@ export function drawWorkload(seed: number): Workload {
         ? undefined
         : drawStore(random)
   const hasNearCache = !hasProxy && chance(random, 0.25)
-  // With a long round trip, few calls are enough to reach a time limit.
+  // Overloaded runs get a long round trip, so that few calls are enough to reach a timeout.
   const clientPingMs = logUniform(random, overload === undefined ? 0.2 : 30, 40)
   const network = {
     clientPingMs,
@@ -97,7 +106,10 @@ export function drawWorkload(seed: number): Workload {
   return overload === undefined ? withinBudget(workload) : workload
 }
 
-/** Takes the calls and features of a steady workload, and spreads them over more partitions on a local network. */
+/**
+ * Generates a workload with planned operations. It takes the calls and features of a steady workload, but uses more
+ * partitions and a low-latency network.
+ */
 export function drawPlannedWorkload(seed: number): Workload {
   const random = new SeededRandom(seed ^ 0x091a_22ed)
   let steady = drawWorkload(random.uint32())
@@ -122,7 +134,10 @@ export function drawPlannedWorkload(seed: number): Workload {
   }
 }
 
-/** One client makes the first call of each method, so rarely that hardly any waits for another. */
+/**
+ * Returns a workload in which one client calls each of `methods` without special options, so rarely that calls hardly
+ * ever wait for each other.
+ */
 export function quietWorkload(methods: readonly (keyof typeof CLIENT_CALLS)[]): Workload {
   return {
     calls: methods.flatMap((method) =>
@@ -144,7 +159,7 @@ export function quietWorkload(methods: readonly (keyof typeof CLIENT_CALLS)[]): 
   }
 }
 
-/** For how long calls arrive. */
+/** Returns how long the run keeps making new calls. */
 export function durationMs(workload: Workload): number {
   if (workload.isOverloaded) return OVERLOAD_MS
   const boundsMs = workload.calls.map(
@@ -167,13 +182,14 @@ function logUniform(random: Random, min: number, max: number): number {
   return min * (max / min) ** uniform(random)
 }
 
-/** Most runs are busy, because queues grow only then. */
+/** Returns a random number of calls per round trip. Most rates are high, because queues grow only under load. */
 function drawRate(random: Random): number {
   return chance(random, 0.25) ? logUniform(random, 0.2, 4) : logUniform(random, 4, 24)
 }
 
 function drawClients(random: Random, overload: BottleneckName | undefined): number {
-  // Large values run one at a time within a client, and conflicts arise between proxies.
+  // Overloading large values takes one client, within which they run one at a time. Overloading optimistic retries
+  // takes many proxies, which conflict with each other.
   if (overload === 'large values') return 1
   return overload === 'optimistic retries' ? 8 : pick(random, [1, 1, 1, 2, 3, 5])
 }
@@ -199,11 +215,12 @@ function drawLongCall(random: Random, store: StoreMode | undefined): LongCall {
   }
 }
 
-/** The valid calls, in one list for each method. */
+/** Returns the calls that are valid with the given store mode, as one list per method. */
 function clientCandidates(store: StoreMode | undefined): Candidate[][] {
   const isValid = (call: Call): boolean => {
     if (store === undefined) return call.store !== 'needed'
-    // Rows are values, and a sweep needs options that a store does not allow.
+    // With a store, exclude counters and rate limits because rows are plain values, and exclude sweeps because they
+    // need options that a store does not allow.
     if (call.keyType === 'counter' || call.keyType === 'limit' || call.steps === 'sweep') return false
     return store === 'read-through' ? call.effect !== 'store' : call.store !== 'refused'
   }
@@ -216,7 +233,10 @@ function proxyCandidates(): Candidate[][] {
   return PROXY_CALLS.map((call) => [{ method: call.name, call }])
 }
 
-/** Calls hold each other up mostly in pairs of a read and a write, or of a load and what outdates it. */
+/**
+ * Returns one predicate for each kind of call that the workload should contain. It favours the pairs that most often
+ * delay each other: a read and a write, or a load and a change that outdates the load.
+ */
 function drawWishes(random: Random, overload: BottleneckName | undefined): Wish[] {
   if (overload !== undefined) return [OVERLOADS[overload], isRead]
   const pair = pick(random, [
@@ -240,11 +260,11 @@ function drawCalls(
   const drawn = new Map<string, Candidate>()
   for (const wish of wishes) {
     const fitting = methods.map((calls) => calls.filter(wish)).filter((calls) => calls.length > 0)
-    // A region that only reads its store has no call that stores a value.
+    // Skip a predicate that no call matches. For example, a read-through region has no call that stores a value.
     if (fitting.length === 0) continue
     const calls = pick(random, fitting)
     const candidate = pick(random, chance(random, 0.3) ? calls.slice(0, 1) : calls)
-    // Each method is drawn once, so that a rate limit keeps its algorithm.
+    // Use at most one variant of each method, so that a rate limit is never called with two different algorithms.
     if (!drawn.has(candidate.method)) drawn.set(candidate.method, candidate)
   }
   const mix = isOverloaded ? 'equal' : pick(random, ['equal', 'equal', 'random', 'skewed'])

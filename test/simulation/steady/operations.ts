@@ -1,6 +1,7 @@
 /**
- * The planned operations that a seed draws from. Each follows the guide, and ends once it has taken effect. The simulated
- * network has no TLS, so test/integration/tls.test.ts replaces certificates on real sockets.
+ * Implements the planned operations from which a seed chooses. Each operation follows the user guide, and ends once it
+ * has taken effect. Replacing certificates is tested on real sockets in test/integration/tls.test.ts, because the
+ * simulated network has no TLS.
  */
 
 import type { Admin } from '../../../src/admin/admin.ts'
@@ -15,7 +16,7 @@ import { placeHost, REGION, slowDownDisks } from './deployment.ts'
 import { pick } from './draw.ts'
 import type { OperationName, Plan, Workload } from './workload.ts'
 
-/** Fewer nodes cannot fail over. */
+/** The smallest number of nodes with which a cluster can fail over. */
 const NODES_MIN = 3
 const POLL_MS = 50
 const WAIT = { wait: true } as const
@@ -83,7 +84,7 @@ export class Operator implements Record<OperationName, () => Promise<unknown>> {
     await regions.drop('other')
   }
 
-  /** Grants and revokes a permission of another role than that of the clients. */
+  /** Grants and revokes a permission of a role that the clients do not have. */
   async changeRules(): Promise<void> {
     const core = coreOf(this.#anyNode())
     const access = new AccessAdmin({
@@ -114,7 +115,9 @@ export class Operator implements Record<OperationName, () => Promise<unknown>> {
     while (node.core?.state !== 'serving') await sleep(this.#cluster.time, POLL_MS)
   }
 
-  /** Chooses a node that the cluster can do without. The smallest cluster gets another node first. */
+  /**
+   * Chooses a node that can be drained or removed. If the cluster has only `NODES_MIN` nodes, another node joins first.
+   */
   async #spareNode(): Promise<TestNode> {
     if (this.#running().length === NODES_MIN) await this.join()
     return this.#anyNode()

@@ -1,4 +1,6 @@
-/** Planned operations under steady traffic. No test depends on what a certain seed draws. */
+/**
+ * Tests planned operations under steady traffic. No test relies on a particular seed generating a particular workload.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { sized } from '../../support/test-size.ts'
@@ -20,7 +22,7 @@ async function expectUnnoticed(operation: OperationName, methods: readonly Drawn
 }
 
 describe('a cluster with slow disks', () => {
-  it.each(OPERATIONS)('ends reads and writes within their bound during the operation %s', (operation) =>
+  it.each(OPERATIONS)('completes reads and writes within their latency bound during the operation %s', (operation) =>
     expectUnnoticed(operation, ['get', 'set']),
   )
 
@@ -28,7 +30,7 @@ describe('a cluster with slow disks', () => {
     expectUnnoticed('rollingRestart', ['set', 'stats']))
 
   it.each(Array.from({ length: sized(2, 30) }, (_, i) => i + 1))(
-    'ends every call within its bound during planned operations, with seed %i',
+    'completes every call within its latency bound during planned operations, with seed %i',
     async (seed) => expect((await simulatePlanned(seed)).violations).toEqual([]),
   )
 })

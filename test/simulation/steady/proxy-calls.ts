@@ -1,4 +1,4 @@
-/** The Redis commands that a seed with proxies draws from. */
+/** Lists the Redis commands from which random workloads for proxies are built. */
 
 import type { ProxyCall } from './workload.ts'
 

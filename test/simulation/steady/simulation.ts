@@ -1,11 +1,11 @@
 /**
- * One run under steady traffic, without faults. Calls arrive whether or not earlier ones have ended (an open loop), so a
- * queue that is served too slowly keeps growing.
+ * Simulates steady traffic without faults. Calls arrive whether or not earlier calls have ended (an open loop), so a
+ * queue that is served too slowly keeps growing. The run checks two properties:
  *
- * - No call fails, and none takes longer than its bound (bounds.ts). bottlenecks.ts has the exceptions.
- * - A key is loaded no more often than its writes and invalidations explain.
+ * - No call fails, and no call takes longer than its latency bound (bounds.ts). bottlenecks.ts lists the exceptions.
+ * - A key is loaded no more often than its writes and invalidations can explain.
  *
- * If the workload has a plan, calls arrive until its operations have ended (operations.ts).
+ * If the workload has planned operations (operations.ts), calls keep arriving until these have ended.
  */
 
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -39,17 +39,17 @@ import {
   type Workload,
 } from './workload.ts'
 
-/** After so many wrong calls the run has failed clearly, and no more calls arrive. */
+/** The number of slow or failed calls after which the run has clearly failed and makes no more calls. */
 const WRONG_CALLS_MAX = 200
-/** Longer than any time limit of a call. */
+/** How long to wait for pending calls at the end of a run. It is longer than any call's timeout. */
 const DRAIN_MS_MAX = 60_000
-/** The long call begins after this share of the run. */
+/** The fraction of the run's duration after which the long call begins. */
 const LONG_CALL_START = 0.2
 /** Calls arrive for this long before and after each planned operation. */
 const OPERATION_GAP_MS = 300
 const PLAN_MS_MAX = 300_000
 
-/** The calls of one kind. */
+/** One kind of call in the workload, with its share of the traffic, its keys and its results. */
 interface Source {
   readonly call: Call
   readonly share: number
@@ -91,7 +91,7 @@ class SteadyRun {
   readonly #sources: readonly Source[]
   readonly #records: CallRecord[]
   readonly #callers: Caller[] = []
-  /** For each key, the calls that may have caused a load of it. */
+  /** Counts, for each key, the calls that may have caused the key to be loaded again. */
   readonly #changes = new Map<string, number>()
   /** How often each planned operation has succeeded. */
   readonly #operations = new Map<string, number>()
@@ -102,7 +102,7 @@ class SteadyRun {
     this.#random = new SeededRandom(seed ^ 0x0a11_1e5d)
     this.#log = new RunLog(() => this.#cluster?.time.monotonicMs() ?? 0, trace)
     this.#cluster = clusterFor(seed, workload, (nodeId) => this.#log.of(nodeId))
-    // Random bytes keep their size when they are compressed.
+    // Use random bytes, so that compression does not shrink the value.
     this.#value = Uint8Array.from({ length: workload.valueBytes }, () => this.#random.uint32())
     this.#database = new Database(this.#cluster.time, workload, this.#value)
     this.#admission = new Admission(workload)
@@ -152,7 +152,7 @@ class SteadyRun {
       time.after(LONG_CALL_START * durationMs(workload), () => this.#beginLong(longCall))
     while (!hasPlanEnded && time.monotonicMs() < endMs && this.#sum(({ wrong }) => wrong) < WRONG_CALLS_MAX) {
       this.#begin(this.#drawSource())
-      // Exponential intervals are those of independent users.
+      // Exponentially distributed intervals model calls from independent users.
       await time.advance(isEven ? intervalMs : -intervalMs * Math.log(1 - uniform(this.#random)))
     }
     if (plan !== undefined && !hasPlanEnded) this.#log.violation('the planned operations did not end')
@@ -233,7 +233,8 @@ class SteadyRun {
   }
 
   #surplusLoads(): string[] {
-    // While a row is written through, no loaded value can be stored, so one write explains any number of loads.
+    // Skip the check if the run has write-throughs. No loaded value can be stored while a row is being written, so one
+    // write can cause any number of loads.
     const { store, longCall } = this.#workload
     if (bottlenecksOf(this.#workload).some(({ name }) => name === 'write-through')) return []
     if (store === 'write-through' && longCall !== undefined && longCall.method !== 'mget') return []

@@ -1,4 +1,4 @@
-/** Steady traffic without faults. No test depends on what a certain seed draws. */
+/** Tests steady traffic without faults. No test relies on a particular seed generating a particular workload. */
 
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -12,20 +12,22 @@ import { PROXY_CALLS } from './proxy-calls.ts'
 import { runWorkload, simulateSteady } from './simulation.ts'
 import { roundTripMs, type Workload } from './workload.ts'
 
-/** The class of the client has these for the package's own tools. They are not part of `Cache`. */
+/**
+ * The members that the client class has only for the package's own tools. They are not part of the `Cache` interface.
+ */
 const INTERNAL_MEMBERS = ['constructor', 'handle', 'core', 'metrics', 'locks', 'pendingWrites', 'inspect']
 
 const seedsUpTo = (last: number): number[] => Array.from({ length: last }, (_, i) => i + 1)
 
 describe('a healthy cluster under steady traffic', () => {
-  it.each(seedsUpTo(sized(6, 60)))('ends every call within its bound, with seed %i', async (seed) => {
+  it.each(seedsUpTo(sized(6, 60)))('completes every call within its latency bound, with seed %i', async (seed) => {
     const { violations, errors } = await simulateSteady(seed)
     expect(violations).toEqual([])
     expect(errors.get('calls')).toBeGreaterThan(10)
   })
 
   it.each(['getAndDelete', 'getAndTouch'] as const)(
-    'names the busy key in whichever step %s of a large value times out',
+    'names the busy key in the error when %s of a large value times out in any of its steps',
     async (method) => {
       const { violations, errors } = await runWorkload(1, {
         ...quietWorkload(['set', method]),
@@ -42,14 +44,14 @@ describe('a healthy cluster under steady traffic', () => {
   )
 
   it.each(['getAndDelete', 'getAndTouch'] as const)(
-    'ends %s of a large value within its bound while the key is not overloaded',
+    'completes %s of a large value within its latency bound while the key is not overloaded',
     async (method) => {
       const workload = { ...quietWorkload(['set', method]), valueBytes: 70_000, callsPerRoundTrip: 2 }
       expect((await runWorkload(1, workload)).violations).toEqual([])
     },
   )
 
-  it('replays a seed event by event', async () => {
+  it('behaves identically in two runs of the same seed', async () => {
     const workload = { ...quietWorkload(['getOrSet', 'set', 'reencrypt']), clients: 2, isEven: false }
     const { traceHash } = await runWorkload(7, workload)
     expect((await runWorkload(7, workload)).traceHash).toBe(traceHash)
@@ -57,28 +59,28 @@ describe('a healthy cluster under steady traffic', () => {
   })
 })
 
-describe('the draw', () => {
+describe('the workload generator', () => {
   const workloads = seedsUpTo(5000).map(drawWorkload)
 
-  it('lists every member of the client, or the reason why it is left out', async () => {
+  it('covers every member of the client, or lists the reason for leaving it out', async () => {
     const { cache } = await openOwnCluster()
     const members = [...Reflect.ownKeys(cache), ...Reflect.ownKeys(Object.getPrototypeOf(cache))]
     const listed = [...Object.keys(CLIENT_CALLS), ...Reflect.ownKeys(NOT_DRAWN), ...INTERNAL_MEMBERS]
     expect(members.map(String).sort()).toEqual(listed.map(String).sort())
   })
 
-  it('reaches every method within 500 seeds', () => {
+  it('uses every client method within 500 seeds', () => {
     const drawn = new Set(workloads.slice(0, 500).flatMap(({ calls }) => calls.map(({ method }) => method)))
     expect(Object.keys(CLIENT_CALLS).filter((method) => !drawn.has(method))).toEqual([])
   })
 
-  it('reaches every choice of options and every Redis command', () => {
+  it('uses every choice of options and every Redis command', () => {
     const drawn = new Set(workloads.flatMap(({ calls }) => calls.map(({ call }) => call)))
     const all = [...Object.values(CLIENT_CALLS).flat(), ...PROXY_CALLS]
     expect(all.filter((call) => !drawn.has(call)).map(({ name }) => name)).toEqual([])
   })
 
-  it.each([false, true])('reaches every bottleneck, with overload: %s', (isOverloaded) => {
+  it.each([false, true])('produces every kind of bottleneck (overloaded: %s)', (isOverloaded) => {
     const reached = workloads
       .filter((workload) => workload.isOverloaded === isOverloaded)
       .flatMap(bottlenecksOf)
@@ -88,8 +90,8 @@ describe('the draw', () => {
   })
 })
 
-describe('the check', () => {
-  /** The calls of `get` are replaced. */
+describe('the checker of the steady simulation', () => {
+  /** Returns a low-rate workload in which each `get` call is replaced by `run`. */
   function withGet(run: (typeof CLIENT_CALLS.get)[number]['run']): Workload {
     const workload = quietWorkload(['get'])
     return { ...workload, calls: workload.calls.map((one) => ({ ...one, call: { ...one.call, run } })) }
@@ -101,13 +103,13 @@ describe('the check', () => {
       queue = queue.then(work)
       return queue
     })
-    // A load takes one round trip.
+    // Each queued load takes one round trip, so the queue's capacity is one call per round trip.
     expect((await runWorkload(1, { ...workload, callsPerRoundTrip: 0.95 })).violations).toEqual([])
     const { violations } = await runWorkload(1, { ...workload, callsPerRoundTrip: 1.05 })
     expect(violations).toContainEqual(expect.stringMatching(/calls of get were too slow/))
   })
 
-  it('finds calls that fail, calls that never end, and loads without a cause', async () => {
+  it('finds calls that fail, calls that never end, and unnecessary loads', async () => {
     const found = async (workload: Workload): Promise<string> =>
       (await runWorkload(1, workload)).violations.join()
     expect(await found(withGet(({ cache, key }) => cache.increment(key)))).toMatch(/failed.*WRONG_TYPE/)
@@ -119,7 +121,7 @@ describe('the check', () => {
     ['the key "busy" has too many writes', 0],
     ['the node did not answer in time', 1],
     ['the key "busy" was not written: check the cluster', 1],
-  ])('judges the error "%s" of an overloaded key', (message, violationCount) => {
+  ])('accepts an overload error only if it blames just the busy key: "%s"', (message, violationCount) => {
     const record = new CallRecord({ name: 'set', boundMs: 1, roundTripMs: 1, overloadedKeys: ['busy'] })
     record.begin()
     record.fail('busy', 2000, new CacheError('TIMEOUT', message))
@@ -144,7 +146,7 @@ describe('the check', () => {
     },
   )
 
-  it('limits only the calls that run one at a time', () => {
+  it('rate-limits only the calls that have to run one at a time', () => {
     const workload = quietWorkload(['lock', 'get'])
     const admission = new Admission(workload)
     const admitted = workload.calls.map(

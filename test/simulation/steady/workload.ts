@@ -1,4 +1,7 @@
-/** What a seed of the steady simulation decides: the cluster, the clients, and the calls that they make. */
+/**
+ * Defines the workload that a seed of the steady simulation generates: the cluster, the clients, and the calls that
+ * they make.
+ */
 
 import type { StoredCache } from '../../../src/client/cache.ts'
 
@@ -7,8 +10,8 @@ export type StoreMode = 'read-through' | 'write-behind' | 'write-through'
 export type NearCacheMode = 'invalidate' | 'update' | 'hot'
 
 /**
- * Selects the bound of a call (bounds.ts). A `read` counts as a `load` in a region with a store. A `request` concerns no
- * entry, and has the bound of a call on a key.
+ * The category that selects a call's latency bound (bounds.ts). A `read` counts as a `load` in a region with a store. A
+ * `request` touches no entry, and has the same bound as a call on a key.
  */
 export type Steps =
   | 'key'
@@ -22,16 +25,19 @@ export type Steps =
   | 'flush'
   | 'proxy'
 
-/** What a call does to entries. `store` sends a value, `change` does not, and `invalidate` may concern all keys. */
+/**
+ * The effect of a call on entries. `store` sends a value, `change` modifies an entry without sending a value, and
+ * `invalidate` may affect all keys.
+ */
 export type Effect = 'none' | 'store' | 'delete' | 'change' | 'invalidate'
 
-/** What one call works with. */
+/** The client, keys and values that are passed to one call. */
 export interface CallContext {
   readonly cache: StoredCache
-  /** The same region for the next version of its values. */
+  /** A handle of the same region that is configured with the next version of the value format. */
   readonly nextVersion: StoredCache
   readonly key: string
-  /** `key`, another busy key of its type if there is one, and a key that is rarely used. */
+  /** The keys for multi-key calls: `key`, another busy key of the same type if there is one, and a rarely used key. */
   readonly keys: readonly string[]
   readonly value: Uint8Array
   /** Reads the values of keys from the database, which takes the time of one load. */
@@ -45,18 +51,23 @@ export interface ProxyContext extends Pick<CallContext, 'key' | 'keys'> {
 }
 
 interface Traits {
-  /** As in `set(when absent)`. */
+  /** The name of the call in reports, such as `set(when absent)`. */
   readonly name: string
   readonly keyType: KeyType | 'any'
   readonly steps: Steps
   readonly effect: Effect
-  /** It makes sense only in a region with a store, or is refused in one that writes to its store. */
+  /**
+   * Whether the call requires a region with a store (`needed`), or is rejected by a region that writes to its store
+   * (`refused`).
+   */
   readonly store?: 'needed' | 'refused'
-  /** It waits for a lock. */
+  /** Whether the call waits for a lock. */
   readonly locks?: true
-  /** It removes writes of a long call, or reads all that this has written. */
+  /** Whether the call removes or scans the entries that a long call writes. */
   readonly concernsLongCall?: true
-  /** The proxy reads, and then writes on the condition that nothing has changed. */
+  /**
+   * Whether the proxy runs the command as a read followed by a write that is conditional on the entry being unchanged.
+   */
   readonly isOptimistic?: true
 }
 
@@ -75,17 +86,17 @@ export interface WeightedCall {
   /** A method of the client, or a Redis command. */
   readonly method: string
   readonly call: Call
-  /** Its share of all calls. */
+  /** The fraction of all calls that are of this kind. */
   readonly share: number
 }
 
-/** One call with thousands of keys, among them the busy ones. The first client makes it. */
+/** A single call with thousands of keys, including the busy keys. The first client makes this call. */
 export interface LongCall {
   readonly method: 'mset' | 'mget' | 'mdelete' | 'batch'
   readonly keyCount: number
-  /** Where in its list the busy keys stand, 0 to 1. */
+  /** The position of the busy keys in the call's list of keys, from 0 (first) to 1 (last). */
   readonly position: number
-  /** The tag of the entries that it writes. */
+  /** The tag of the entries that the call writes. */
   readonly tag: string | undefined
 }
 
@@ -117,19 +128,19 @@ export interface Workload {
   readonly plan?: Plan
   readonly calls: readonly WeightedCall[]
   readonly longCall: LongCall | undefined
-  /** Busy keys of each type that the calls need. */
+  /** The number of busy keys for each key type that the calls use. */
   readonly keysPerType: number
-  /** For each of `keysPerType`, from all clients together. */
+  /** The calls per round trip and per busy key of a type, summed over all clients. */
   readonly callsPerRoundTrip: number
-  /** Whether calls arrive at equal intervals, or at random ones. */
+  /** Whether calls arrive at equal intervals instead of random intervals. */
   readonly isEven: boolean
-  /** The longest time to a node and back, from a client and from another node. */
+  /** The longest round-trip time between a client and a node. `peerPingMs` is the same between two nodes. */
   readonly clientPingMs: number
   readonly peerPingMs: number
-  /** The time of a loader, of a call of the store, and for which a lock is held. */
+  /** How long a loader runs, a call of the store takes, and a lock is held. */
   readonly loadMs: number
   readonly valueBytes: number
-  /** Clients, or proxies if the calls are Redis commands. */
+  /** The number of clients, or of proxies if the calls are Redis commands. */
   readonly clients: number
   readonly nearCache: NearCacheMode | undefined
   readonly isCoherent: boolean
@@ -139,12 +150,12 @@ export interface Workload {
 }
 
 export const BUSY_TAG = 'busy'
-/** The keys that the calls use begin with this. The other keys of a long call do not. */
+/** The prefix of the busy keys, which the regular calls use. The extra keys of a long call do not have this prefix. */
 export const BUSY_PREFIX = 'busy:'
 
 /**
- * The time of a write that waits for no other call: to the primary and back, and the primary's round to its followers. In
- * a coherent region the primary also makes a round to the near caches.
+ * Returns the duration of a write that waits for no other call: a round trip to the primary, plus the primary's round
+ * trip to its followers. In a coherent region, the primary also makes a round trip to the near caches.
  */
 export function roundTripMs(workload: Pick<Workload, 'clientPingMs' | 'peerPingMs' | 'isCoherent'>): number {
   return (workload.isCoherent ? 2 : 1) * workload.clientPingMs + workload.peerPingMs
