@@ -4,7 +4,7 @@ import { shareCluster } from '../../support/client-on-cluster.ts'
 const open = shareCluster({ regions: [{}, { name: 'brief', ttlMs: 300 }] })
 
 describe('an entry', () => {
-  it('is read as it was written, by any client', async () => {
+  it('that one client has written is read unchanged by another client', async () => {
     const { cache, run, connect } = await open()
     const other = await connect()
     expect(await run(other.get('k'))).toBeUndefined()
@@ -12,7 +12,7 @@ describe('an entry', () => {
     expect(await run(other.get('k'))).toEqual({ n: 1 })
   })
 
-  it('comes with its version, times and tags', async () => {
+  it('is returned by getEntry with its version, timestamps and tags', async () => {
     const { cache, run, time } = await open()
     const createdAt = time.wallMs()
     const version = await run(cache.set('k', 'v', { ttl: '1m', tags: ['a', 'b', 'a'] }))
@@ -37,7 +37,7 @@ describe('an entry', () => {
     expect(await run(cache.mget(['u', 'n']))).toEqual([undefined, null])
   })
 
-  it('is removed by delete, which says whether there was one', async () => {
+  it('is removed by delete, which returns whether the entry existed', async () => {
     const { cache, run } = await open()
     await run(cache.set('k', 1))
     expect(await run(cache.delete('k'))).toBe(true)
@@ -47,7 +47,7 @@ describe('an entry', () => {
 })
 
 describe('the time to live', () => {
-  it('counts down, and ends the entry', async () => {
+  it('counts down, and the entry expires when it reaches zero', async () => {
     const { cache, run, time } = await open()
     await run(cache.set('k', 1, { ttl: 100 }))
     await time.advance(99)
@@ -65,14 +65,14 @@ describe('the time to live', () => {
     expect(await run(cache.ttl('k'))).toBe(Number.POSITIVE_INFINITY)
   })
 
-  it('is that of the region if the write gives none', async () => {
+  it('defaults to the ttl of the region if the write sets no ttl', async () => {
     const { cache, run } = await open({ region: 'brief' })
     await run(cache.set('default', 1))
     await run(cache.set('own', 1, { ttl: '1s' }))
     expect(await run(Promise.all([cache.ttl('default'), cache.ttl('own')]))).toEqual([300, 1000])
   })
 
-  it('is that of connect for every write that gives none', async () => {
+  it('defaults to the ttl passed to connect for every write that sets no ttl', async () => {
     const { cache, run } = await open({ ttl: '1m' })
     const brief = cache.region('brief')
     await run(cache.set('set', 1))
@@ -114,7 +114,7 @@ describe('the time to live', () => {
     expect(await run(cache.has('k'))).toBe(false)
   })
 
-  it('becomes that of the region on touch, if the region has one', async () => {
+  it('is reset by touch to the ttl of the region, if the region has a ttl', async () => {
     const { cache, run } = await open({ region: 'brief' })
     await run(cache.set('k', 1, { ttl: '1m' }))
     await run(cache.touch('k'))
@@ -149,14 +149,14 @@ describe('a counter', () => {
     expect(await run(cache.ttl('n'))).toBe(900)
   })
 
-  it('does not replace a value that set wrote', async () => {
+  it('cannot be incremented on a key whose value was written by set', async () => {
     const { cache, run, failure } = await open()
     await run(cache.set('k', 5))
     expect(await failure(cache.increment('k'))).toMatchObject({ code: 'WRONG_TYPE' })
     expect(await run(cache.get('k'))).toBe(5)
   })
 
-  it('changes and starts only by what a double holds exactly', async () => {
+  it('rejects steps and initial values that are not numbers within the safe integer range', async () => {
     const { cache, run, failure, requests } = await open()
     const beyond = Number.MAX_SAFE_INTEGER + 1
     for (const call of [

@@ -1,4 +1,7 @@
-/** The entry of all calls, its observer, and the features of a client. On real nodes. */
+/**
+ * Tests the common entry point of all client calls, the call observer, and the lazily created features of a client. The
+ * tests use a simulated cluster that runs the real node code.
+ */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { CacheClient } from '../../../src/client/cache-client.ts'
@@ -10,7 +13,7 @@ import { createTestCluster, type TestCluster } from '../../../src/testing/test-c
 import { sized } from '../../support/test-size.ts'
 
 let cluster: TestCluster
-/** What the observer saw, as `method region key: outcome`. */
+/** The calls that the observer has seen, each formatted as `method region key: outcome`. */
 let seen: string[]
 
 beforeEach(async () => {
@@ -19,7 +22,7 @@ beforeEach(async () => {
 })
 afterEach(() => cluster.close())
 
-/** A client that has no topology yet. */
+/** Opens a client with a call observer. The client connects in the background, so it has no topology yet. */
 function open(options: ConnectOptions = {}): { core: ClientCore; cache: CacheClient } {
   const host = cluster.clientHost('app')
   const core = new ClientCore(
@@ -91,8 +94,8 @@ const CALLS: readonly [method: string, key: string, call: (cache: CacheClient) =
   ['withLock', 'c', (cache) => cache.withLock('c', () => 1)],
 ]
 
-describe('the observer', () => {
-  it('sees each call once, however many steps it has, also before the first topology', async () => {
+describe('the call observer', () => {
+  it('sees each call exactly once, even if the call has several steps or starts before the client is connected', async () => {
     for (const [method, key, call] of CALLS) {
       const { cache } = open()
       seen = []
@@ -113,7 +116,7 @@ describe('the observer', () => {
     expect(seen).toEqual(['get default k: ok', 'getOrSet default k: ok'])
   })
 
-  it('sees wrong options, unknown regions and errors of loaders', async () => {
+  it('sees calls that fail because of invalid options, unknown regions or loader errors', async () => {
     const { cache } = open()
     const fail = () => Promise.reject(new Error('no database'))
     await cluster.run(cache.set('k', 1, { ttl: -1 }).catch(() => {}))
@@ -132,7 +135,7 @@ describe('the observer', () => {
   })
 })
 
-it('the regions of a client warn once of an ignored option', async () => {
+it('a client warns only once about an ignored option, even across several region handles', async () => {
   const { cache } = open()
   const warnings: string[] = []
   const note = ({ message }: Error) => warnings.push(message)
@@ -143,7 +146,7 @@ it('the regions of a client warn once of an ignored option', async () => {
   expect(warnings.filter((message) => message.includes('colour'))).toHaveLength(1)
 })
 
-describe('a feature', () => {
+describe('a client feature', () => {
   it('is built once, on first use', () => {
     const { core } = open()
     let built = 0
@@ -151,7 +154,7 @@ describe('a feature', () => {
     expect([core.features.get(feature), core.features.get(feature)]).toEqual([{ number: 1 }, { number: 1 }])
   })
 
-  it('finishes its work before the client closes, with the connections and the other features', async () => {
+  it('can still use the connections and other features in its beforeClose hook', async () => {
     const { core, cache } = open()
     await cluster.run(cache.withLock('first use', () => {}))
     core.features.get(() => ({
@@ -165,7 +168,7 @@ describe('a feature', () => {
     await expect(cluster.run(cache.get('flushed'))).rejects.toMatchObject({ code: 'CLOSED' })
   })
 
-  it('that cannot finish fails close(), but everything is closed', async () => {
+  it('whose beforeClose hook fails makes close() reject, but the client is still closed', async () => {
     const { core, cache } = open()
     const held = await cluster.run(cache.lock('k'))
     core.features.get(() => ({ beforeClose: () => Promise.reject(new Error('not flushed')) }))

@@ -1,15 +1,21 @@
-/** An application that awaits one answer after the other, as in `for (…) await cache.get(k)`. */
+/**
+ * Tests that an application does not starve the event loop when it awaits calls in a tight loop, as in `for (…) await
+ * cache.get(k)`.
+ */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { PATIENT } from '../../support/patience.ts'
 
-/** More calls than any machine answers in the few turns that the tests wait for. */
+/**
+ * The limit that ends the loop if the event loop is starved. No machine answers this many calls in the few event-loop
+ * turns that the tests wait for.
+ */
 const CALLS_MAX = 300_000
 const TURNS = 5
 
-describe('while calls of an embedded cache follow each other', () => {
+describe('in a tight loop of awaited calls to an embedded cache', () => {
   let cache: Cache<unknown>
   afterEach(() => cache.close())
 

@@ -1,4 +1,7 @@
-/** `getOrSet` and `getOrSetMany` against a model of one entry for each key: absent, fresh or stale. */
+/**
+ * A property test that compares `getOrSet` and `getOrSetMany` with a model in which each key's entry is absent, fresh
+ * or stale.
+ */
 
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
@@ -10,7 +13,7 @@ const TTL_MS = 120_000
 const LOAD_MS = 100
 
 type Key = (typeof KEYS)[number]
-/** The version of a row; undefined: there is none. */
+/** The version of a database row, or undefined if the row does not exist. */
 type Row = number | undefined
 interface Value {
   key: string
@@ -46,7 +49,7 @@ const story = fc.record({
   steps: fc.array(step, { minLength: 4, maxLength: 14, size: 'max' }),
 })
 
-it('callers get what the model allows, each an object of its own', async () => {
+it('getOrSet and getOrSetMany return only values that the model allows, and each caller gets its own copy', async () => {
   const property = fc.asyncProperty(story, async ({ hasGrace, nearCache, steps }) => {
     const cluster = await createTestCluster({ nodes: 1 })
     try {
@@ -76,7 +79,7 @@ it('callers get what the model allows, each an object of its own', async () => {
             isTag ? writer.invalidateTags(`tag:${next.key}`, { mode }) : writer.delete(next.key, { mode }),
           )
           await cluster.time.advance(200)
-          // Entries that were loaded together carry the tags of both keys.
+          // A tag invalidation affects both keys, because every loaded entry carries the tags of both keys.
           for (const one of isTag ? KEYS : [next.key]) {
             if (mode === 'stale') age(one)
             else delete entries[one]
@@ -154,12 +157,13 @@ it('callers get what the model allows, each an object of its own', async () => {
             if (isAway) allowed = nearCache && entry !== undefined ? [loaded, entry.version] : [loaded]
             else if (entry === undefined) allowed = [loaded]
             else allowed = entry.isStale && !fails ? [entry.version, loaded] : [entry.version]
-            // One failure fails a whole call of many keys.
+            // A failed load of either key makes the whole `getOrSetMany` call fail.
             if (isMany && fails && keys.length > 1) allowed.push(DOWN)
             for (const value of got)
               expect(allowed, `${one}, which is ${JSON.stringify(entry)}`).toContain(value)
             if (isAway) continue
-            // Those who ask while the aborted load runs get the stale value, and nobody loads.
+            // A stale entry is not reloaded if the first caller aborts. The other callers get the stale value while
+            // that load runs, and start no load themselves.
             const isLoaded = entry === undefined || (entry.isStale && !firstAborts)
             if (!isLoaded || (!firstAborts && !fails && rows[one] !== undefined))
               expect(count).toBe(isLoaded ? 1 : 0)

@@ -1,4 +1,4 @@
-/** `getOrSet` on virtual time: how often loaders run, and what callers get. */
+/** Tests `getOrSet` on virtual time, checking how often loaders run and which values callers get. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -65,7 +65,7 @@ class Source {
 const settled = (promise: Promise<unknown>): Promise<unknown> => promise.catch((error: unknown) => error)
 
 describe('a missing entry', () => {
-  it('is loaded once, whoever asks, and stored', async () => {
+  it('is loaded only once for concurrent callers in two clients, and is stored', async () => {
     const bench = await openBench({}, 3)
     const source = new Source(bench)
     const other = await bench.cluster.connect({}, 'other')
@@ -78,7 +78,7 @@ describe('a missing entry', () => {
     expect(await bench.run(bench.cache.ttl('k'))).toBeLessThanOrEqual(30_000)
   })
 
-  it('is loaded anew for who comes after a delete, and the old value is not stored', async () => {
+  it('is loaded again for a caller that arrives after a delete, and the value of the earlier load is not stored', async () => {
     const bench = await openBench()
     const source = new Source(bench)
     const first = bench.cache.getOrSet('k', source.load)
@@ -90,7 +90,7 @@ describe('a missing entry', () => {
     expect(await bench.run(bench.cache.get('k'))).toBe('v2')
   })
 
-  it('may be large', async () => {
+  it('is loaded only once even if its value is large', async () => {
     const bench = await openBench()
     const source = new Source(bench)
     source.value = 'x'.repeat(300_000)
@@ -99,7 +99,7 @@ describe('a missing entry', () => {
     expect(source.loads).toBe(1)
   })
 
-  it('is loaded for a longer time than any timeout of the cluster', async () => {
+  it('is loaded only once even if the load takes longer than any timeout of the cluster', async () => {
     const bench = await openBench()
     const source = new Source(bench, 9000)
     const calls = Array.from({ length: 5 }, () => bench.cache.getOrSet('k', source.load))
@@ -109,7 +109,7 @@ describe('a missing entry', () => {
 })
 
 describe('a loader', () => {
-  it('that fails rejects all who waited, with its own error, and is asked again later', async () => {
+  it('that fails rejects all waiting callers with its error, and runs again for later calls', async () => {
     const bench = await openBench()
     const source = new Source(bench)
     source.error = new Error('no database')
@@ -121,7 +121,7 @@ describe('a loader', () => {
     expect(await bench.run(bench.cache.getOrSet('k', source.load))).toBe('v3')
   })
 
-  it('that returns undefined stores nothing, or for negativeTtl', async () => {
+  it('that returns undefined stores nothing, unless negativeTtl is set', async () => {
     const bench = await openBench()
     const source = new Source(bench)
     source.value = undefined
@@ -135,7 +135,7 @@ describe('a loader', () => {
     expect(source.loads).toBe(3)
   })
 
-  it('knows its key, and says how its value is stored', async () => {
+  it('receives the key in its context, and can set the ttl and tags or skip storing', async () => {
     const bench = await openBench()
     const load = (context: LoaderContext<string>): string => {
       context.set({ ttl: '5s', tags: ['t'] })
@@ -163,7 +163,7 @@ describe('a loader', () => {
     expect(await bench.run(loading)).toEqual([false, true, true])
   })
 
-  it('is ended by hardTimeout, and its signal says so', async () => {
+  it('times out after hardTimeout, which aborts its signal', async () => {
     const bench = await openBench()
     const source = new Source(bench, 60_000)
     const error = await bench.run(settled(bench.cache.getOrSet('k', source.load, { hardTimeout: '1s' })))
@@ -172,7 +172,7 @@ describe('a loader', () => {
     expect(bench.time.monotonicMs()).toBeLessThan(1500)
   })
 
-  it('ends each call within timeout and hardTimeout, though clients load one after the other', async () => {
+  it('that hangs fails each call within timeout plus hardTimeout, even if several clients load in sequence', async () => {
     const bench = await openBench({ timeout: '1s' }, 3)
     const others = ['b', 'c', 'd'].map((name) => bench.cluster.connect({ timeout: '1s' }, name))
     const caches = [bench.cache, ...(await Promise.all(others))]
@@ -187,7 +187,7 @@ describe('a loader', () => {
     for (const ms of await bench.run(Promise.all(caches.map(call)))) expect(ms).toBeLessThanOrEqual(6000)
   })
 
-  it('is spared by the breaker after failures in a row', async () => {
+  it('is not called for retryAfter once consecutive failures have opened the circuit breaker', async () => {
     const bench = await openBench({ circuitBreaker: { failures: 3, retryAfter: '10s' } })
     const source = new Source(bench)
     source.error = new Error('down')
@@ -213,7 +213,7 @@ describe('a stale entry', () => {
     return { bench, source }
   }
 
-  it('is absent to ordinary reads, and shown to those that accept it', async () => {
+  it('is a miss for ordinary reads, and is returned to reads with allowStale until its grace period ends', async () => {
     const { bench } = await stale()
     const { cache, run, time } = bench
     expect(await run(cache.get('k'))).toBeUndefined()
@@ -244,7 +244,7 @@ describe('a stale entry', () => {
     expect(await bench.run(bench.cache.get('k'))).toBe('v2')
   })
 
-  it('is returned when the loader fails, without asking it again for graceBackoff', async () => {
+  it('is returned when the loader fails, and the loader is not called again during graceBackoff', async () => {
     const { bench, source } = await stale()
     const failures: unknown[] = []
     bench.cache.on('loaderError', (failure) => failures.push(failure))
@@ -258,7 +258,7 @@ describe('a stale entry', () => {
     expect(await bench.run(bench.cache.getOrSet('k', source.load, OPTIONS))).toBe('v3')
   })
 
-  it('does not stop `fresh` from loading', async () => {
+  it('is reloaded on every call with the option fresh', async () => {
     const { bench, source } = await stale()
     expect(await bench.run(bench.cache.getOrSet('k', source.load, { ...OPTIONS, fresh: true }))).toBe('v2')
     expect(await bench.run(bench.cache.getOrSet('k', source.load, { ...OPTIONS, fresh: true }))).toBe('v3')
@@ -266,7 +266,7 @@ describe('a stale entry', () => {
 })
 
 describe('a fresh entry', () => {
-  it('is refreshed ahead, once, while callers get it', async () => {
+  it('is reloaded once in the background with refreshAhead, while callers get the current value', async () => {
     const bench = await openBench()
     const source = new Source(bench)
     const options = { ttl: '10s', refreshAhead: 0.3 }
@@ -281,7 +281,7 @@ describe('a fresh entry', () => {
     expect(source.loads).toBe(2)
   })
 
-  it('is refreshed earlier by chance, the longer a load takes', async () => {
+  it('is more likely to be refreshed by earlyExpiration the longer its load takes', async () => {
     const refreshes = async (loadMs: number): Promise<number> => {
       const bench = await openBench()
       const source = new Source(bench, loadMs)
@@ -298,14 +298,15 @@ describe('a fresh entry', () => {
       await bench.time.advance(loadMs)
       return source.loads - 100
     }
-    // With 1 s left, exp(-1 s / load time): 37 % after loads of 1 s, none after loads of 50 ms.
+    // With 1 s left, the probability of a refresh is exp(-1 s / load time). That is 37 % for loads of 1 s, and
+    // practically zero for loads of 50 ms.
     expect(await refreshes(1000)).toBeGreaterThan(15)
     expect(await refreshes(50)).toBe(0)
   })
 })
 
-describe('without the cluster', () => {
-  it('each process loads once per key, within cacheTimeout, and hits resume by themselves', async () => {
+describe('while the cluster is unreachable', () => {
+  it('a process loads each key once after waiting at most cacheTimeout, and hits resume when the cluster is back', async () => {
     const bench = await openBench()
     const source = new Source(bench)
     await bench.run(bench.cache.getOrSet('k', source.load))
@@ -320,7 +321,7 @@ describe('without the cluster', () => {
     expect(source.loads).toBe(2)
   })
 
-  it('stores nothing, so no old value survives a delete that others made', async () => {
+  it('a loaded value is not stored, so it cannot undo a delete by another client', async () => {
     const bench = await openBench()
     const source = new Source(bench, 5000)
     bench.setReachable(false)
@@ -332,7 +333,7 @@ describe('without the cluster', () => {
   })
 })
 
-it('refuses wrong options before it loads', async () => {
+it('getOrSet rejects invalid options without running the loader', async () => {
   const bench = await openBench()
   const source = new Source(bench)
   const wrong: [object, string][] = [

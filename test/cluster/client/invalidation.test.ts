@@ -1,4 +1,4 @@
-/** Tags and invalidation, on virtual time. */
+/** Tests tags and invalidation on virtual time. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -41,7 +41,7 @@ describe('invalidateTags', () => {
     for (const { core } of cluster.nodes) expect(core?.dataPlane?.engine.stats.entries).toBe(51)
   })
 
-  it('survives the death of a primary', async () => {
+  it('stays in effect after a primary dies', async () => {
     const { cluster, cache } = await open(3)
     await cluster.run(cache.mset(KEYS.map((key): Entries[number] => [key, key, { tags: ['t'] }])))
     await cluster.run(cache.invalidateTags(['t', 'other']))
@@ -50,7 +50,7 @@ describe('invalidateTags', () => {
     expect(new Set(await cluster.run(cache.mget(KEYS)))).toEqual(new Set([undefined]))
   })
 
-  it("with mode 'stale' keeps entries for their grace, or for less", async () => {
+  it("with mode 'stale' keeps entries as stale for their grace period, or until expireAfter", async () => {
     const { cluster, cache } = await open()
     const options = { ttl: '1h', grace: '1m', tags: 't' }
     await cluster.run(cache.mset(KEYS.map((key): Entries[number] => [key, key, options])))
@@ -67,7 +67,7 @@ describe('invalidateTags', () => {
     expect(await cluster.run(cache.getOrSet('k1', () => 'loaded', { grace: '1m' }))).toBe('loaded')
   })
 
-  it('is seen by reads that name further tags', async () => {
+  it('hides an untagged entry from reads that pass the invalidated tag', async () => {
     const { cluster, cache } = await open()
     await cluster.run(cache.set('page', 'old'))
     expect(await cluster.run(cache.get('page', { tags: ['layout'] }))).toBe('old')
@@ -80,7 +80,7 @@ describe('invalidateTags', () => {
     expect(await cluster.run(cache.get('page', { tags: ['layout'] }))).toBe('new')
   })
 
-  it('refuses what was loaded before it', async () => {
+  it('prevents storing a value whose load began before the invalidation', async () => {
     const { cluster, cache } = await open()
     const value = cache.getOrSet('k', async (context) => {
       context.set({ tags: ['t'] })
@@ -93,7 +93,7 @@ describe('invalidateTags', () => {
     expect(await cluster.run(cache.has('k'))).toBe(false)
   })
 
-  it('takes any number of tags, also if one partition has more than it can hide at a time', async () => {
+  it('accepts any number of tags, even more than one partition can invalidate at a time', async () => {
     const { cluster, cache } = await open(3)
     const tags = Array.from({ length: 1500 }, (_, i) => `${'long'.repeat(i % 50)}:${i}`)
     const crowd = Array.from({ length: 40 * 6 }, (_, i): Entries[number] => {
@@ -106,7 +106,7 @@ describe('invalidateTags', () => {
     expect(await cluster.run(cache.keys())).toEqual(['kept'])
   })
 
-  it('logs only where entries carry the tag, and calls of one turn share their requests', async () => {
+  it('writes log records only in partitions that have the tag, and batches the calls of one event-loop turn', async () => {
     const { cluster, cache } = await open(3)
     await cluster.run(cache.mset(KEYS.map((key): Entries[number] => [key, 1, { tags: key }])))
     const records = (): number =>
@@ -115,15 +115,15 @@ describe('invalidateTags', () => {
         .reduce((sum, { lastSequence }) => sum + lastSequence, 0)
     const before = records()
     await cluster.run(Promise.all(KEYS.slice(0, 10).map((tag) => cache.invalidateTags(tag))))
-    // One hides the entry, one removes it.
+    // Each of the ten entries takes two log records: the first hides the entry, and the second removes it.
     expect(records() - before).toBe(20)
-    // Each node stamps the tags of a request with one number.
+    // The highest invalidation stamp stays low, because each node uses a single stamp for all tags of a request.
     for (const { core } of cluster.nodes)
       expect(core?.dataPlane?.engine.invalidationStamps.highest).toBeLessThanOrEqual(3)
     expect(await cluster.run(cache.keys())).toHaveLength(90)
   })
 
-  it('drops the entries of the own near cache at once, and only those', async () => {
+  it('immediately drops the tagged entries, and no others, from the near cache of the calling client', async () => {
     const { cluster, cache } = await open()
     const near = await cluster.connect({ nearCache: true }, 'near')
     await cluster.run(cache.mset(['a', 'b'].map((key): Entries[number] => [key, key, { tags: [key, 'x'] }])))
@@ -133,7 +133,7 @@ describe('invalidateTags', () => {
     await cluster.run(done)
   })
 
-  it('keeps what it did to a counter, whatever is added', async () => {
+  it('keeps an older counter hidden from reads with the tag, even after further increments', async () => {
     const { cluster, cache } = await open()
     await cluster.run(cache.increment('n'))
     await cluster.run(cache.invalidateTags('page'))
@@ -141,7 +141,7 @@ describe('invalidateTags', () => {
     expect(await cluster.run(cache.mget(['n', 'new'], { tags: 'page' }))).toEqual([undefined, 1])
   })
 
-  it('refuses wrong arguments', async () => {
+  it('accepts an empty list, but rejects an empty tag and expireAfter without stale mode', async () => {
     const { cluster, cache } = await open()
     const codeOf = (promise: Promise<unknown>): Promise<unknown> =>
       cluster.run(promise.catch((error: { code: string }) => error.code))
@@ -151,7 +151,7 @@ describe('invalidateTags', () => {
   })
 })
 
-it("delete with mode 'stale' keeps the entry for callers that accept it", async () => {
+it("delete with mode 'stale' keeps the entry for reads with allowStale", async () => {
   const { cluster, cache } = await open()
   await cluster.run(cache.set('k', 1, { ttl: '1h', grace: '1m' }))
   expect(await cluster.run(cache.delete('k', { mode: 'stale' }))).toBe(true)
@@ -181,14 +181,14 @@ describe('invalidate', () => {
       ['tag', 'user:2', 'user:1'],
       ['a*b:1', 'user:10', 'user:1:cart', 'user:1:cart:2'],
     ],
-  ] as const)('%j', async ([strategy, ...args], left) => {
+  ] as const)('with the arguments %j removes only the matching keys', async ([strategy, ...args], left) => {
     const { cluster, cache } = await open()
     await cluster.run(cache.mset(NAMES.map((name): Entries[number] => [name, 1, { tags: [name] }])))
     await cluster.run(cache.invalidate(strategy, ...args))
     expect((await cluster.run(cache.keys())).toSorted()).toEqual(left.toSorted())
   })
 
-  it.each(['cascade', 'pattern', 'clear'])('%s ends a load in a partition without entries', async (how) => {
+  it.each(['cascade', 'pattern', 'clear'])('by %s keeps a running load from being stored, even in a partition without entries', async (how) => {
     const { cluster, cache } = await open(3)
     const value = cache.getOrSet(
       'user:1:cart',
@@ -202,7 +202,7 @@ describe('invalidate', () => {
     expect(await cluster.run(cache.keys())).toEqual([])
   })
 
-  it('needs no retry on a connection that is new', async () => {
+  it('succeeds without a retry on a newly connected client', async () => {
     const { cluster, cache } = await open(3)
     await cluster.run(cache.mset({ 'a:1': 1, b: 2 }))
     const fresh = await cluster.connect(
@@ -221,7 +221,7 @@ describe('invalidate', () => {
     expect(await cluster.run(cache.mget([...wanted, '{one}1']))).toEqual([...wanted.map(() => undefined), 1])
   })
 
-  it('takes strategies of the application', async () => {
+  it('runs a strategy that the application has registered, and rejects an unknown strategy', async () => {
     const { cluster, cache } = await open()
     await cluster.run(cache.mset({ a: 1, b: 2 }))
     cache.registerInvalidationStrategy('both', (one: string, other: string) => cache.mdelete([one, other]))
@@ -232,7 +232,7 @@ describe('invalidate', () => {
   })
 })
 
-it('a role that may delete only product:* invalidates the tags of those entries, and of no others', async () => {
+it('a role that may delete only product:* can invalidate the tags of those entries, but not of other entries', async () => {
   const guarded = await GuardedCluster.open({ node: { partitionCount: 32 } })
   const { cluster } = guarded
   onTestFinished(() => cluster.close())
@@ -246,7 +246,7 @@ it('a role that may delete only product:* invalidates the tags of those entries,
     { tags: 'product:1' },
   )
   await cluster.time.advance(50)
-  // Both calls share a request.
+  // Both calls are sent in the same request, but each gets its own result.
   const codes = [shop.invalidateTags(['product:1', 'product:1']), shop.invalidateTags('user:1')].map((call) =>
     call.catch((error: { code: string }) => error.code),
   )
@@ -257,7 +257,7 @@ it('a role that may delete only product:* invalidates the tags of those entries,
 })
 
 describe('getOrSetMany', () => {
-  it('loads what is missing in one call, in the order of the keys', async () => {
+  it('loads all missing keys in one loader call, and returns the values in the order of the keys', async () => {
     const { cluster, cache } = await open(3)
     await cluster.run(cache.set('k1', 'stored'))
     const asked: string[][] = []
@@ -279,7 +279,7 @@ describe('getOrSetMany', () => {
   })
 })
 
-it('wrap answers from the cache', async () => {
+it('a function created by wrap runs once per key and caches its result', async () => {
   const { cluster, cache } = await open()
   let loads = 0
   const readUser = cache.wrap(

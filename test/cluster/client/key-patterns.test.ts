@@ -1,4 +1,4 @@
-/** `generateKey` and `registerKeyPattern`. */
+/** Tests `generateKey` and `registerKeyPattern`. */
 
 import fc from 'fast-check'
 import { expect, expectTypeOf, it } from 'vitest'
@@ -7,7 +7,7 @@ import { shareCluster } from '../../support/client-on-cluster.ts'
 
 const open = shareCluster({ nodes: 1 })
 
-it('builds the keys of the built-in patterns', async () => {
+it('generateKey builds the keys of the built-in patterns', async () => {
   const { cache } = await open()
   for (const name of ['user', 'inventory', 'order', 'session'] as const)
     expect(cache.generateKey(name, 7n)).toBe(`${name}:7`)
@@ -15,7 +15,7 @@ it('builds the keys of the built-in patterns', async () => {
     expect(cache.generateKey(name, 7, '2026-01-31')).toBe(`${name}:7:2026-01-31`)
 })
 
-it('knows a registered pattern in all regions of its client, and in no other client', async () => {
+it('a registered key pattern is available in all regions of its client, but not in other clients', async () => {
   const { cache, connect } = await open()
   const cartKey = cache.registerKeyPattern('cart', (user, part) => `{cart:${user}}:${part}`)
   expectTypeOf(cartKey).parameters.toEqualTypeOf<[KeyPart, KeyPart]>()
@@ -25,21 +25,21 @@ it('knows a registered pattern in all regions of its client, and in no other cli
   expect(() => other.generateKey('cart', 7, 'a')).toThrow('there is no key pattern "cart"; there are: user,')
 })
 
-it('gives a key from which the arguments follow, without wildcards or hash tags', async () => {
+it('a generated key encodes its arguments reversibly, and contains no wildcards or hash tags', async () => {
   const { cache } = await open()
   const keyOf = cache.registerKeyPattern('path', (...parts: string[]) => `path:${parts.join(':')}`)
   const part = fc.string({ unit: fc.constantFrom(...':*?[]\\{}%a3Aé', '%3A', '%25') })
   fc.assert(
     fc.property(fc.array(part, { minLength: 1 }), (parts) => {
       const key = keyOf(...parts)
-      // A function with an inverse is injective.
+      // The arguments can be decoded from the key, so different arguments cannot produce the same key.
       expect(key.split(':').slice(1).map(decodeURIComponent)).toEqual(parts)
       expect(key).not.toMatch(/[*?[\]\\{}]/)
     }),
   )
 })
 
-it('keeps an argument from widening an invalidation', async () => {
+it('an argument of generateKey that contains * or : cannot widen an invalidation', async () => {
   const { cache, run } = await open()
   await run(cache.mset(['1', '1:orders', '*'].map((id) => [cache.generateKey('user', id), id] as const)))
   await run(cache.invalidate('pattern', cache.generateKey('user', '*')))
@@ -47,7 +47,7 @@ it('keeps an argument from widening an invalidation', async () => {
   expect(await run(cache.keys())).toEqual(['user:1%3Aorders'])
 })
 
-it('refuses wrong arguments and patterns', async () => {
+it('generateKey and registerKeyPattern reject invalid arguments and patterns', async () => {
   const { cache } = await open()
   // @ts-expect-error an argument is missing
   expect(() => cache.generateKey('forecast', 7)).toThrow('takes 2 arguments, not 1')

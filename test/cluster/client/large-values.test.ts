@@ -5,7 +5,7 @@ import { openOwnCluster } from '../../support/client-on-cluster.ts'
 import { openBench } from '../../support/client-on-loopback.ts'
 
 describe('large values', () => {
-  it('travel both ways, alone and among others', async () => {
+  it('are written and read intact, both alone and in batches with small values', async () => {
     const { cache, run } = await openOwnCluster({ compression: false })
     const large = Buffer.alloc(3_000_000, 'large')
     const medium = Buffer.alloc(50_000, 'medium')
@@ -18,7 +18,7 @@ describe('large values', () => {
     expect((b as Buffer).equals(large) && (d as Buffer).equals(medium)).toBe(true)
   })
 
-  it('of some kilobytes keep their bytes until they are written, and then give their buffers back', async () => {
+  it('of several kilobytes keep their pooled buffers until the write completes, and then release them', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     const value = (n: number): Buffer => Buffer.alloc(10_000, n)
@@ -28,7 +28,7 @@ describe('large values', () => {
     node.behave = undefined
     await run(cache.mset({ 4: value(4), 5: value(5) }))
     await run(cache.set('6', value(6)))
-    // The first three are encoded again.
+    // Closing the streams makes the client encode and send the first three writes again.
     for (const stream of node.streams) stream.close(true)
     await run(Promise.all(held))
     const found = (await run(cache.mget(['1', '2', '3', '4', '5', '6']))) as Buffer[]
@@ -42,7 +42,7 @@ describe('large values', () => {
     expect(values.map(({ isReleased }) => isReleased)).toEqual([true, true])
   })
 
-  it('may have 16 MiB', async () => {
+  it('can be as large as 16 MiB', async () => {
     const { cache, run } = await openOwnCluster({ compression: false }, { nodes: 1 })
     const largest = Buffer.alloc(16 * 1024 * 1024, 1)
     await run(cache.set('k', largest))
@@ -59,7 +59,7 @@ describe('large values', () => {
 })
 
 describe('large values, when a node holds answers back or a stream breaks,', () => {
-  it('are uploaded again after the connection was lost, under the same id', async () => {
+  it('are uploaded again under the same operation id after the connection is lost', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     node.behave = (op) => (op.opcode === Opcode.setUploaded ? 'hold' : undefined)
@@ -75,17 +75,17 @@ describe('large values, when a node holds answers back or a stream breaks,', () 
     expect(((await run(cache.get('k'))) as Buffer).equals(value)).toBe(true)
   })
 
-  it('are dropped at the node when they are given up before their write is sent', async () => {
+  it('are discarded by the node if the call is aborted or times out before its write is sent', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     await run(cache.set('open', Buffer.alloc(100_000)))
-    // Partly sent: the stream takes a megabyte at a time.
+    // The first value is only partly uploaded when the call is aborted, because the stream takes a megabyte at a time.
     const controller = new AbortController()
     const partly = failure(cache.set('partly', Buffer.alloc(8_000_000), { signal: controller.signal }))
     await Promise.resolve()
     controller.abort()
     expect(await partly).toMatchObject({ code: 'ABORTED' })
-    // Whole, but the write that names it waits behind a frame whose answer is overdue.
+    // The second value is fully uploaded, but its write waits behind a frame whose answer is overdue.
     node.tamper = () => undefined
     const gate = cache.set('gate', Buffer.alloc(100_000), { timeout: 900 }).catch(() => {})
     await time.advance(100)
@@ -98,14 +98,14 @@ describe('large values, when a node holds answers back or a stream breaks,', () 
     expect(node.uploadsHeld).toBe(0)
   })
 
-  it('are asked for once on the stream that follows a lost one', async () => {
+  it('are requested only once more after their stream is lost and replaced', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     const value = Buffer.alloc(100_000, 9)
     await run(cache.mset({ a: value, b: value }))
     node.received.length = 0
     const asked = (key: string): number => node.received.filter((op) => op.key === key).length
-    // The answer on the bulk stream is lost: what is read next stays queued there.
+    // Drop the answer on the stream for large values, so that the next read stays queued on that stream.
     node.tamper = (message) => (asked('a') === 2 ? undefined : message)
     const first = cache.get('a')
     await time.advance(60)
@@ -118,7 +118,7 @@ describe('large values, when a node holds answers back or a stream breaks,', () 
     expect([asked('a'), asked('b')]).toEqual([3, 2])
   })
 
-  it('can be given up, in each phase', async () => {
+  it('can time out while being written or be aborted while being read, and later reads still work', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     await run(cache.set('k', Buffer.alloc(2_000_000)))

@@ -1,4 +1,7 @@
-/** The order between a call that takes a list and later calls on its keys, for each kind of list. */
+/**
+ * Tests the order between a call that takes a list of keys and later calls on those keys, for arrays, sets and
+ * iterators.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { sleep } from '../../../src/kernel/sleep.ts'
@@ -71,7 +74,7 @@ describe.each([
     expect(await run(cache.get('a'))).toBeUndefined()
   })
 
-  it('mdelete stops reading a slow iterator after a failure', async () => {
+  it('mdelete stops reading a slow iterator once the call is aborted', async () => {
     const { cache, time, failure } = await open()
     const abort = new AbortController()
     async function* keys(): AsyncGenerator<string> {

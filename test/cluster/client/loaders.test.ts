@@ -1,4 +1,4 @@
-/** What loaders and wrapped functions get and return, and what becomes of their values. */
+/** Tests the arguments and results of loaders and wrapped functions, and when their values are stored. */
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -28,7 +28,7 @@ async function stale(value: unknown): Promise<void> {
 }
 
 describe('a stale entry', () => {
-  it('stays after skip(), and goes after a load that finds nothing', async () => {
+  it('is kept if the loader calls skip(), and removed if the loader finds nothing', async () => {
     await stale('old')
     await run(cache.getOrSet('k', ({ skip }) => void skip(), { grace: '1h' }))
     expect(await run(cache.get('k', { allowStale: true }))).toBe('old')
@@ -36,7 +36,7 @@ describe('a stale entry', () => {
     expect(await run(cache.getEntry('k', { allowStale: true }))).toBeUndefined()
   })
 
-  it('that was replaced during such a load is not removed', async () => {
+  it('that is overwritten during a load that finds nothing keeps its new value', async () => {
     await stale('old')
     const load = cache.getOrSet('k', () => later(100, undefined))
     await cluster.time.advance(50)
@@ -59,7 +59,7 @@ describe('a stale entry', () => {
 })
 
 describe('a load', () => {
-  it('is stored after a silence if nobody else has asked', async () => {
+  it('is still stored after the client has stalled, if no other client has asked for the key', async () => {
     const load = cache.getOrSet(
       'k',
       () => new Promise((resolve) => cluster.clientHost('app').after(3000, () => resolve('slow'))),
@@ -72,7 +72,7 @@ describe('a load', () => {
     expect(await run(cache.get('k'))).toBe('slow')
   })
 
-  it('that ends by a time limit of its own is reported, and not tried again at once', async () => {
+  it('that fails with its own abort error is reported as a loaderError, and is not retried at once', async () => {
     await stale('old')
     const failed = vi.fn()
     cache.on('loaderError', failed)
@@ -82,13 +82,13 @@ describe('a load', () => {
     expect([load.mock.calls.length, failed.mock.calls.length]).toEqual([1, 1])
   })
 
-  it('that hangs holds up the others of its process for 30 s only', async () => {
+  it('that hangs blocks other callers in its process for at most 30 s', async () => {
     void cache.getOrSet('k', () => new Promise(() => {}))
     await cluster.time.advance(5000)
     expect(await run(cache.getOrSet('k', () => 'own'))).toBe('own')
   })
 
-  it('that is not stored raises an event with the reason', async () => {
+  it('whose value is not stored emits a notStored event with the reason', async () => {
     const events: NotStored[] = []
     cache.on('notStored', (event) => events.push(event))
     await run(cache.getOrSet('superseded', () => cache.delete('superseded')))
@@ -103,7 +103,7 @@ describe('a load', () => {
   })
 })
 
-describe('the loader of many keys', () => {
+describe('the loader of getOrSetMany', () => {
   const rows = (keys: readonly string[]): string[] => keys.map((key) => `row ${key}`)
 
   it('may sort its keys only if it returns a Map', async () => {
@@ -119,7 +119,7 @@ describe('the loader of many keys', () => {
     expect(await run(byKey)).toEqual(rows(['a', 'c', 'b']))
   })
 
-  it('may not return a Map of other keys', async () => {
+  it('is rejected if it returns a Map whose keys are numbers instead of the requested strings', async () => {
     const byNumber = cache.getOrSetMany(['1'], () => new Map([[1, 'row']]) as never, { negativeTtl: '1m' })
     await expect(run(byNumber)).rejects.toMatchObject(refusal('keys of type number'))
     expect(await run(cache.has('1'))).toBe(false)
@@ -127,7 +127,7 @@ describe('the loader of many keys', () => {
 })
 
 describe('a wrapped function', () => {
-  it('and its key get the receiver', async () => {
+  it('and its key function both receive the this value of the call', async () => {
     const find = cache.wrap(
       function (this: { tenant: string }, id: number) {
         return `${this.tenant} ${id}`
@@ -144,7 +144,7 @@ describe('a wrapped function', () => {
     ])
   })
 
-  it('is not called with an argument that no longer fits the key', async () => {
+  it('rejects the call if an argument is modified afterwards so that it no longer matches the key', async () => {
     const find = cache.wrap(({ id }: { id: number }) => id, { key: ({ id }) => `user:${id}` })
     const query = { id: 1 }
     const found = find(query)
@@ -153,7 +153,7 @@ describe('a wrapped function', () => {
     expect(await run(cache.keys())).toEqual([])
   })
 
-  it('does not answer other arguments under one key', async () => {
+  it('rejects calls that would cache different arguments under the same key', async () => {
     const fixed = cache.wrap((id: number) => id, { key: 'user' })
     expect([await run(fixed(1)), await run(fixed(1))]).toEqual([1, 1])
     await expect(fixed(2)).rejects.toMatchObject(refusal('other arguments'))
@@ -175,7 +175,7 @@ it.each<[string, () => Promise<unknown>]>([
   ],
   ['set', () => cache.set('k', 1, { roles: ['a'] } as never)],
   ['a loader', () => cache.getOrSet('k', ({ set }) => set({ encrypt: true } as never) ?? 1)],
-])('%s refuses a security option that it would not follow', async (_, call) => {
+])('%s rejects a security option that it does not support, instead of ignoring it', async (_, call) => {
   await expect(run(call())).rejects.toMatchObject(refusal('would not protect anything'))
   expect(await run(cache.has('k'))).toBe(false)
 })

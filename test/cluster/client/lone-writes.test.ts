@@ -4,7 +4,9 @@ import { shareCluster } from '../../support/client-on-cluster.ts'
 
 const open = shareCluster()
 
-/** A client that has written `key` once, and the frames that it has exchanged since. */
+/**
+ * Opens a client and writes `key` once. The result records all later frames between the client and the key's primary.
+ */
 async function watched() {
   const client = await open({ timeout: '1s' })
   const { cluster, cache, run, time, requests } = client
@@ -27,12 +29,12 @@ describe('a write while nothing else is pending at its node', () => {
     expect(frames).toEqual(['request', 'response'])
   })
 
-  it('holds up no read, and its slow quorum is not taken for a node that hangs', async () => {
+  it('does not delay a read while it waits for a slow quorum, and the node is not treated as hung', async () => {
     const { cluster, cache, run, time, primary, frames } = await watched()
     for (const { nodeId } of cluster.nodes) cluster.network.delay(primary, nodeId, 200)
     const first = cache.set('key', 1)
     await time.advance(100)
-    // The second request is empty, and only asks whether the node answers.
+    // The second request is an empty probe, which only checks whether the node still answers.
     expect(frames).toEqual(['request', 'request', 'response'])
     await run(first)
 
@@ -59,7 +61,7 @@ describe('a write while nothing else is pending at its node', () => {
     cluster.network.delay('app', primary, 0)
   })
 
-  it('is enough to notice that the node hangs', async () => {
+  it('that gets no answer is enough for the client to detect a hung node', async () => {
     const { cluster, cache, time, failure, primary } = await watched()
     cluster.network.cut('app', primary)
     await failure(cache.set('key', 1))

@@ -1,4 +1,4 @@
-/** Keys of more than 1,024 bytes. */
+/** Tests keys of more than 1,024 bytes. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -18,7 +18,7 @@ async function open(options: ConnectOptions): Promise<Cache> {
 const LONG = `url:${'x'.repeat(2000)}`
 
 describe("with longKeys: 'hash'", () => {
-  it('are stored in a short form, each apart from the others', async () => {
+  it('long keys are stored in a shortened form, and stay distinct', async () => {
     const cache = await open({ longKeys: 'hash', keyPrefix: 'app:', nearCache: true })
     const keys = [LONG, `${LONG}y`, `${LONG}z`, '漢字'.repeat(400), `${'é'.repeat(99)}x${'é'.repeat(900)}`]
     await run(cache.mset(keys.map((key, i) => [key, i] as const)))
@@ -28,20 +28,20 @@ describe("with longKeys: 'hash'", () => {
     expect(await run(cache.has(LONG))).toBe(false)
     const stored = await run(cache.keys('url:*'))
     expect(stored.map((key) => key.length)).toEqual([244, 244])
-    // The form that a scan returns is a key, too.
+    // The shortened keys that a scan returns can be used as keys too.
     expect((await run(cache.mget(stored))).toSorted()).toEqual([1, 2])
     expect(await run(cache.mdelete(cache.scan('url:*')))).toBe(2)
     for (const key of await run(cache.keys())) expect(Buffer.byteLength(key)).toBeLessThanOrEqual(244)
   })
 
-  it('keep the group in their beginning, and the option in other regions', async () => {
+  it('long keys keep a leading hash tag, and also work through a region handle', async () => {
     const cache = await open({ longKeys: 'hash' })
     const [a, b] = [`{group}${LONG}a`, `{group}${LONG}b`]
     expect(await run(cache.atomic().set(a, 1).set(b, 2).execute())).toMatchObject({ ok: true })
     expect(await run(cache.region('default').mget([a, b]))).toEqual([1, 2])
   })
 
-  it('are refused if they are no text, or the prefix leaves no room', async () => {
+  it('long keys are rejected if they are not valid Unicode, or if the keyPrefix leaves no room', async () => {
     const cache = await open({ longKeys: 'hash', keyPrefix: 'p'.repeat(800) })
     await expect(run(cache.get(`${LONG}\ud800`))).rejects.toMatchObject({ code: 'KEY_TOO_LARGE' })
     const other = await cluster.connect({ longKeys: 'hash' }, 'other')
@@ -50,7 +50,7 @@ describe("with longKeys: 'hash'", () => {
   })
 })
 
-it('are refused otherwise, with the advice to hash them', async () => {
+it('long keys are rejected by default, with an error that suggests hashing them', async () => {
   const cache = await open({})
   await expect(run(cache.get(LONG))).rejects.toThrow(/longKeys: 'hash'/)
 })

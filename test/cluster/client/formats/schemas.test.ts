@@ -1,4 +1,4 @@
-/** Regions with a Standard Schema validator. */
+/** Tests regions with a Standard Schema validator. */
 
 import { randomBytes } from 'node:crypto'
 import * as v from 'valibot'
@@ -20,7 +20,7 @@ const CLIENTS: [string, ConnectOptions][] = [
 ]
 
 describe('a write', () => {
-  it('has the type of the schema', async () => {
+  it('takes its TypeScript value type from the schema', async () => {
     const { cache } = await open()
     expectTypeOf(cache.region('default', { schema: User })).toEqualTypeOf<Cache<z.output<typeof User>>>()
     expectTypeOf(cache.region('default', { schema: v.number() })).toEqualTypeOf<Cache<number>>()
@@ -29,7 +29,7 @@ describe('a write', () => {
   it.for([
     ['Zod', User],
     ['Valibot', v.object({ name: v.string(), roles: v.array(v.string()) })],
-  ] as const)('that does not fit a schema of %s is refused with its path', async ([, schema]) => {
+  ] as const)('that does not match a %s schema is rejected with the path of the invalid field', async ([, schema]) => {
     const { cache, run, failure } = await open()
     const users = cache.region<unknown>('default', { schema })
     const wrong = { name: 'Ada', roles: ['admin', 7] }
@@ -42,7 +42,7 @@ describe('a write', () => {
     expect(await run(cache.keys())).toEqual(['b'])
   })
 
-  it('with a condition says that the entry in its way does not fit', async () => {
+  it('with a failed condition rejects with SERIALIZATION if the existing entry does not match the schema', async () => {
     const { cache, run, failure } = await open()
     await run(cache.set('a', 7))
     const write = cache.region('default', { schema: User }).set('a', ADA, { when: 'absent' })
@@ -64,7 +64,7 @@ describe.for(CLIENTS)('with %s', ([, options]) => {
     ['small', ''],
     ['compressed', 'a'.repeat(5000)],
     ['large', randomBytes(70_000)],
-  ] as const)('a %s value that does not fit is a counted miss for every read', async ([, padding]) => {
+  ] as const)('a %s value that does not match the schema is a miss for every read method, and counts as a mismatch', async ([, padding]) => {
     const { cache, run, time } = await open(options)
     const users = cache.region('default', { schema: User })
     const mismatches: Mismatch[] = []
@@ -79,7 +79,7 @@ describe.for(CLIENTS)('with %s', ([, options]) => {
     ]
     await run(cache.set('a', { name: 7, padding }))
     for (const read of reads) {
-      // Puts the unchecked value into the near cache.
+      // This read without a schema puts the unvalidated value into the near cache.
       expect(await run(cache.get('a'))).toMatchObject({ name: 7 })
       if (options.nearCache) expect(users.peek('a')).toBeUndefined()
       expect(await run<unknown>(read())).toBeUndefined()
@@ -97,7 +97,7 @@ describe.for(CLIENTS)('with %s', ([, options]) => {
     expect(await run(cache.get('a'))).toEqual(ADA)
   })
 
-  it('a transformation is applied once, on every path', async () => {
+  it('a schema transformation is applied exactly once, on both loads and hits', async () => {
     const { cache, run } = await open(options)
     const schema = z.object({ n: z.number().transform((n) => n * 2), at: z.date().default(new Date(5)) })
     const doubled = cache.region<unknown>('default', { schema })
@@ -107,7 +107,7 @@ describe.for(CLIENTS)('with %s', ([, options]) => {
     expect(await run(cache.get('a'))).toEqual({ n: 1 })
   })
 
-  it('counters, locks, messages and cached absence work as in any region', async () => {
+  it('counters, locks, messages and negative caching work as in a region without a schema', async () => {
     const { cache, run, time } = await open(options)
     const users = cache.region('default', { schema: User, version: 'v1' })
     expect(await run(users.increment('visits'))).toBe(1)
@@ -125,7 +125,7 @@ describe.for(CLIENTS)('with %s', ([, options]) => {
 })
 
 describe('a near cache', () => {
-  it('answers without validating again, also for another handle with the same schema', async () => {
+  it('serves hits without validating again, even through another region handle with the same schema', async () => {
     const { cache, run, requests } = await open({ nearCache: true })
     const check = vi.fn(() => true)
     const schema = z.object({ at: z.date() }).refine(check)
@@ -138,7 +138,7 @@ describe('a near cache', () => {
     expect(requests).toEqual([])
   })
 
-  it('checks the values that nodes send in place of old ones', async () => {
+  it('in update mode validates the new values that nodes push', async () => {
     const { cache, run, connect, time } = await open({ nearCache: { mode: 'update' } })
     const users = cache.region('default', { schema: User })
     const writer = await connect()
@@ -152,7 +152,7 @@ describe('a near cache', () => {
     expect(users.peek('a')).toBeUndefined()
   })
 
-  it('does not keep an output that it could not copy', async () => {
+  it('does not keep a schema output that it cannot copy, such as a URL', async () => {
     const { cache, run } = await open({ nearCache: true })
     const links = cache.region('default', { schema: z.string().transform((text) => new URL(text)) })
     await run(cache.set('a', 'https://example.com/'))
@@ -160,7 +160,7 @@ describe('a near cache', () => {
   })
 })
 
-it('callers with different schemas do not share a load that is not stored', async () => {
+it('concurrent getOrSet calls with different schemas do not share a loaded value that was not stored', async () => {
   const { cache, run } = await open()
   const skipping = cache.getOrSet('b', (context) => context.skip() ?? 7)
   const typed = cache.region('default', { schema: User }).getOrSet('b', () => ADA)
@@ -168,7 +168,7 @@ it('callers with different schemas do not share a load that is not stored', asyn
 })
 
 it.for(['get', 'getAndDelete'] as const)(
-  '%s checks a value whose encryption key arrives late',
+  '%s validates a value whose encryption key has to be fetched first',
   async (method) => {
     let keys = [keyNamed('k1')]
     const { cache, run, connect, time } = await open({ encryption: { keys: () => keys } })
@@ -181,7 +181,7 @@ it.for(['get', 'getAndDelete'] as const)(
   },
 )
 
-it('a watch reports a value that does not fit as a missed change', async () => {
+it('a watch reports a value that does not match the schema as a missed change', async () => {
   const { cache, run } = await open({ keyPrefix: 'app:' })
   const watch = await run(cache.region('default', { schema: User }).watch('a'))
   const changes = watch[Symbol.asyncIterator]()
@@ -191,7 +191,7 @@ it('a watch reports a value that does not fit as a missed change', async () => {
   expect((await run(changes.next())).value).toMatchObject({ value: { name: 'Ada', roles: [] } })
 })
 
-it('an embedded cache checks the values that it reads without frames', async () => {
+it('an embedded cache validates the values that it reads directly from its node', async () => {
   const cache = await connect({ ...PATIENT, embedded: true })
   onTestFinished(() => cache.close())
   const users = cache.region('default', { schema: User })
@@ -211,7 +211,7 @@ it.for([
   [{ version: 'v2', migrate: () => 1 }, 'a function for each older one'],
   [{ version: 'v2', migrate: { v2: () => 1 } }, 'no version before v2'],
   [{ version: 'v2', migrate: { v1: 1 } }, 'migrate.v1 must be a function'],
-] as const)('wrong options of a region are refused with a hint: %#', async ([options, hint]) => {
+] as const)('invalid region options are rejected with a hint, case %#', async ([options, hint]) => {
   const { cache } = await open()
   expect(() => cache.region('default', options as never)).toThrow(hint)
 })

@@ -1,9 +1,10 @@
 /**
- * Key versions, with processes of two versions on one region.
+ * Tests versioned values while processes with two different versions use the same region. The tests check these
+ * guarantees:
  *
- * 1. Once a key is deleted, invalidated, expired, evicted or overwritten, no process reads an earlier value of it.
+ * 1. Once a key is deleted, invalidated, expired, evicted or overwritten, no process reads an earlier value of the key.
  * 2. Neither a read nor `removeOldVersions` loses a value that `migrate` converts, or changes its expiry or tags.
- * 3. After `removeOldVersions` no entry has an older version, not even a stale one.
+ * 3. After `removeOldVersions`, no entry has an older version, not even a stale entry.
  */
 
 import fc from 'fast-check'
@@ -17,7 +18,7 @@ const open = shareCluster({ nodes: sized(1, 3) })
 const V1: RegionOptions<number> = { version: 'v1' }
 const V2: RegionOptions<{ n: number }> = { version: 'v2', migrate: { v1: (n: number) => ({ n }) } }
 
-it('a read migrates the version before, and leaves it to older processes', async () => {
+it('a read migrates a value of the previous version, and leaves the stored entry readable for older processes', async () => {
   const { cache, run } = await open()
   const [old, present] = [cache.region('default', V1), cache.region('default', V2)]
   await run(old.set('a', 1, { ttl: '1m', tags: 't' }))
@@ -35,7 +36,7 @@ it('a read migrates the version before, and leaves it to older processes', async
   expect((await run(cache.stats())).mismatches).toBe(2)
 })
 
-it('a version without a migration, or whose migration fails, is a miss', async () => {
+it('an entry of an older version is a miss if its migration is missing or fails', async () => {
   const { cache, run } = await open()
   await run(cache.region('default', V1).set('a', 1))
   for (const migrate of [{}, { v1: () => undefined }, { v1: () => JSON.parse('{') }])
@@ -43,7 +44,7 @@ it('a version without a migration, or whose migration fails, is a miss', async (
   expect((await run(cache.stats())).mismatches).toBe(3)
 })
 
-it('removeOldVersions rewrites what it can convert, deletes other older versions, and leaves the rest', async () => {
+it('removeOldVersions migrates convertible entries, deletes other old entries, and keeps newer or unversioned ones', async () => {
   const { cache, run, time, connect, failure } = await open({
     encryption: { keys: [keyNamed('k1')], enabled: false },
   })
@@ -97,7 +98,7 @@ it.for([
   },
 )
 
-it('removeOldVersions leaves no entry in its grace period behind, and makes none fresh', async () => {
+it('removeOldVersions also migrates or deletes stale entries, without making them fresh', async () => {
   const { cache, run, time } = await open()
   const at = (version: `v${number}`) => cache.region('default', { version })
   const keysOf = (version: string) => [`${version}:expired`, `${version}:invalidated`]
@@ -120,7 +121,7 @@ it('removeOldVersions leaves no entry in its grace period behind, and makes none
 it.for([
   ['fresh', '1h'],
   ['stale', '1s'],
-] as const)('removeOldVersions looks again at a %s entry that is replaced meanwhile', async ([, ttl]) => {
+] as const)('removeOldVersions rereads a %s entry that is replaced while it is being migrated', async ([, ttl]) => {
   const { cache, run, time } = await open()
   const old = cache.region('default', V1)
   await run(old.set('a', 1, { ttl, grace: '1h' }))
@@ -137,7 +138,7 @@ it.for([
   expect(await run(cache.region('default', { version: 'v2' }).get('a'))).toEqual({ n: 2 })
 })
 
-it('migrate.v0 converts entries without a version, but no rate limits', async () => {
+it('migrate.v0 converts entries without a version, but skips rate limits', async () => {
   const { cache, run } = await open()
   await run(cache.set('a', 1))
   await run(cache.rateLimit('limit', { limit: 1, window: '1m' }))
@@ -146,7 +147,7 @@ it('migrate.v0 converts entries without a version, but no rate limits', async ()
   expect(await run(cache.region('default', V1).get('a'))).toEqual([1])
 })
 
-it('no earlier value returns, whatever races with a migration', async () => {
+it('an old value never reappears when a write, delete, expiry or eviction races with a migration', async () => {
   const { cache, connect, run, time } = await openOwnCluster(
     {},
     { regions: [{ maxEntries: 16 }], network: { latencyMinMs: 0, latencyMaxMs: 3 } },
