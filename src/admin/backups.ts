@@ -17,19 +17,25 @@ import { checkOptions, checkOptionTypes } from './arguments.ts'
 import { type AdminLink, checkList } from './link.ts'
 
 export interface BackupOptions {
-  /** A folder that all nodes reach, or `s3://bucket/prefix`. Default: `backup.storage` of cluster.yaml. */
+  /**
+   * The backup location: a folder that all nodes can reach, or `s3://bucket/prefix`. The default is `backup.storage` in
+   * cluster.yaml.
+   */
   readonly to?: string | undefined
-  /** Most bytes per second, such as `'50mb'`. Default: no limit. */
+  /** The maximum number of bytes per second, such as `'50mb'`. By default, there is no limit. */
   readonly rate?: Bytes | undefined
-  /** Cancels the run in the cluster. */
+  /** Aborting this signal cancels the run in the cluster. */
   readonly signal?: AbortSignal | undefined
   readonly onProgress?: ((run: BackupRunMessage) => void) | undefined
 }
 
 export interface RestoreOptions extends BackupOptions {
-  /** Which entries to write: those whose key is `'absent'` (default), also `'newer'` ones, or all. */
+  /**
+   * Selects which entries are written. `'absent'` (the default) writes only missing keys, `'newer'` also replaces
+   * entries that are older than the backup's entries, and `'overwrite'` writes every entry.
+   */
   readonly mode?: 'absent' | 'newer' | 'overwrite'
-  /** Default: all. */
+  /** The names of the regions to restore. By default, all regions are restored. */
   readonly regions?: readonly string[] | undefined
   readonly prefix?: string | undefined
   readonly dryRun?: boolean | undefined
@@ -39,10 +45,13 @@ export interface RestoreOptions extends BackupOptions {
 type Wanted = Partial<StartBackupRunRequest> & Pick<StartBackupRunRequest, 'action'>
 
 const POLL_MS = 200
-/** Most nodes tried before the call fails. */
+/** The maximum number of times that a run is started on a node before the call fails. */
 const STARTS_MAX = 10
 const START_AGAIN_MS = 1000
-/** INVALID_ARGUMENT: another node answered, and does not know the run. */
+/**
+ * The error codes which mean that the node running the backup is gone. INVALID_ARGUMENT means that another node
+ * answered and does not know the run.
+ */
 const GONE: readonly ErrorCode[] = ['INVALID_ARGUMENT', 'UNAVAILABLE', 'NOT_READY', 'TIMEOUT']
 
 export class AdminBackups {
@@ -64,7 +73,7 @@ export class AdminBackups {
     return this.#run({ action: 'CREATE', name: named, resume }, rest)
   }
 
-  /** The newest first. */
+  /** Lists the backups, newest first. */
   list(options: BackupOptions = {}): Promise<BackupListing[]> {
     return this.#run({ action: 'LIST' }, options)
   }
@@ -73,12 +82,15 @@ export class AdminBackups {
     return this.#run({ action: 'SHOW', name }, options)
   }
 
-  /** Reads the whole backup. `isGood` of the result tells whether it is intact. */
+  /** Reads and checks the whole backup. The result's `isGood` says whether the backup is intact. */
   verify(name: string, options: BackupOptions = {}): Promise<Verification> {
     return this.#run({ action: 'VERIFY', name }, options)
   }
 
-  /** The report counts the entries that the cluster `refused`, and names `damaged` parts that were skipped. */
+  /**
+   * Restores a backup into the cluster. In the report, `refused` counts the entries that the cluster rejected, and
+   * `damaged` lists the damaged parts that were skipped.
+   */
   async restore(name: string, options: RestoreOptions = {}): Promise<RestoreReport> {
     checkOptionTypes(options, 'backups.restore')
     const {
@@ -102,7 +114,7 @@ export class AdminBackups {
     throwIfAborted(options.signal)
     const api = this.#link.nodes.any()
     const request = requestOf(wanted, options)
-    // The other actions are safe to repeat, except a deletion.
+    // A retry of CREATE resumes the unfinished backup. All other actions except DELETE can simply be repeated.
     const again = { ...request, resume: request.action === 'CREATE' }
     for (let start = 1; ; start++) {
       const run = await this.#attempt(api, start === 1 ? request : again, start > 1, options)
@@ -117,7 +129,7 @@ export class AdminBackups {
     }
   }
 
-  /** Returns undefined when the node stopped, or no longer knows the run. */
+  /** Starts a run and polls until it ends. Returns undefined if the node has stopped or no longer knows the run. */
   async #attempt(
     api: AdminApi,
     request: StartBackupRunRequest,
@@ -134,7 +146,8 @@ export class AdminBackups {
         await sleep(this.#link.scheduler, backoffMs({ firstMs: 10, maxMs: POLL_MS }, polls))
       }
     } catch (error) {
-      // If the first attempt fails, nothing is lost, so its error is reported.
+      // If the very first start request fails, report its error, because no run exists yet that another node could
+      // continue.
       const isFirst = runId === '' && !isAnother
       if (!isFirst && error instanceof CacheError && GONE.includes(error.code) && !signal?.aborted)
         return undefined

@@ -1,4 +1,4 @@
-/** Connects the admin client to the machine's clock and network. */
+/** Creates an admin client that uses the real clock and network. */
 
 import { AdminChannel } from '../adapters/grpc/admin-channel.ts'
 import { loadAdminService } from '../adapters/grpc/proto.ts'
@@ -25,14 +25,18 @@ export interface AdminOptions extends Pick<ConnectOptions, 'nodes' | 'tls' | 'au
 }
 
 const TIMEOUT_MS = 5_000
-/** Enough for TCP, TLS and one call over a slow link. */
+/**
+ * The minimum time that each address gets to answer while connecting. The time is enough for TCP, TLS and one call over
+ * a slow link.
+ */
 const SHARE_MS_MIN = 1000
 const RETRY_MS = 200
 
 /**
  * Connects to a cluster for administration. One reachable node is enough; the client discovers the others.
  * @throws CacheError INVALID_ARGUMENT for an invalid option, CONFIGURATION for a wrong certificate file, UNAVAILABLE or
- * TIMEOUT when no node answers within `connectTimeout`, UNAUTHENTICATED, PERMISSION_DENIED without the permission `monitor`.
+ * TIMEOUT when no node answers within `connectTimeout`, UNAUTHENTICATED, PERMISSION_DENIED without the permission
+ * `monitor`.
  */
 export async function connectAdmin(options: AdminOptions): Promise<Admin> {
   if (!options?.nodes?.length)
@@ -57,7 +61,7 @@ export async function connectAdmin(options: AdminOptions): Promise<Admin> {
   const admin = new Admin({ ...ports, nodes }, () => tokens.close())
   const endMs = systemClock.monotonicMs() + settings.connectTimeoutMs
   for (;;) {
-    // A node that hangs must leave time for the others.
+    // Split the connect timeout among the nodes, so that a hanging node leaves time to try the other nodes.
     const evenMs = Math.max(SHARE_MS_MIN, settings.connectTimeoutMs / settings.nodes.length)
     const shareMs = Math.min(settings.timeoutMs, settings.connectTimeoutMs, evenMs)
     try {

@@ -1,4 +1,4 @@
-/** The events of all nodes, in order of time. */
+/** Collects the events of all nodes in chronological order. */
 
 import { CacheError } from '../kernel/errors.ts'
 import { integerIn } from '../kernel/option-checks.ts'
@@ -13,16 +13,19 @@ import { checkKinds } from './kinds.ts'
 import { type AdminLink, checkList } from './link.ts'
 
 export interface EventOptions {
-  /** Maximum age, such as `'10m'`. Default: all that the nodes keep. */
+  /** The maximum age of the events, such as `'10m'`. By default, age is not limited. */
   readonly since?: Duration | undefined
-  /** Kinds such as `'snapshot.failed'`, or groups such as `'snapshot'`. Default: all. */
+  /**
+   * The kinds of events to return, such as `'snapshot.failed'`, or groups of kinds such as `'snapshot'`. By default,
+   * all kinds are returned.
+   */
   readonly kinds?: readonly string[] | undefined
-  /** How many of the latest events. Default 100. */
+  /** The number of most recent events to return. The default is 100. */
   readonly limit?: number
 }
 
 export interface FollowOptions extends EventOptions {
-  /** Ends the loop, as `break` and `close` do. */
+  /** Aborting this signal ends the iteration, just like `break` or closing the admin client. */
   readonly signal?: AbortSignal
 }
 
@@ -31,7 +34,7 @@ export interface ClusterEvent extends Omit<EventMessage, 'details'> {
 }
 
 export interface Events {
-  /** The oldest first. */
+  /** The events, oldest first. */
   readonly events: readonly ClusterEvent[]
   readonly missing: readonly SilentNode[]
 }
@@ -40,7 +43,10 @@ const POLL_MS = 1000
 /** The list of nodes is refreshed after this many polls. */
 const POLLS_PER_FIND = 10
 
-/** Yields the latest events, and then the new ones once a second. After a first answer, it outlasts any outage. */
+/**
+ * Yields the latest events, and then any new events once a second. Once the first poll has succeeded, the iteration
+ * survives any outage.
+ */
 export async function* followEvents(link: AdminLink, options: FollowOptions): AsyncGenerator<Events, void> {
   checkOptions(options, ['since', 'kinds', 'limit', 'signal'], 'a request for events')
   const { since = 0, kinds = [], limit = 100, signal } = options

@@ -1,8 +1,9 @@
 /**
- * Queries all nodes of a cluster in parallel, for data that only each node itself has. One reachable node lists the
- * others. Nodes that do not answer are reported; the answers of the others still count.
+ * Queries all nodes of a cluster in parallel, for data that only each node itself has. One reachable node supplies the
+ * list of nodes. Unresponsive nodes are reported alongside the answers of the other nodes.
  *
- * A node that does not answer at the address that it advertises is asked at the given address that leads to it, if any.
+ * If a node does not answer at its advertised address, but a user-supplied address leads to the same node, that address
+ * is used instead.
  */
 
 import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
@@ -11,7 +12,7 @@ import { type AdminChannelPort, adminClient } from './admin-client.ts'
 import { checkTexts } from './arguments.ts'
 
 export interface AskedNode {
-  /** Empty when the node at this address is unknown. */
+  /** The node's id, or an empty string if it is unknown which node has this address. */
   readonly nodeId: string
   readonly address: string
 }
@@ -29,35 +30,41 @@ type Request<Method extends keyof AdminApi> = Parameters<AdminApi[Method]>[0]
 type Reply<Method extends keyof AdminApi> = Awaited<ReturnType<AdminApi[Method]>>
 
 const SILENCE: readonly ErrorCode[] = ['UNAVAILABLE', 'TIMEOUT', 'NOT_READY']
-/** How long an advertised address has to answer, in milliseconds, before a given one is preferred. */
+/**
+ * The time in milliseconds within which a node must answer at its advertised address. After that, the user-supplied
+ * addresses are tried.
+ */
 const ADVERTISED_MS = 1000
 
 export class EveryNode {
   readonly #open: (address: string) => AdminChannelPort
   readonly #addresses: readonly string[]
   readonly #timeoutMs: number
-  /** By address. */
+  /** The open channels, keyed by address. */
   readonly #channels = new Map<string, AdminChannelPort>()
   /** Addresses at which the last call got no answer. They are tried last. */
   readonly #silent = new Set<string>()
-  /** By advertised address: where its node was found. */
+  /** Maps a node's advertised address to the address at which the node was actually reached. */
   readonly #routes = new Map<string, string>()
   #members: readonly NodeViewMessage[] = []
   #isClosed = false
 
-  /** @param addresses of some nodes; one reachable node is enough */
+  /** @param addresses the addresses of some of the cluster's nodes. One reachable node is enough. */
   constructor(open: (address: string) => AdminChannelPort, addresses: readonly string[], timeoutMs: number) {
     this.#open = open
     this.#addresses = addresses
     this.#timeoutMs = timeoutMs
   }
 
-  /** As `list` last returned them. */
+  /** The nodes that the last call of `list` returned. */
   get members(): readonly NodeViewMessage[] {
     return this.#members
   }
 
-  /** For calls that any node answers. They go to the given addresses first, and stay with the node that answers. */
+  /**
+   * Returns a client for calls that any node can answer. The client tries the user-supplied addresses first, and then
+   * keeps using the node that answered.
+   */
   any(timeoutMs: number = this.#timeoutMs): AdminApi {
     const addresses = [...new Set([...this.#addresses, ...this.#members.map(({ address }) => address)])]
     addresses.sort((a, b) => Number(this.#silent.has(a)) - Number(this.#silent.has(b)))
@@ -79,7 +86,10 @@ export class EveryNode {
     return nodes
   }
 
-  /** Finds the current nodes. Returns the known ones, or else the given addresses, when no node answers. */
+  /**
+   * Finds the current nodes. If no node answers, the result falls back to the last known nodes, or to the user-supplied
+   * addresses.
+   */
   async find(): Promise<readonly AskedNode[]> {
     await this.list().catch((error: unknown) => {
       if (!SILENCE.includes(toCacheError(error).code)) throw error
@@ -97,9 +107,9 @@ export class EveryNode {
   }
 
   /**
-   * Call `find` first.
-   * @param requestFor returns undefined to skip a node
-   * @throws CacheError when no node answers: the first refusal, or else UNAVAILABLE
+   * Sends a request to every known node. Call `find` first.
+   * @param requestFor returns the request for a node, or undefined to skip the node
+   * @throws CacheError if no node answers successfully: the first error that a node returned, or otherwise UNAVAILABLE
    */
   async ask<Method extends keyof AdminApi>(
     method: Method,
@@ -112,7 +122,7 @@ export class EveryNode {
     return { answers, missing }
   }
 
-  /** Like `ask`, but it is no error if no node answers. */
+  /** Works like `ask`, but does not throw if no node answers. */
   async gather<Method extends keyof AdminApi>(
     method: Method,
     requestFor: (node: AskedNode) => Request<Method> | undefined,
@@ -154,12 +164,16 @@ export class EveryNode {
     if (others.length === 0) return node.address
     const known = this.#routes.get(node.address)
     if (known === undefined) return this.#locate(node, others, timeoutMs)
-    // For the next call. This one should not wait twice for a node that is down.
+    // Search for a better address in the background, for the next call. The current call should not wait twice for a
+    // node that is down.
     if (this.#silent.has(known)) void this.#locate(node, others, timeoutMs)
     return known
   }
 
-  /** The advertised address comes first, because a given one may be that of a load balancer. Never rejects. */
+  /**
+   * Finds an address at which the node answers. The advertised address is tried first, because a user-supplied address
+   * may belong to a load balancer. The promise never rejects.
+   */
   async #locate(
     { nodeId, address }: AskedNode,
     others: readonly string[],

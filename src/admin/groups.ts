@@ -10,14 +10,17 @@ import { type AdminLink, checkList, WAIT_OPTIONS, type WaitOptions } from './lin
 import { Patience } from './patience.ts'
 
 export interface GroupChanges {
-  /** Copies of each entry, 1 to 7. A new group has that of `default`, or one for each of its nodes if that is less. */
+  /**
+   * The number of copies of each entry, from 1 to 7. A new group defaults to the factor of the group `default`, or to
+   * its own number of nodes if that number is lower.
+   */
   readonly factor?: number | undefined
-  /** The ids of the nodes that hold its data. A new group has `'all'`. */
+  /** The ids of the nodes that hold the group's data. A new group defaults to `'all'`. */
   readonly nodes?: readonly string[] | 'all' | undefined
 }
 
 export interface NewGroup extends GroupChanges {
-  /** Default 128. It cannot be changed. */
+  /** The number of partitions, which cannot be changed later. The default is 128. */
   readonly partitions?: number | undefined
 }
 
@@ -34,7 +37,7 @@ export class AdminGroups {
     return (await this.#link.nodes.any().listGroups({})).groups
   }
 
-  /** Creates a group without regions. It cannot be dropped. */
+  /** Creates a placement group, which initially has no regions. A group cannot be dropped. */
   async create(name: string, options: NewGroup = {}): Promise<GroupMessage> {
     checkOptions(options, ['factor', 'nodes', 'partitions'], 'groups.create')
     const partitions = countOf(options.partitions, 'partitions', PARTITIONS_MAX)
@@ -42,8 +45,9 @@ export class AdminGroups {
   }
 
   /**
-   * Changes the factor or the nodes of a group. The data follows while the cluster serves. A wait ends with UNAVAILABLE
-   * if one of the nodes fails or a pause holds up a move; the change stays in force.
+   * Changes the replication factor or the nodes of a group. The data moves while the cluster keeps serving. With
+   * `wait`, the call rejects with UNAVAILABLE if one of the nodes fails or a paused rebalance blocks a move, but the
+   * change stays in effect.
    */
   async alter(
     name: string,
@@ -82,7 +86,7 @@ function placingOf({ factor, nodes = 'all' }: GroupChanges): { factor: number; n
   return { factor: countOf(factor, 'factor', FACTOR_MAX), nodes: nodes === 'all' ? [] : nodes }
 }
 
-/** 0 on the wire: not given. */
+/** Validates an optional count. An omitted count becomes 0, which the protocol treats as not given. */
 function countOf(value: number | undefined, what: string, max: number): number {
   return value === undefined ? 0 : integerIn(value, what, 1, max)
 }

@@ -19,25 +19,25 @@ export type HotKey = merged.OnNode<api.HotKeyMessage>
 export type BigKey = merged.OnNode<api.BigKeyMessage>
 export type SlowCall = merged.OnNode<api.SlowCallMessage>
 
-/** `total` includes the clients beyond the limit. */
+/** A list of connected clients. `total` also counts the clients that `limit` has left out. */
 export type Clients = Listing<api.ClientMessage> & { readonly total: number }
 
 export interface InspectionOptions {
-  /** Default: all regions. */
+  /** The region to inspect. By default, all regions are included. */
   readonly region?: string | undefined
-  /** Most results. Default 100, at most 1,000. */
+  /** The maximum number of results, up to 1,000. The default is 100. */
   readonly limit?: number | undefined
 }
 
 export interface HotKeyOptions extends InspectionOptions {
-  /** Fewest requests per minute, on all nodes together. Default 0. */
+  /** The minimum number of requests per minute that a key must have, summed over all nodes. The default is 0. */
   readonly threshold?: number | undefined
   /** The time over which the rates are averaged, from `'1s'` to `'1h'`. Default `'1m'`. */
   readonly timeWindow?: Duration | undefined
 }
 
 export interface BigKeyOptions extends InspectionOptions {
-  /** Smallest size of the stored value, such as `'1mb'`. Default 0. */
+  /** The minimum size that a stored value must have to be listed, such as `'1mb'`. The default is 0. */
   readonly threshold?: Bytes | undefined
 }
 
@@ -51,13 +51,14 @@ export async function hotKeys({ nodes }: AdminLink, options: HotKeyOptions): Pro
   if (typeof threshold !== 'number' || !(threshold >= 0))
     throw invalidArgument(`threshold is ${String(threshold)}; give requests per minute as a number`)
   const windowMs = Math.round(durationIn(timeWindow, 'timeWindow', '1s', typedDuration(HOT_WINDOW_MS_MAX)))
-  // A key that several nodes serve may be among the hottest of none.
+  // Fetch as many keys as possible, because a key that several nodes serve may be hot in total without ranking high on
+  // any one node.
   const { answers, missing } = await nodes.askAll('listHotKeys', { region, limit: LIMIT_MAX, windowMs })
   const keys = merged.mergedHotKeys(answers).filter(({ perMinute }) => perMinute >= threshold)
   return listing(keys, limit, missing)
 }
 
-/** Waits until each node that answers has finished a search. */
+/** Returns the keys with the biggest values, once every responding node has finished a search. */
 export async function bigKeys(link: AdminLink, options: BigKeyOptions): Promise<Listing<BigKey>> {
   const request = requestOf(options, 'getBigKeys', 'threshold')
   const bytesMin = parseBytes(options.threshold ?? 0, 'threshold')

@@ -18,12 +18,12 @@ import { Patience } from './patience.ts'
 export interface ScheduleChanges {
   /** A cron expression, such as `'0 3 * * *'`, or `'never'`. */
   readonly schedule?: string | undefined
-  /** Such as `'Europe/Berlin'`. */
+  /** The time zone of the schedule, such as `'Europe/Berlin'`. */
   readonly timeZone?: string | undefined
 }
 
 export interface DryRunOptions {
-  /** Only tells what would change. */
+  /** If true, the call only reports what would change. */
   readonly dryRun?: boolean | undefined
 }
 
@@ -37,17 +37,17 @@ export class AdminJobs {
     this.#link = link
   }
 
-  /** The jobs, and the runs that are under way. */
+  /** Returns the jobs, and the runs that are in progress. */
   list(): Promise<ListJobsReply> {
     return this.#link.nodes.any().listJobs({})
   }
 
-  /** The latest finished and missed runs of one job or all, the oldest first. */
+  /** Returns the latest finished and missed runs, oldest first. Without `name`, all jobs are included. */
   async history(name = ''): Promise<readonly EndedRunMessage[]> {
     return (await this.#link.nodes.any().jobHistory({ name })).runs
   }
 
-  /** Changes when a job runs, in the whole cluster. What is left out stays as it is. */
+  /** Changes a job's schedule for the whole cluster. Omitted settings keep their values. */
   async schedule(name: string, changes: ScheduleChanges): Promise<JobMessage> {
     if (typeof changes !== 'object' || changes === null)
       throw invalidArgument("jobs.schedule needs options, such as { schedule: '0 3 * * *' }")
@@ -65,7 +65,7 @@ export class AdminJobs {
     return start(this.#link.nodes.any(), name, options)
   }
 
-  /** Runs a job now, and returns its result, also if the run failed. */
+  /** Runs a job now and waits for its result. A failed run is also returned as a result. */
   async run(
     name: string,
     options: DryRunOptions & Omit<WaitOptions<OpenRunMessage>, 'wait'> = {},
@@ -74,10 +74,10 @@ export class AdminJobs {
     const { signal, onProgress, ...startOptions } = options
     const api = this.#link.nodes.any()
     const atMs = await start(api, name, startOptions)
-    // The job has a time limit of its own.
+    // The loop below needs no deadline, because the job has its own time limit.
     const patience = new Patience(this.#link, signal)
     for (;;) {
-      // In this order, a run that ends between the two calls is found.
+      // Read the open runs before the history, so that a run that ends between the two calls is still found.
       const open = (await patience.ask(() => api.listJobs({}))).runs.find((run) => run.job === name)
       const { runs } = await patience.ask(() => api.jobHistory({ name }))
       const ended = runs.find((run) => run.manual && run.atMs === atMs)
@@ -94,7 +94,7 @@ export class AdminJobs {
     await this.#link.nodes.any().cancelJob({ name })
   }
 
-  /** Replaces all jobs of the cluster, and returns the names of those that changed. */
+  /** Replaces all jobs of the cluster, and returns the names of the jobs that were set or dropped. */
   async apply(
     wanted: readonly JobDefinitionMessage[],
     options: DryRunOptions = {},

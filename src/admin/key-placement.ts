@@ -1,13 +1,13 @@
 /**
- * Where a key lives, and why: the hash of its region and text (kernel/key.ts) selects a partition, and the topology says
- * which nodes hold copies of that.
+ * Works out which nodes store a key. The hash of the region and the key (kernel/key.ts) selects a partition, and the
+ * topology lists the nodes that hold copies of that partition.
  */
 
 import { RegionHandle, Target } from '../client/calls/target.ts'
 import { isUp, type RegionRecord, type Topology } from '../topology/topology.ts'
 import { isBlocked } from '../topology/validity.ts'
 
-/** `learner`: a copy that is being built, and does not count yet. */
+/** The role of a copy. A `learner` is still being filled, and does not count as a replica yet. */
 export type CopyRole = 'primary' | 'backup' | 'learner'
 
 export interface KeyCopy {
@@ -19,15 +19,15 @@ export interface KeyCopy {
 
 export interface KeyPlacement {
   readonly region: RegionRecord
-  /** Among the partitions of its group, from 0. */
+  /** The zero-based index of the partition within its placement group. */
   readonly partition: number
   readonly partitionCount: number
   readonly group: string
-  /** The part of the key that is hashed: its `{group}`, or all of it. */
+  /** The part of the key that is hashed: the text in braces if there is any, and otherwise the whole key. */
   readonly hashed: string
-  /** Whether no node may serve it, because too many copies are lost. */
+  /** Whether no node may serve the partition, because too many copies are lost. */
   readonly isBlocked: boolean
-  /** The primary first. */
+  /** The copies of the partition, starting with the primary. */
   readonly copies: readonly KeyCopy[]
 }
 

@@ -1,4 +1,7 @@
-/** Work that moves partitions, and the waits for it: rebalances, failovers, and emptying a node. */
+/**
+ * Starts and waits for operations that move partitions: rebalancing, failing over, and draining or decommissioning a
+ * node.
+ */
 
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import type {
@@ -13,27 +16,30 @@ import { type AdminLink, WAIT_OPTIONS, type WaitOptions } from './link.ts'
 import { Patience } from './patience.ts'
 
 export interface RebalanceOptions extends WaitOptions<ProgressMessage> {
-  /** Only tells what would move. */
+  /** If true, the call only reports what would move. */
   readonly dryRun?: boolean | undefined
   /** Also moves data to nodes that were drained or whose join was cancelled. */
   readonly includeDrained?: boolean | undefined
 }
 
 export interface LeaveOptions extends WaitOptions<{ partitionsLeft: number; progress: ProgressMessage }> {
-  /** Gives the node its share of the data again. */
+  /** Reverses the drain or decommission, so that the node gets its share of the data again. */
   readonly undo?: boolean | undefined
   /** Proceeds even if too few nodes remain for all replicas. */
   readonly force?: boolean | undefined
 }
 
 export interface FailoverResult extends FailoverReply {
-  /** By node: how many primaries it has gained or, if negative, lost. */
+  /** The change in each node's number of primary partitions, keyed by node id. A negative number is a loss. */
   readonly gained: Readonly<Record<string, number>>
 }
 
 const POLL_MS = 1000
 const FAILOVER_POLL_MS = 500
-/** One answer may come from a node that does not know of the change yet. */
+/**
+ * The number of consecutive polls that must show a drain or decommission as undone. A single answer may come from a
+ * node that does not know of the change yet.
+ */
 const UNDONE_COUNT = 3
 
 export async function rebalance(link: AdminLink, options: RebalanceOptions): Promise<RebalanceReply> {

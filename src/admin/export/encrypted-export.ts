@@ -1,12 +1,14 @@
 /**
- * Encrypted exports: a first line that names the key, then the text of a plain export in encrypted pieces, one in each line.
+ * The format of encrypted exports. The first line names the key. Each further line holds one encrypted piece of the
+ * plain export's text.
  *
  * ```
  * {"ringcache":"export","format":2,"sealedWith":{"key":"2026-01","dataKey":"…"}}
  * base64 of the first piece (security/sealer.ts)
  * ```
  *
- * Pieces are numbered, so none can be left out or exchanged. A missing end shows by the last line of the export itself.
+ * Pieces are numbered, so a removed or reordered piece is detected. Truncation is detected because the plain export's
+ * closing line is then missing.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -14,14 +16,14 @@ import type { Opener, SealedWith, Sealer } from '../../security/sealer.ts'
 import type { StorageKeys } from '../../security/storage-keys.ts'
 import type { WriteText } from './exporter.ts'
 
-/** Releases that don't know it say so. */
+/** The format number of encrypted exports. Releases that do not support this format report a clear error. */
 const FORMAT = 2
 const PIECE_BYTES = 1024 * 1024
 const LINE_BYTES_MAX = 2 * PIECE_BYTES
 const HEAD = `{"ringcache":"export","format":${FORMAT},"sealedWith":`
 const NEWLINE = 0x0a
 
-/** Writes what it gets in encrypted form. */
+/** Wraps `write` so that all text is written in encrypted form. */
 export function encryptedWriter(sealer: Sealer, write: WriteText): WriteText {
   let pieces = 0
   return async (text) => {
@@ -35,9 +37,9 @@ export function encryptedWriter(sealer: Sealer, write: WriteText): WriteText {
 }
 
 /**
- * The text of an export, encrypted or not.
- * @param keys opened only for an encrypted one
- * @throws CacheError CONFIGURATION without the key, DATA_LOSS if the file was changed
+ * Yields the plain text of an export, and decrypts it if necessary.
+ * @param keys loads the encryption keys, and is called only for an encrypted export
+ * @throws CacheError CONFIGURATION if the key is missing, or DATA_LOSS if the file was modified
  */
 export async function* decryptedExport(
   chunks: AsyncIterable<Uint8Array>,
@@ -91,7 +93,7 @@ export async function* decryptedExport(
   else throw new CacheError('DATA_LOSS', `${source} ends in the middle of a line: the file is incomplete`)
 }
 
-/** Whether the file begins like an encrypted export, as far as it is there. */
+/** Returns whether the bytes read so far match the start of an encrypted export. */
 function mayBeEncrypted(start: Buffer): boolean {
   const text = start.toString('latin1', 0, HEAD.length)
   return HEAD.startsWith(text)
@@ -103,7 +105,7 @@ function readHead(line: Buffer, source: string): SealedWith {
     const { key, dataKey } = sealedWith ?? {}
     if (typeof key === 'string' && typeof dataKey === 'string') return { key, dataKey }
   } catch {
-    // Reported below.
+    // Invalid JSON is reported by the error below.
   }
   throw new CacheError('DATA_LOSS', `${source}: the first line of this encrypted export is damaged`)
 }

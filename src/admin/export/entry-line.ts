@@ -1,5 +1,5 @@
 /**
- * The lines of an export, each one JSON object (docs/reference/export.md):
+ * Reads and writes the lines of an export. Each line is one JSON object (docs/reference/export.md):
  *
  * ```
  * {"ringcache":"export","format":1,"cluster":"shop","exportedAt":"2026-01-31T12:00:00.000Z","regions":[{"name":"default",…}]}
@@ -7,8 +7,8 @@
  * {"ringcache":"end","entries":1}
  * ```
  *
- * Only the lines of entries are required, so a handwritten file may omit the first and the last. Unknown members are
- * rejected, so that a misspelled one is not ignored.
+ * A handwritten file may omit the header line and the closing line. Unknown properties are rejected, so that a
+ * misspelled property is not silently ignored.
  */
 
 import type { RawValue } from '../../client/codecs/raw-value.ts'
@@ -19,7 +19,10 @@ import { type LargeIntegers, type ParsedJson, parseExactJson } from './exact-jso
 import { ReadableValues, type WrittenValue } from './readable-value.ts'
 import { parseExpiryMs, parseTtl, type ReadTtl } from './times.ts'
 
-/** Increased when the meaning of lines changes. A reader accepts this version and all earlier ones. */
+/**
+ * The version of the export format, which is increased when the meaning of lines changes. A reader accepts this version
+ * and all earlier versions.
+ */
 const FORMAT = 1
 
 export interface HeadLine {
@@ -34,15 +37,15 @@ export interface EndLine {
 
 export interface EntryLine {
   readonly kind: 'entry'
-  /** Undefined: not given. */
+  /** The entry's region, or undefined if the line names no region. */
   readonly region: string | undefined
   readonly key: string
   readonly value: RawValue
-  /** Milliseconds since the Unix epoch; undefined: no expiry. */
+  /** The expiry time in milliseconds since the Unix epoch, or undefined if the entry does not expire. */
   readonly expiresAtMs: number | undefined
   readonly tags: readonly string[]
   readonly accessControl: AccessControl | undefined
-  /** What is probably wrong with its time to live, if anything. */
+  /** A warning if the entry's time to live is probably a mistake. */
   readonly warning: string | undefined
 }
 
@@ -71,7 +74,10 @@ export class EntryLines {
     this.#largeIntegers = largeIntegers
   }
 
-  /** @param withMeta whether to add what an import cannot restore: version and creation time */
+  /**
+   * Formats an entry as a line.
+   * @param withMeta whether to include the version and the creation time, which an import cannot restore
+   */
   write(region: string, key: string, entry: Entry<RawValue>, withMeta: boolean): string {
     const { value, expiresAt, tags, accessControl, version, createdAt } = entry
     const more = {
@@ -147,7 +153,7 @@ function parse(
     parsed = parseExactJson(text, largeIntegers, ', or convert them all with --large-integers')
   } catch (cause) {
     if (cause instanceof CacheError) throw cause
-    // As `jq .` prints it.
+    // A lone opening bracket suggests pretty-printed JSON, such as the output of `jq .`.
     const hint = /^\s*[[{]\s*$/.test(text)
       ? '. Each entry must be on one line; `jq -c .` converts the file'
       : ''

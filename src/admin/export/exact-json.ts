@@ -7,7 +7,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-/** What becomes of integers beyond 2^53: an error, a BigInt, or a string. */
+/** Selects how integers beyond 2^53 are handled: they cause an error, become a BigInt, or become a string. */
 export type LargeIntegers = 'refuse' | 'bigint' | 'text'
 
 export interface ParsedJson {
@@ -16,7 +16,7 @@ export interface ParsedJson {
   readonly isConverted: boolean
 }
 
-/** Only texts that match can have a number that changes. */
+/** A quick filter for numbers that JSON.parse might round. A text without a match contains no such number. */
 const MAY_CHANGE = /\d{16}|\d[eE][+-]?\d{2}/
 const INTEGER = /^-?\d+$/
 
@@ -25,8 +25,8 @@ const BACKSLASH = 0x5c
 const MINUS = 0x2d
 
 /**
- * @param remedy follows "write …" in the message about a large integer, such as `, or use --text`
- * @throws SyntaxError as JSON.parse, and CacheError SERIALIZATION for a number that would change
+ * @param remedy extra advice that is appended to the error message about a large integer, such as `, or use --text`
+ * @throws SyntaxError for invalid JSON, or CacheError SERIALIZATION for a number that parsing would change
  */
 export function parseExactJson(text: string, largeIntegers: LargeIntegers, remedy: string): ParsedJson {
   const value: unknown = JSON.parse(text)
@@ -37,7 +37,10 @@ export function parseExactJson(text: string, largeIntegers: LargeIntegers, remed
     : { value: JSON.parse(converted), isConverted: true }
 }
 
-/** Returns the text with converted numbers, or undefined if there are none. @param text valid JSON */
+/**
+ * Returns the text with its large integers converted, or undefined if no number needs converting.
+ * @param text valid JSON
+ */
 function convert(text: string, largeIntegers: LargeIntegers, remedy: string): string | undefined {
   const parts: string[] = []
   let copied = 0
@@ -72,7 +75,8 @@ function changed(token: string, at: number, remedy: string): CacheError {
 }
 
 /**
- * Whether the number loses more than digits behind the 16th of a fraction, which no reader of JSON keeps.
+ * Returns whether parsing would change the number. Losing a fraction's digits after the 16th does not count, because no
+ * JSON parser keeps them.
  */
 function isChanged(token: string): boolean {
   const number = Number(token)
@@ -81,7 +85,7 @@ function isChanged(token: string): boolean {
   return Math.abs(number) > Number.MAX_SAFE_INTEGER && decimal(token) !== decimal(String(number))
 }
 
-/** The significant digits and the exponent, the same for every spelling of a number. */
+/** Normalizes a number to its significant digits and exponent, so that all spellings of the number compare equal. */
 function decimal(token: string): string {
   const [mantissa = '', exponent = '0'] = token.replace('-', '').toLowerCase().split('e')
   const [whole = '', fraction = ''] = mantissa.split('.')

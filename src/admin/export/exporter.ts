@@ -27,19 +27,19 @@ export interface ExportOptions {
   readonly regions: readonly RegionMessage[]
   /** Exports only keys with this prefix. */
   readonly prefix: string
-  /** Entries per second; undefined: no limit. */
+  /** The maximum number of entries per second, or undefined for no limit. */
   readonly perSecond: number | undefined
   /** Adds the version and creation time of each entry, which an import does not restore. */
   readonly withMeta: boolean
   readonly signal: AbortSignal
 }
 
-/** Updated while the export runs. */
+/** Progress counters, which are updated while the export runs. */
 export interface ExportCounts {
   entries: number
-  /** Bytes of text. */
+  /** The number of bytes of text written so far. */
   bytes: number
-  /** Keys found by the scan whose entry no longer existed when it was read. */
+  /** The number of keys that the scan found, but whose entry no longer existed when it was read. */
   gone: number
   region: string
 }
@@ -70,7 +70,8 @@ export class Exporter {
   async run(): Promise<void> {
     const { cluster, regions } = this.#options
     await this.#write(headLine(cluster, this.#ports.clock.wallMs(), regions))
-    // The entries of a region with `write` are copies of rows. No import could store them.
+    // Skip regions with the `write` setting. Their entries are copies of database rows, which an import could not
+    // store.
     for (const { name, write } of regions) if (write === undefined) await this.#exportRegion(name)
     await this.#write(endLine(this.counts.entries))
     await this.#flush()

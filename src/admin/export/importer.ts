@@ -1,8 +1,10 @@
 /**
- * Stores the entries of lines. Each line is independent; if a key occurs twice, its last line wins.
+ * Imports the lines of an export into the cache. Each line is independent, and if a key occurs twice, its last line
+ * wins.
  *
- * At most WRITES_MAX writes and WRITE_BYTES_MAX of values are in progress, and reading waits for them, so the source is
- * never read faster than the cluster accepts writes. When a line is invalid, the writes before it are still completed.
+ * At most WRITES_MAX writes and WRITE_BYTES_MAX bytes of values are in progress. Reading pauses at these limits, so the
+ * source is never read faster than the cluster accepts writes. When a line is invalid, the writes before it are still
+ * completed.
  */
 
 import type { Cache } from '../../client/cache.ts'
@@ -48,16 +50,16 @@ export interface ImportOptions {
   /** Stores all entries in this region, regardless of the lines. */
   readonly into: string | undefined
   readonly perSecond: number | undefined
-  /** What becomes of integers beyond 2^53. Default: an error. */
+  /** Selects how integers beyond 2^53 are handled. By default, they cause an error. */
   readonly largeIntegers?: LargeIntegers | undefined
   readonly signal: AbortSignal
 }
 
-/** Updated while the import runs. */
+/** Progress counters, which are updated while the import runs. */
 export interface ImportCounts {
-  /** Lines read, without empty ones. */
+  /** The number of non-empty lines read. */
   lines: number
-  /** Entries stored; with `dryRun`, those that would be. */
+  /** The number of entries that were stored, or that would be stored in a dry run. */
   stored: number
   /** Existing entries that were kept. */
   kept: number
@@ -67,23 +69,27 @@ export interface ImportCounts {
   filtered: number
   badLines: number
   /**
-   * Whether the file has more first lines of exports than last ones, so that entries are missing. Their order does not
-   * matter: `sort` and `cat` change it.
+   * Whether the file has more header lines than closing lines, which means that entries are missing. The order of these
+   * lines is ignored, because `sort` and `cat` change it.
    */
   isCutOff: boolean
-  /** Entries whose `ttl` seems to be in seconds. The first is named in `warnings`. */
+  /**
+   * The number of entries whose `ttl` seems to be in seconds instead of milliseconds. `warnings` names the first such
+   * entry.
+   */
   shortTtls: number
   readonly warnings: string[]
-  /** The first invalid lines, with the reason. */
+  /** The error messages for the first few invalid lines. */
   readonly problems: string[]
 }
 
 const PROBLEMS_MAX = 20
 
 /**
- * Ensures that the region exists. Returns false when a dry run would have created it. Called again when the description
- * of the region comes after its entries, as in a sorted file.
- * @throws CacheError UNKNOWN_REGION saying what to do
+ * Ensures that the region exists. Resolves to false if the region is missing and was not created because of a dry run.
+ * The function is called a second time if the header that describes the region comes after its entries, as in a sorted
+ * file.
+ * @throws CacheError UNKNOWN_REGION, with advice on what to do
  */
 export type RequireRegion = (name: string, exported: RegionMessage | undefined) => Promise<boolean>
 
@@ -106,17 +112,20 @@ export class Importer {
   readonly #requireRegion: RequireRegion
   readonly #pace: RateLimiter
   readonly #lines: EntryLines
-  /** Undefined: the region does not exist yet, in a dry run. */
+  /** The client for each target region. In a dry run, a region that does not exist yet maps to undefined. */
   readonly #regions = new Map<string, Cache<RawValue> | undefined>()
   readonly #exported = new Map<string, RegionMessage>()
-  /** Regions in use that no first line has described so far: the name in the lines, and where its entries go. */
+  /**
+   * The regions that entries have used, but that no header line has described yet. The map leads from a region's name
+   * in the file to the target region.
+   */
   readonly #undescribed = new Map<string, string>()
-  /** First lines of exports, minus last ones. */
+  /** The number of header lines minus the number of closing lines read so far. */
   #unended = 0
   /** Writes in progress, by region and key. */
   readonly #writes = new Map<string, Promise<void>>()
   #writeBytes = 0
-  /** The first write that failed. */
+  /** The error of the first write that failed. */
   #failure: CacheError | undefined
   #wake: (() => void) | undefined
 
@@ -135,8 +144,8 @@ export class Importer {
   }
 
   /**
-   * @throws CacheError naming source and line; ABORTED when the signal fires. Writes already started are completed
-   * first.
+   * Runs the import. Writes that have already started are completed before any error is thrown.
+   * @throws CacheError that names the source and the line, or ABORTED if the signal is aborted
    */
   async run(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     try {
@@ -195,7 +204,7 @@ export class Importer {
     const cache = await this.#region(target, named)
     await this.#pace.admit(1)
     const id = `${target}\0${entry.key}`
-    // The last line of a key must win.
+    // Wait for any earlier write of the same key, so that the key's last line wins.
     await this.#writes.get(id)
     const bytes = entry.value.bytes.length
     while (
@@ -222,7 +231,7 @@ export class Importer {
     const { key, value, tags, accessControl, expiresAtMs } = entry
     if (cache === undefined || dryRun)
       return !overwrite && (await cache?.has(key, { signal })) === true ? 'kept' : 'stored'
-    // The entry may have expired while others were written.
+    // Check the expiry again, because the entry may have expired while it waited for other writes.
     if (this.#isExpired(entry)) return 'expired'
     const ttl = expiresAtMs === undefined ? 'never' : Math.max(1, expiresAtMs - this.#ports.clock.wallMs())
     const options = { ttl, tags, accessControl, signal } as const
@@ -260,7 +269,10 @@ export class Importer {
     this.#failure ??= new CacheError(error.code, message, { cause: error })
   }
 
-  /** @throws CacheError unless invalid lines are skipped */
+  /**
+   * Records an invalid line.
+   * @throws CacheError unless `skipBadLines` is set
+   */
   #bad(line: TextLine, problem: string): void {
     const message = `${this.#where(line)}: ${problem}`
     if (!this.#options.skipBadLines) {

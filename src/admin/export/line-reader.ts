@@ -2,24 +2,26 @@
 
 import { toUtf8 } from './text-encoding.ts'
 
-/** An export has no longer lines: the largest takes 30 MiB. */
+/** The maximum length of a line. The longest line that an export can produce is 30 MiB. */
 const LINE_BYTES_MAX = 32 * 1024 * 1024
 const NEWLINE = 0x0a
-/** At the start of the file, or of a part that `cat` joined to it. */
+/**
+ * Matches byte order marks, which occur at the start of a file, and in the middle where files were joined with `cat`.
+ */
 const BYTE_ORDER_MARKS = /^\ufeff+/
 
 export interface TextLine {
-  /** From 1. */
+  /** The line number, starting at 1. */
   readonly number: number
-  /** Undefined: not a line of text, for the reason in `problem`. */
+  /** The text of the line, or undefined if the line is unreadable. `problem` then gives the reason. */
   readonly text: string | undefined
   readonly problem: string
 }
 
 /**
  * Yields all lines that are not empty. At most one line and one chunk are in memory.
- * @param source for messages
- * @throws CacheError SERIALIZATION when the source is not text
+ * @param source the name of the source, for error messages
+ * @throws CacheError SERIALIZATION if the source is not text
  */
 export async function* readLines(
   chunks: AsyncIterable<Uint8Array>,
@@ -31,7 +33,7 @@ export async function* readLines(
     for (;;) {
       const end = chunk.indexOf(NEWLINE, start)
       const problem = line.add(chunk.subarray(start, end < 0 ? undefined : end))
-      // Reported before its end, which may be far away or missing.
+      // Report an overlong line at once, because its end may be far away or missing.
       if (problem !== undefined) yield problem
       if (end < 0) break
       const text = line.take()
@@ -49,7 +51,10 @@ class LineBuffer {
   #bytes = 0
   #number = 1
 
-  /** Returns the problem when the line has just become too long. The rest of it is dropped. */
+  /**
+   * Appends bytes to the current line. Returns a problem report when the line first exceeds the length limit, and drops
+   * the rest of that line.
+   */
   add(part: Uint8Array): TextLine | undefined {
     const wasTooLong = this.#bytes > LINE_BYTES_MAX
     this.#bytes += part.length
@@ -64,7 +69,7 @@ class LineBuffer {
     )
   }
 
-  /** Ends the line. Returns undefined if it was empty, or too long. */
+  /** Finishes the current line and returns it. Returns undefined if the line was empty or too long. */
   take(): TextLine | undefined {
     const parts = this.#parts
     const wasTooLong = this.#bytes > LINE_BYTES_MAX

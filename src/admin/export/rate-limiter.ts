@@ -6,7 +6,10 @@ import type { Scheduler } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { Throttle } from '../../kernel/throttle.ts'
 
-/** Unused time is kept for this long, in milliseconds, so that a pause is not followed by a burst. */
+/**
+ * The maximum unused time in milliseconds that can be saved up as credit, so that a pause is not followed by a large
+ * burst.
+ */
 const CREDIT_MS = 1000
 
 export interface TimePorts {
@@ -20,7 +23,7 @@ export class RateLimiter {
   readonly #signal: AbortSignal
   readonly #throttle: Throttle
 
-  /** @param perSecond undefined: no limit */
+  /** @param perSecond the maximum number of entries per second, or undefined for no limit */
   constructor(ports: TimePorts, perSecond: number | undefined, signal: AbortSignal) {
     this.#ports = ports
     this.#perSecond = perSecond ?? Number.POSITIVE_INFINITY

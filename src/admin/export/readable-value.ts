@@ -1,7 +1,7 @@
 /**
- * Converts stored values to readable JSON and back. A value is written in readable form only if reading it restores the
- * same bytes, which is checked for each value. All others, and large ones, keep their stored bytes in base64. So every
- * entry is restored exactly, whichever client and serializer wrote it.
+ * Converts stored values to readable JSON and back. A value is written in readable form only if reading that form
+ * restores the same bytes, which is checked for each value. Large values and values that fail this check are written as
+ * their stored bytes in base64. Every entry is therefore restored exactly, whichever client and serializer wrote it.
  */
 
 import { isUtf8 } from 'node:buffer'
@@ -13,9 +13,12 @@ import { CacheError } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import { bytesOf, fromTaggedJson, NO_FORM, toTaggedJson } from './tagged-json.ts'
 
-/** Larger values (uncompressed) keep their stored bytes, because JSON may take seven times as many. */
+/**
+ * The largest uncompressed value that is exported as readable JSON. Larger values are exported as their stored bytes,
+ * because the JSON may be seven times as large.
+ */
 const READABLE_BYTES_MAX = 4 * 1024 * 1024
-/** The client's default. */
+/** The size from which imported values are compressed. The threshold equals the client's default. */
 const COMPRESS_FROM_BYTES = 1024
 const COUNTER_BYTES = 8
 
@@ -41,7 +44,7 @@ export class ReadableValues {
     try {
       readable = this.#writeReadable(raw)
     } catch (error) {
-      // Damaged, or in a format unknown to this release: exported as stored.
+      // A value that is damaged, or whose format this release does not know, is exported as its stored bytes.
       if (!(error instanceof CacheError)) throw error
     }
     return readable ?? `"stored":{"codec":${raw.codec},"base64":"${bufferOf(raw.bytes).toString('base64')}"}`
@@ -78,7 +81,7 @@ export class ReadableValues {
     const form = codec & Codec.mask
     if (form === Codec.custom || (form === Codec.text && !isUtf8(bytes))) return undefined
     const value = this.#values.decode(codec, bytes, 0, bytes.length)
-    // Values of the json serializer need no tags.
+    // Values from the json serializer are plain JSON, so they need no type tags such as `$date`.
     if (form === Codec.json) return { value, form: 'json' }
     const json = toTaggedJson(value)
     if (json === NO_FORM) return undefined

@@ -22,16 +22,19 @@ import { TYPED_ARRAYS } from '../../client/codecs/value-form.ts'
 import { serializationError } from '../../kernel/errors.ts'
 import { parseTimeMs } from './times.ts'
 
-/** What `toTaggedJson` returns for a value without a form here. */
+/** The result of `toTaggedJson` for a value that tagged JSON cannot represent. */
 export const NO_FORM: unique symbol = Symbol('no form')
 
-/** Most nested containers when writing. Each may take three levels of JSON. */
+/** The maximum nesting depth of containers when writing. Each container may take three levels of JSON. */
 const DEPTH_MAX = 64
 const READ_DEPTH_MAX = 4 * DEPTH_MAX
 
 type ViewClass = new (buffer: ArrayBuffer) => ArrayBufferView
 
-/** All views except Uint8Array and Buffer, which have short names. */
+/**
+ * The typed array and DataView classes, by name. Uint8Array and Buffer are left out, because they have the short tags
+ * `$bytes` and `$buffer`.
+ */
 const VIEWS: Readonly<Record<string, ViewClass>> = Object.fromEntries(
   [...TYPED_ARRAYS, DataView]
     .filter((view) => view !== Uint8Array)
@@ -58,7 +61,10 @@ export function fromTaggedJson(json: unknown): unknown {
 
 const NO_FORM_FOUND = new Error('no form')
 
-/** @param seen objects already written: a shared reference would be restored as two objects */
+/**
+ * @param seen the objects that were already written. A repeated object is refused, because it would be restored as two
+ * separate objects.
+ */
 function write(value: unknown, depth: number, seen: Set<object>): unknown {
   switch (typeof value) {
     case 'string':
@@ -185,7 +191,7 @@ function readBytes(tag: string, content: unknown): unknown {
   }
   const bytes = bytesOf(content, tag)
   if (tag === '$buffer') return bytes
-  // Copied, because typed arrays need aligned elements.
+  // Copy the bytes into a new buffer, because typed arrays need aligned elements.
   const copy = new Uint8Array(bytes)
   if (tag === '$bytes') return copy
   if (view === undefined) return copy.buffer
@@ -204,7 +210,7 @@ export function bytesOf(base64: unknown, what: string): Buffer {
   return bytes
 }
 
-/** Defines an own member, including `__proto__`. */
+/** Defines an own property, which works even if the key is `__proto__`. */
 function define(target: object, key: string, value: unknown): void {
   Object.defineProperty(target, key, { value, enumerable: true, writable: true, configurable: true })
 }

@@ -1,6 +1,7 @@
 /**
- * Converts files to UTF-8 as they are read. PowerShell and some editors write UTF-16, with or without a byte order mark;
- * text that begins with ASCII shows it by its zero bytes. Compressed files are refused by name.
+ * Converts files to UTF-8 as they are read. PowerShell and some editors write UTF-16, with or without a byte order
+ * mark. Without the mark, UTF-16 is recognized by the zero bytes in its leading ASCII characters. A compressed file is
+ * refused with an error that names its format.
  */
 
 import { TextDecoder } from 'node:util'
@@ -17,8 +18,8 @@ const COMPRESSED: readonly (readonly [name: string, command: string, start: read
 ]
 
 /**
- * @param source for messages
- * @throws CacheError SERIALIZATION when the bytes are not text
+ * @param source the name of the source, for error messages
+ * @throws CacheError SERIALIZATION if the bytes are not text
  */
 export async function* toUtf8(chunks: AsyncIterable<Uint8Array>, source: string): AsyncGenerator<Uint8Array> {
   let start: Uint8Array | undefined = new Uint8Array()
@@ -37,7 +38,7 @@ export async function* toUtf8(chunks: AsyncIterable<Uint8Array>, source: string)
   if (decoder !== undefined) yield decoded(decoder, undefined, source)
 }
 
-/** Returns undefined for UTF-8. */
+/** Detects the encoding from the first bytes. Returns a UTF-16 decoder, or undefined for UTF-8. */
 function decoderOf(bytes: Uint8Array, source: string): TextDecoder | undefined {
   for (const [name, command, start] of COMPRESSED) {
     if (start.every((byte, i) => bytes[i] === byte))
@@ -56,7 +57,7 @@ function decoderOf(bytes: Uint8Array, source: string): TextDecoder | undefined {
   return new TextDecoder(isLittle ? 'utf-16le' : 'utf-16be', { fatal: true, ignoreBOM: true })
 }
 
-/** @param bytes undefined: the end */
+/** @param bytes the next chunk, or undefined at the end of the input */
 function decoded(decoder: TextDecoder, bytes: Uint8Array | undefined, source: string): Uint8Array {
   try {
     return Buffer.from(decoder.decode(bytes, { stream: bytes !== undefined }), 'utf8')

@@ -11,17 +11,23 @@ const ISO_TIME =
   /^((?:[+-]\d{6}|\d{4})-\d{2}-(\d{2}))(?:[Tt ](\d{2}:\d{2})(?::(\d{2})([.,]\d+)?)?(?: ?([Zz]|[+-]\d{2}(?::?\d{2})?))?)?$/
 const EXAMPLE = '"2026-01-31T12:00:00.000Z"'
 
-/** 1971-01-01. Seconds since 1970 are below it until the year 2969. */
+/**
+ * The earliest plausible timestamp in milliseconds, 1971-01-01. A timestamp that is mistakenly given in seconds stays
+ * below this value until the year 2969.
+ */
 const PLAUSIBLE_MS_MIN = 31_536_000_000
-/** The year 5138. Microseconds since 1970 are above it since 1973. */
+/**
+ * The latest plausible timestamp in milliseconds, in the year 5138. Any time after 1973 that is mistakenly given in
+ * microseconds exceeds this value.
+ */
 const PLAUSIBLE_MS_MAX = 100_000_000_000_000
 const NANOSECONDS_MIN = PLAUSIBLE_MS_MAX * 1000
-/** Below it, a time to live is probably in seconds, in milliseconds. */
+/** A numeric time to live below this many milliseconds causes a warning, because it was probably meant as seconds. */
 const SHORT_TTL_MS = 100_000
 
 /**
- * Milliseconds since 1970 of a time in ISO 8601. A date without a time is midnight UTC.
- * @throws CacheError SERIALIZATION naming the accepted form
+ * Parses an ISO 8601 time into milliseconds since the Unix epoch. A date without a time means midnight UTC.
+ * @throws CacheError SERIALIZATION that names the accepted form
  */
 export function parseTimeMs(text: unknown, what: string): number {
   const shown = JSON.stringify(text)
@@ -32,7 +38,7 @@ export function parseTimeMs(text: unknown, what: string): number {
     )
   const [, date = '', day, minutes, seconds = '00', fraction = '', zone] = match
   const midnight = new Date(`${date}T00:00:00Z`)
-  // JavaScript takes 30 February for 2 March.
+  // Reject days that do not exist, because JavaScript would parse 30 February as 2 March.
   if (midnight.getUTCDate() !== Number(day))
     throw serializationError(`${what} is ${shown}, a day that does not exist`)
   if (minutes === undefined) return midnight.getTime()
@@ -67,9 +73,9 @@ export function parseExpiryMs(value: unknown): number {
 }
 
 export interface ReadTtl {
-  /** Undefined: no expiry. */
+  /** The time in milliseconds, or undefined if the entry does not expire. */
   readonly ms: number | undefined
-  /** What is probably wrong, if anything. */
+  /** A warning if the given value is probably a mistake. */
   readonly warning: string | undefined
 }
 
@@ -88,7 +94,7 @@ export function parseTtl(value: unknown, nowMs: number): ReadTtl {
   return { ms: parseDurationMs(value, '"ttl"'), warning: value < SHORT_TTL_MS ? seconds : undefined }
 }
 
-/** `+01` and `+0100` as `+01:00`. */
+/** Normalizes a time zone offset such as `+01` or `+0100` to `+01:00`. */
 function offset(zone: string): string {
   if (zone.length === 1) return 'Z'
   const digits = zone.slice(1).replace(':', '').padEnd(4, '0')
