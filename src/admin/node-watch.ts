@@ -1,9 +1,10 @@
 /**
- * Tells when nodes go down and come back. While there are listeners, it asks all nodes for their list of members and
- * follows what most of the answers say. So it depends on no single node, and one that lags or is cut off cannot make a
- * node seem to go down twice. It also works when the cluster has lost its majority and commits nothing.
+ * Reports when nodes go down and come back. While there are listeners, the watcher polls every node for its list of
+ * members, and follows the majority of the answers. The watcher therefore depends on no single node, and a lagging or
+ * isolated node cannot make another node seem to go down twice. Watching also works when the cluster has lost its
+ * majority and commits nothing.
  *
- * For each node, `nodeDown` and `nodeRecovered` alternate. A restart between two polls gives both.
+ * The events `nodeDown` and `nodeRecovered` alternate for each node. A restart between two polls emits both events.
  */
 
 import { type CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
@@ -12,26 +13,29 @@ import type { Timer } from '../kernel/scheduler.ts'
 import type { ListNodesReply, NodeViewMessage } from '../wire/admin.ts'
 import type { AdminLink } from './link.ts'
 
-/** What listeners of an event receive: the id of the node, or the error. */
+/** Maps each event to the argument that its listeners receive: the id of the node, or the error. */
 export interface AdminEvents {
   readonly nodeDown: string
   readonly nodeRecovered: string
-  /** The nodes refuse to answer, for example because the token has expired. The client keeps asking. */
+  /**
+   * Emitted when the nodes refuse the polling requests, for example because the token has expired. The client keeps
+   * polling.
+   */
   readonly error: CacheError
 }
 
 const EVENTS: readonly string[] = ['nodeDown', 'nodeRecovered', 'error'] satisfies (keyof AdminEvents)[]
 const POLL_MS = 500
-/** A node that hangs delays each poll by this long. */
+/** The time limit for a node's answer. A hanging node delays each poll by this time. */
 const ANSWER_MS = 2000
-/** After so many polls in a row without any answer, all nodes count as down. */
+/** All nodes count as down after this many consecutive polls without any answer. */
 const SILENT_POLLS = 3
 const DOWN = Symbol('down')
 
 export class NodeWatch {
   readonly #link: AdminLink
   readonly #listeners = new Set<{ readonly event: string; readonly listener: (detail: never) => void }>()
-  /** By node: its incarnation while it is up. */
+  /** The last known state of each node, keyed by node id: the node's incarnation while it is up, and otherwise DOWN. */
   readonly #states = new Map<string, string | typeof DOWN>()
   #timer: Timer | undefined
   #silentPolls = 0
@@ -83,7 +87,8 @@ export class NodeWatch {
   async #ask(): Promise<readonly ListNodesReply[]> {
     const { nodes } = this.#link
     const listed = await nodes.list(ANSWER_MS)
-    // This process may reach only the addresses that it was given.
+    // Fall back to the first answer if asking every node fails, because this process may be able to reach only the
+    // user-supplied addresses.
     const all = await nodes.ask('listNodes', () => ({}), ANSWER_MS).catch(() => undefined)
     return all?.answers ?? [{ nodes: listed }]
   }
@@ -119,18 +124,25 @@ export class NodeWatch {
     if (state !== DOWN) this.#emit('nodeRecovered', nodeId)
   }
 
-  /** An exception of a listener is uncaught, and does not affect the others. @returns whether anyone listens */
+  /**
+   * Calls each listener in a separate task, so that a listener's exception surfaces as uncaught and does not affect the
+   * other listeners.
+   * @returns whether the event has any listeners
+   */
   #emit<E extends keyof AdminEvents>(event: E, detail: AdminEvents[E]): boolean {
     const listeners = [...this.#listeners].filter((one) => one.event === event)
     for (const one of listeners) {
-      // `on` registered it for the detail of this event.
+      // The cast is safe, because `on` registered this listener for this event's type of detail.
       this.#link.scheduler.endOfTurn(() => this.#listeners.has(one) && one.listener(detail as never))
     }
     return listeners.length > 0
   }
 }
 
-/** Undefined while the node is only suspected, or not heard of. */
+/**
+ * Returns the node's incarnation if it is alive, DOWN if it is down, and undefined if it is only suspected or its
+ * liveness is unknown.
+ */
 function stateOf({ state, liveness, incarnation }: NodeViewMessage): string | typeof DOWN | undefined {
   if (state === 'failed' || liveness === 'dead' || liveness === 'left') return DOWN
   return liveness === 'alive' ? incarnation : undefined

@@ -1,11 +1,12 @@
 /**
- * Decides how long a wait for the cluster goes on. There is no limit while the work advances, however slowly.
+ * Decides how long to keep waiting for work in the cluster. There is no time limit as long as the work makes progress,
+ * however slowly.
  *
- * Every few seconds, the wait asks the cluster what holds the work up (R164). If only an operator can remove that, a drain
- * or a rebalance ends at once.
+ * Every few seconds, the cluster is asked what is delaying the work (R164). If only an operator can remove the cause,
+ * the wait for a drain or a rebalance ends at once.
  *
- * Once a minute has passed without progress, the wait ends if the cluster neither works on partitions nor misses a node,
- * because only an operator can change anything then. Otherwise it ends after `STALLED_MS`.
+ * After a minute without progress, the wait ends if the cluster is not working on partitions and no node is missing,
+ * because only an operator can help in that case. Otherwise the wait ends after `STALLED_MS` without progress.
  */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
@@ -14,12 +15,15 @@ import type { FindingMessage } from '../wire/admin.ts'
 import type { AdminLink } from './link.ts'
 
 const STUCK_MS = 60_000
-/** Longer than the cluster waits before it places the copies of a failed node elsewhere. */
+/**
+ * The longest wait without progress. The time exceeds the cluster's delay before it recreates a failed node's copies on
+ * other nodes.
+ */
 const STALLED_MS = 15 * 60_000
-/** The time in which a process manager starts a crashed node again (decision 0041). */
+/** The time that a process manager is given to restart a crashed node (decision 0041). */
 const RESTART_MS = 10_000
 const RETRY_MS = 500
-/** The findings that may end without an operator. A missing node may be restarting. */
+/** The cluster check findings that may resolve without an operator. For example, a missing node may be restarting. */
 const PASSING: readonly string[] = [
   'partitions-blocked',
   'partitions-learning',
@@ -32,16 +36,19 @@ const PASSING: readonly string[] = [
 ]
 
 const CAUSES_MS = 2000
-/** Problems that hold up any work, even while its figures keep changing. */
+/** The findings that delay every kind of work, even while the progress counters keep changing. */
 export const DANGERS: readonly string[] = [
   'voters-unwritable',
   'disks-unwritable',
   'node-duplicated',
   'links-cut',
 ]
-/** The figures also keep changing beside a node that keeps pausing, and while the moves that need no failed node go on. */
+/**
+ * The findings that are reported as causes of delay even while the progress counters change. The counters can keep
+ * changing although a node pauses repeatedly, or although some moves wait for a failed node.
+ */
 const CAUSES_IN_MOTION: readonly string[] = [...DANGERS, 'node-unsteady', 'moves-need-node']
-/** Findings that explain work that stands still. */
+/** The findings that are reported as causes when the work makes no progress. */
 const CAUSES: readonly string[] = [
   ...CAUSES_IN_MOTION,
   'voters-lost',
@@ -60,7 +67,7 @@ export class Patience {
   #movedMs = 0
   #checkedMs = 0
   #askedMs: number
-  /** Since when each answer has said that the moves need a node that does not run. */
+  /** The time since which every cluster check has reported that the moves need a node that is not running. */
   #absentSinceMs: number | undefined
   #findings: readonly FindingMessage[] = []
 
@@ -70,7 +77,7 @@ export class Patience {
     this.#askedMs = link.clock.monotonicMs()
   }
 
-  /** What holds the work up, as of the last pause. */
+  /** The reasons why the work is delayed, as of the last call of `pause`. */
   get causes(): string[] {
     const isStill = this.#link.clock.monotonicMs() - this.#movedMs >= CAUSES_MS
     return this.#findings
@@ -80,10 +87,13 @@ export class Patience {
   }
 
   /**
-   * Call it before each pause of a wait for moves. A failed node ends a wait that begins without it at once. One that fails
-   * later may be restarting, and ends it after `RESTART_MS`, as a lost majority does. A node that runs again is awaited.
-   * @param nodeId the node that is being emptied; undefined: the wait is for all moves
-   * @throws CacheError TIMEOUT if the moves cannot end without an operator
+   * Ends a wait for partition moves if the moves cannot finish. Call this method before each `pause` of such a wait.
+   *
+   * If a required node has already failed when the wait begins, the wait ends at once. A node that fails later may be
+   * restarting, so the wait ends only after `RESTART_MS`. The same delay applies to a lost majority. If the node is
+   * running again, the wait continues.
+   * @param nodeId the node that is being emptied, or undefined to wait for all moves
+   * @throws CacheError TIMEOUT if the moves cannot finish without an operator
    */
   async requireMovable(nodeId?: string): Promise<void> {
     const isFirst = this.#state === undefined
@@ -107,9 +117,9 @@ export class Patience {
   }
 
   /**
-   * Pauses before the next look at the work.
-   * @param state says what is left to do. Each change counts as progress.
-   * @throws CacheError TIMEOUT when the wait is in vain; ABORTED
+   * Sleeps until the next progress poll.
+   * @param state a description of the remaining work. Any change of this text counts as progress.
+   * @throws CacheError TIMEOUT if further waiting is pointless, or ABORTED if the signal is aborted
    */
   async pause(delayMs: number, state: string): Promise<void> {
     const nowMs = this.#link.clock.monotonicMs()
@@ -125,7 +135,10 @@ export class Patience {
     if (nowMs + delayMs - this.#askedMs >= CAUSES_MS) await this.#askCauses()
   }
 
-  /** Asks again for a minute while no node answers: the only known one may be slow, or restarting. */
+  /**
+   * Runs a query, and retries it for up to a minute while no node answers, because the only known node may be slow or
+   * restarting.
+   */
   async ask<Reply>(question: () => Promise<Reply>): Promise<Reply> {
     const { clock, scheduler } = this.#link
     for (const untilMs = clock.monotonicMs() + STUCK_MS; ; await sleep(scheduler, RETRY_MS, this.#signal)) {
@@ -139,7 +152,7 @@ export class Patience {
     }
   }
 
-  /** The wait does not depend on an answer. */
+  /** Refreshes the findings of the cluster check. A failure is ignored, because the wait can continue without them. */
   async #askCauses(): Promise<void> {
     const reply = await this.#link.nodes
       .any()
@@ -165,7 +178,7 @@ export class Patience {
   }
 }
 
-/** The nodes that a finding `moves-need-node` asks for. */
+/** Extracts the ids of the failed nodes from the message of a `moves-need-node` finding. */
 function failedIn(message: string): string[] {
   return /\(failed: ([^)]+)\)/.exec(message)?.[1]?.split(', ') ?? []
 }

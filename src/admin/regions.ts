@@ -18,7 +18,10 @@ import { checkOptions, checkOptionTypes, checkTexts } from './arguments.ts'
 import { type Listing, listing } from './inspection.ts'
 import type { AdminLink } from './link.ts'
 
-/** The counts are null if a primary did not answer: sums that lack nodes would mislead. */
+/**
+ * A region's settings and usage. `entries` and `bytes` are null if a primary did not answer, because incomplete totals
+ * would be misleading.
+ */
 export interface RegionUsage extends RegionMessage {
   readonly entries: number | null
   readonly bytes: number | null
@@ -27,7 +30,7 @@ export interface RegionUsage extends RegionMessage {
 const CREATE_OPTIONS = [...REGION_SETTINGS.map((name) => SETTINGS[name].option), 'group']
 const ALTER_OPTIONS = CHANGEABLE_SETTINGS.map((name) => SETTINGS[name].option)
 
-/** More than a node samples. */
+/** The number of hit curves to request, which exceeds the number of regions that a node samples. */
 const CURVES_MAX = 1000
 
 export class AdminRegions {
@@ -37,7 +40,7 @@ export class AdminRegions {
     this.#link = link
   }
 
-  /** The regions with their settings and contents. */
+  /** Returns the regions with their settings, entry counts and sizes. */
   async list(): Promise<Listing<RegionUsage>> {
     const { nodes } = this.#link
     const counting = (await nodes.list()).filter(({ primaries }) => primaries > 0).map(({ nodeId }) => nodeId)
@@ -54,8 +57,8 @@ export class AdminRegions {
   }
 
   /**
-   * What more memory would buy: the estimated hit ratio at half, twice and four times the size.
-   * @param name default: all regions
+   * Estimates the benefit of more memory: each region's hit ratio at half, twice and four times its size.
+   * @param name the region to examine. By default, all regions are examined.
    * @throws CacheError UNKNOWN_REGION
    */
   async advise(name = ''): Promise<Listing<RegionAdvice>> {
@@ -67,7 +70,7 @@ export class AdminRegions {
     return listing(regionAdvice(wanted, answers), wanted.length, missing)
   }
 
-  /** The settings of a region, or undefined if there is none of that name. */
+  /** Returns the settings of a region, or undefined if no region has that name. */
   async get(name: string): Promise<RegionMessage | undefined> {
     checkType(name ?? '', 'the name of a region', 'string')
     return (await this.#link.nodes.any().listRegions({})).regions.find((region) => region.name === name)
@@ -83,7 +86,7 @@ export class AdminRegions {
     return region
   }
 
-  /** Settings that are left out keep their values. */
+  /** Changes the settings of a region. Omitted settings keep their values. */
   async alter(name: string, changes: RegionChanges): Promise<RegionMessage> {
     checkOptions(changes ?? {}, ALTER_OPTIONS, 'regions.alter')
     checkTexts({ name })
@@ -93,7 +96,10 @@ export class AdminRegions {
     return region
   }
 
-  /** Deletes the region and its entries. One with `write` needs `force`, because its database may lack some writes. */
+  /**
+   * Deletes the region and its entries. A region with the `write` setting needs `force`, because some writes may not
+   * have reached its database yet.
+   */
   async drop(name: string, options: { readonly force?: boolean } = {}): Promise<void> {
     checkOptionTypes(options, 'regions.drop')
     warnOfUnknown(options, ['force'], 'regions.drop')
@@ -101,7 +107,10 @@ export class AdminRegions {
     await this.#link.nodes.any().dropRegion({ name, force })
   }
 
-  /** Nodes accept some wrong settings because releases did. The change is made, so a failure here must not reject. */
+  /**
+   * Warns about wrong settings that nodes still accept for compatibility with earlier releases. This method must not
+   * reject, because the change has already been made.
+   */
   async #warnOfMistakes(
     given: Partial<RegionSettings>,
     { name, group, write }: RegionMessage,

@@ -1,15 +1,21 @@
-/** The overview of a cluster. Each node is asked for its own version, because nodes of earlier releases cannot pass it on. */
+/**
+ * Builds the overview of a cluster. Each node is asked directly for its version, because nodes of earlier releases
+ * cannot relay the versions of other nodes.
+ */
 
 import type { NodeViewMessage, StatusReply } from '../wire/admin.ts'
 import { UNREPORTED_VERSION } from '../wire/release.ts'
 import type { AdminLink } from './link.ts'
 
 export interface ClusterStatus extends StatusReply {
-  /** A node that did not answer has no `version`. */
+  /** The nodes of the cluster. A node that did not answer has no `version`. */
   readonly members: readonly (NodeViewMessage & { readonly version?: string })[]
 }
 
-/** A node that hangs must not hold up the overview for long. */
+/**
+ * The time limit for fetching a node's version. The limit is short, so that a hanging node does not delay the overview
+ * for long.
+ */
 const VERSION_TIMEOUT_MS = 1000
 
 export async function clusterStatus({ nodes }: AdminLink): Promise<ClusterStatus> {

@@ -17,24 +17,30 @@ export interface VerifyProgress {
   readonly partitionsDone: number
   readonly partitions: number
   readonly entries: number
-  /** Undefined until a partition is done. */
+  /** The estimated remaining time, or undefined until the first partition is done. */
   readonly etaMs: number | undefined
 }
 
 export interface VerifiedReplicas {
   readonly partitions: number
-  /** Each counts once, whatever the number of its copies. Locks and pending writes are included. */
+  /**
+   * The number of entries compared, including locks and pending writes. Each entry counts once, however many copies it
+   * has.
+   */
   readonly entries: number
-  /** Partitions with only one replica in sync, so that nothing could be compared. */
+  /** The number of partitions that could not be compared, because they have only one in-sync replica. */
   readonly single: number
-  /** The nodes that differ from most replicas. If there is no majority, all of them. */
+  /**
+   * The partitions whose replicas differ, each with the nodes that disagree with the majority. If no majority agrees,
+   * the nodes of all replicas are listed.
+   */
   readonly differences: readonly { readonly partition: number; readonly nodeIds: readonly string[] }[]
 }
 
 const PARTITIONS_AT_ONCE = 4
 const PROGRESS_MS = 1000
 const BACKOFF = { firstMs: 100, maxMs: 100 }
-/** Longer than a failover. */
+/** The time for which a failed comparison step is retried. The time is long enough to outlast a failover. */
 const RETRY_FOR_MS = 15_000
 
 export async function verify(link: AdminLink, options: VerifyOptions): Promise<VerifiedReplicas> {

@@ -19,7 +19,7 @@ import { callOptions, findManifest } from './backup-reader.ts'
 import type { BackupListing, BackupRetention } from './cluster-backups.ts'
 
 const BACKUPS_MAX = 1000
-/** Manifests that are read in parallel. */
+/** The number of manifests that are read in parallel. */
 const READS = 8
 /** Incomplete backups of this cluster are removed once nothing was added for this long. */
 const INCOMPLETE_FOR_MS = 24 * 3_600_000
@@ -32,12 +32,15 @@ interface Found {
   newestMs: number
 }
 
-/** Newest first. @throws CacheError OVERLOADED if there are too many, and errors of the store */
+/**
+ * Lists the backups in a store, newest first.
+ * @throws CacheError OVERLOADED if there are too many backups, or any error of the store
+ */
 export async function listBackups(store: BackupStore, signal?: AbortSignal): Promise<BackupListing[]> {
   const found = new Map<string, Found>()
   for await (const { name: object, bytes, modifiedMs } of store.list('', callOptions(signal))) {
     const slash = object.indexOf('/')
-    // Other objects in the location are ignored.
+    // Ignore objects that do not belong to a backup.
     if (slash < 0 || !isOurs(object.slice(slash + 1))) continue
     const name = object.slice(0, slash)
     const one = found.get(name) ?? { name, hasManifest: false, bytes: 0, oldestMs: modifiedMs, newestMs: 0 }
@@ -63,7 +66,10 @@ export async function listBackups(store: BackupStore, signal?: AbortSignal): Pro
   return listings.sort((a, b) => b.startedMs - a.startedMs)
 }
 
-/** Removes the manifest first: a crash leaves no valid backup. @throws CacheError INVALID_ARGUMENT if there is none */
+/**
+ * Deletes a backup. The manifest is removed first, so that a crash cannot leave a half-deleted backup that looks valid.
+ * @throws CacheError INVALID_ARGUMENT if the backup does not exist
+ */
 export async function deleteBackup(store: BackupStore, name: string, signal?: AbortSignal): Promise<void> {
   checkBackupName(name)
   const objects: string[] = []
@@ -77,11 +83,14 @@ export async function deleteBackup(store: BackupStore, name: string, signal?: Ab
   if (objects.includes(manifest)) await store.delete([manifest], callOptions(signal))
   const rest = objects.filter((object) => object !== manifest && object !== beginningName(name))
   await store.delete(rest, callOptions(signal))
-  // Last: while it exists, the remaining objects are known to belong to a backup.
+  // Delete `begun.json` last, because it identifies the remaining objects as part of a backup.
   await store.delete([beginningName(name)], callOptions(signal))
 }
 
-/** @returns the names removed */
+/**
+ * Deletes this cluster's backups that are abandoned or that `retention` does not keep.
+ * @returns the names of the deleted backups
+ */
 export async function pruneBackups(
   store: BackupStore,
   clusterId: string,
@@ -141,7 +150,7 @@ async function describe(
   }
 }
 
-/** Matches the objects of a backup, by their names without that of the backup. */
+/** Returns whether an object belongs to a backup. `rest` is the object's name after the leading `<backup name>/`. */
 function isOurs(rest: string): boolean {
   return rest === MANIFEST || rest === 'begun.json' || /^parts\/[^/]+\.(data|json)$/.test(rest)
 }

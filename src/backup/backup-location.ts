@@ -1,6 +1,6 @@
 /**
- * Parses the location of backups as operators write it: an absolute path, or `s3://bucket/prefix` with optional
- * `?endpoint=…&region=…`. It contains no credentials.
+ * Parses a backup location as operators write it: an absolute path, or `s3://bucket/prefix` with optional
+ * `?endpoint=…&region=…`. A location never contains credentials.
  */
 
 import { type CacheError, invalidArgument } from '../kernel/errors.ts'
@@ -11,9 +11,9 @@ export type Place =
       readonly kind: 's3'
       readonly bucket: string
       readonly prefix: string
-      /** Undefined: from the environment. */
+      /** The AWS region, or undefined to take the region from the environment. */
       readonly region: string | undefined
-      /** Undefined: that of Amazon. */
+      /** The URL of the S3 server, or undefined to use Amazon S3. */
       readonly endpoint: string | undefined
     }
 
@@ -32,7 +32,7 @@ export function parsePlace(text: string): Place {
   const options = new URLSearchParams(query)
   for (const name of options.keys()) if (name !== 'endpoint' && name !== 'region') throw invalid(text)
   const endpoint = options.get('endpoint') ?? undefined
-  // A password in the address would appear in logs.
+  // Refuse an endpoint that contains credentials, because the password would appear in logs.
   if (!BUCKET.test(bucket) || (endpoint !== undefined && !/^https?:\/\/[^@/]+\/?$/.test(endpoint)))
     throw invalid(text)
   return { kind: 's3', bucket, prefix, region: options.get('region') ?? undefined, endpoint }

@@ -1,20 +1,26 @@
 /**
- * The descriptions in a backup, which are JSON objects in its location:
+ * The JSON metadata files (descriptions) of a backup. A backup has this layout:
  *
  * ```
- * <name>/begun.json          what the run is to back up; written first
+ * <name>/begun.json          the scope of the backup; written first
  * <name>/parts/<part>.data   records of the partitions that one node wrote (part-stream.ts)
- * <name>/parts/<part>.json   what the part contains, and where; written after its data
+ * <name>/parts/<part>.json   the part's partitions and their offsets; written after its data
  * <name>/manifest.json       written last; without it the backup is not valid
  * ```
  *
- * Each JSON object begins with a line that contains its CRC-32, which detects any changed bit.
+ * Each JSON file begins with a line that contains its CRC-32, which detects any changed bit.
  *
- * **Formats.** A node reads the formats from FORMAT_MIN to FORMAT. Changes that older readers would misread raise FORMAT,
- * including those to entries and records; optional fields do not. Each object has the lowest format that can hold it, so
- * that older releases read it: format 2 has grace periods, and entries that an invalidated tag hides; format 3 has values
- * older than the version of their entry; format 4 is encrypted; format 5 has stamps, and may be encrypted;
- * format 6 has pending clears, too. FORMAT_MIN never rises: every release reads the backups of all earlier ones.
+ * **Formats.** A node reads the formats from FORMAT_MIN to FORMAT. Any change that older readers would misread raises
+ * FORMAT, including changes to entries and records. New optional fields do not raise it. Each object is written in the
+ * lowest format that can hold it, so that older releases can read it.
+ *
+ * - Format 2 adds grace periods, and entries that an invalidated tag hides.
+ * - Format 3 adds values that are older than the version of their entry.
+ * - Format 4 is encrypted.
+ * - Format 5 adds invalidation stamps and write stamps, and may be encrypted.
+ * - Format 6 adds pending clears.
+ *
+ * FORMAT_MIN never rises, so every release reads the backups of all earlier releases.
  */
 
 import { crc32 } from 'node:zlib'
@@ -29,17 +35,19 @@ import type { RegionRecord } from '../topology/topology.ts'
 
 const FORMAT = 6
 export const FORMAT_MIN = 1
-/** A partition takes about 2 KiB in the description of a part. */
+/** The size limit for a JSON metadata file. Each partition takes about 2 KiB in a part's metadata. */
 const JSON_BYTES_MAX = 256 * 1024 * 1024
 
-/** Partitions that one node wrote to one object. */
+/** A part of a backup, which is a set of partitions that one node wrote to one data object. */
 export interface BackupPart {
   readonly name: string
-  /** Size of its data object. */
+  /** The size of the part's data object. */
   readonly bytes: number
-  /** Checksum of its description. */
+  /** The checksum of the part's JSON metadata file. */
   readonly crc: number
-  /** Partitions that are read from this part. The others are read from another one. */
+  /**
+   * The partitions to read from this part. Any other partition that the part contains is read from a different part.
+   */
   readonly partitions: readonly number[]
 }
 
@@ -53,24 +61,33 @@ export interface BackupManifest {
   readonly partitions: number
   readonly startedMs: number
   readonly finishedMs: number
-  /** Nodes that wrote its parts. */
+  /** The nodes that wrote the backup's parts. */
   readonly nodes: readonly string[]
   readonly regions: readonly RegionRecord[]
-  /** Missing: the cluster had neither access rules nor revocations, or its release did not save them. */
+  /**
+   * The cluster's access rules and revoked credentials. The field is absent if the cluster had neither, or if its
+   * release did not save them.
+   */
   readonly security?: Pick<SecurityRecord, 'rules' | 'revoked'>
   readonly parts: readonly BackupPart[]
-  /** Partitions that started over before they were saved, so that they may lack acknowledged writes. Missing: none. */
+  /**
+   * The number of partitions that lost their replicas and were restarted before they were saved, and so may lack
+   * acknowledged writes. The field is absent if the number is 0.
+   */
   readonly lostPartitions?: number
   readonly entries: number
-  /** Bytes of entries before packing. */
+  /** The total size of the entries before compression. */
   readonly rawBytes: number
-  /** Bytes of the parts that are used. */
+  /** The total stored size of the parts listed in `parts`. */
   readonly storedBytes: number
-  /** One for each master key that its parts are encrypted with, so that a reader can check that it has them. */
+  /**
+   * One element for each master key with which parts are encrypted, so that a reader can check in advance that it has
+   * all the keys.
+   */
   readonly sealedWith?: readonly SealedWith[]
 }
 
-/** What a run is to back up, so that another run can continue it. */
+/** The content of `begun.json`, which records the scope of a backup so that another run can resume it. */
 export interface BackupBeginning {
   readonly format: number
   readonly name: string
@@ -85,7 +102,7 @@ export interface BackupBeginning {
   readonly partitionEpochs: readonly number[]
 }
 
-/** Description of a part. */
+/** The content of a part's JSON metadata file. */
 export interface PartRecord {
   readonly format: number
   readonly name: string
@@ -93,16 +110,19 @@ export interface PartRecord {
   readonly node: string
   readonly startedMs: number
   readonly finishedMs: number
-  /** Size of its data object. */
+  /** The size of the part's data object. */
   readonly bytes: number
   readonly partitions: readonly PartPartition[]
-  /** What its records are encrypted with. Missing: nothing. */
+  /** The key with which the part's records are encrypted. The field is absent if the records are not encrypted. */
   readonly sealedWith?: SealedWith
 }
 
 export interface PartPartition {
   readonly summary: PartitionSummary
-  /** Start of its records, of its terms and of its summary, and the end of the summary. */
+  /**
+   * Four byte offsets in the part's data object: the start of the partition's entry records, the start of its digest
+   * terms (entry hashes), and the start and end of its summary.
+   */
   readonly offsets: readonly [number, number, number, number]
 }
 
@@ -117,7 +137,9 @@ export function checkBackupName(name: string): void {
   )
 }
 
-/** Undefined unless the backup spans a loss. */
+/**
+ * Returns a message about the partitions that lost their replicas during the backup, or undefined if no partition did.
+ */
 export function lossOf({ lostPartitions, partitions }: BackupManifest): string | undefined {
   if (lostPartitions === undefined) return undefined
   return `${lostPartitions} of ${partitions} partitions lost their replicas before they were saved, so entries may be missing or outdated`
@@ -145,7 +167,10 @@ export function partDataName(backup: string, part: string): string {
 
 type Described = BackupManifest | BackupBeginning | PartRecord
 
-/** @returns the CRC-32 of its JSON */
+/**
+ * Writes a JSON metadata file, preceded by a checksum line.
+ * @returns the CRC-32 of the JSON text
+ */
 export async function writeDescribed(
   store: BackupStore,
   object: string,
@@ -164,7 +189,9 @@ export interface ReadDescription<T> {
 }
 
 /**
- * @throws CacheError INVALID_ARGUMENT if there is no such object, DATA_LOSS, VERSION_MISMATCH, and errors of the store
+ * Reads and validates a JSON metadata file.
+ * @throws CacheError INVALID_ARGUMENT if the object does not exist, DATA_LOSS if it is damaged, VERSION_MISMATCH if its
+ * format is unsupported, or any error of the store
  */
 async function readDescribed<T extends Described>(
   store: BackupStore,
@@ -227,7 +254,7 @@ function isDescribed(object: string, value: unknown): boolean {
   return object.endsWith(`/${BEGINNING}`) ? isBeginning(value) : isPartRecord(value)
 }
 
-/** As `readDescribed`, but undefined if there is no such object. */
+/** Works like `readDescribed`, but returns undefined if the object does not exist. */
 export async function findDescribed<T extends Described>(
   store: BackupStore,
   object: string,

@@ -1,7 +1,7 @@
 /**
- * Reads a backup partition by partition: each entry that was live when its partition was sealed, once. All data is
- * checked: the checksums of descriptions and records, the lengths of the parts, and that the entries give the
- * partition's digest.
+ * Reads a backup partition by partition. Each entry that was live when its partition was captured is delivered exactly
+ * once. The reader verifies the checksums of the metadata files and records, the lengths of the parts, and that the
+ * entries match their partition's digest.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -41,10 +41,10 @@ export interface BackupPartition {
   readonly rawBytes: number
 }
 
-/** Damage in a backup. */
+/** Describes damage that was found in a backup. */
 export interface BackupProblem {
   readonly part: string
-  /** Undefined: the whole part is affected, with all its partitions. */
+  /** The damaged partition, or undefined if the whole part with all its partitions is affected. */
   readonly partition: number | undefined
   readonly error: CacheError
 }
@@ -61,15 +61,15 @@ export class BackupReader {
   /** @throws CacheError INVALID_ARGUMENT if there is no finished backup of this name; DATA_LOSS, VERSION_MISMATCH */
   static async open(name: string, options: BackupReaderOptions): Promise<BackupReader> {
     const manifest = await readManifest(options.store, name, options.signal)
-    // Nothing is read, and so nothing restored, without all keys.
+    // Check all encryption keys first, so that nothing is read or restored if any key is missing.
     for (const one of manifest.sealedWith ?? [])
       await openerFor(options.compression.keys, `the backup ${name}`, one)
     return new BackupReader(manifest, options)
   }
 
   /**
-   * Visits all partitions. `visit` reads those that it wants.
-   * @param problem called with damage; an error that it throws ends the reading
+   * Calls `visit` for each partition, with a function that reads the partition on demand.
+   * @param problem called for each damaged part or partition. If the callback throws, reading stops.
    */
   async each(
     visit: (partition: BackupPartition, read: ReadPartition) => Promise<void>,
@@ -149,7 +149,10 @@ export type ReadPartition = (
   options?: { readonly nowMs?: number; readonly everything?: boolean },
 ) => Promise<PartitionRead>
 
-/** @throws CacheError as `BackupReader.open` */
+/**
+ * Reads the manifest of a finished backup.
+ * @throws CacheError in the same cases as `BackupReader.open`
+ */
 export async function readManifest(
   store: BackupStore,
   name: string,
@@ -171,7 +174,10 @@ export async function readManifest(
   )
 }
 
-/** Undefined if there is none. @throws CacheError DATA_LOSS, VERSION_MISMATCH, and errors of the store */
+/**
+ * Returns a backup's manifest, or undefined if the backup has no manifest.
+ * @throws CacheError DATA_LOSS, VERSION_MISMATCH, or any error of the store
+ */
 export async function findManifest(
   store: BackupStore,
   name: string,
@@ -187,7 +193,7 @@ export function callOptions(signal: AbortSignal | undefined): { readonly signal?
   return signal === undefined ? {} : { signal }
 }
 
-/** Manifest for a part, which is read like a full snapshot of its partitions. */
+/** Builds a snapshot manifest for a part, so that the part can be read like a full snapshot of its partitions. */
 function standIn({
   name,
   node,

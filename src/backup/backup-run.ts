@@ -1,18 +1,19 @@
 /**
- * Coordinates one backup of the whole cluster, from any node.
+ * Coordinates one backup of the whole cluster. Any node can be the coordinator.
  *
  * ```
  * begun.json ─► parts, written by the primaries ─► all partitions stored ─► all parts checked ─► manifest.json
  * ```
  *
- * - The whole state of a run is in the backup's location. Another run of the same name continues with what it finds
- *   there (docs/internals/decisions/0015).
- * - If a partition changes its primary or its part fails, the partition is requested again from its present primary.
- * - A part counts if this node sees its object there with the full length. Each partition counts if it was sealed in
- *   the epoch that it had at the beginning of the run, or a later one, so that it contains every write acknowledged by
- *   then.
- * - That does not hold for a partition that has started over since. The manifest counts those, and the run fails after it
- *   is written: the other partitions may be all that is left of their entries.
+ * - The whole state of a run is stored in the backup location. Another run with the same name resumes from that state
+ *   (docs/internals/decisions/0015).
+ * - If a partition changes its primary or its part fails, the partition is requested again from its current primary.
+ * - A part is accepted if this node can see the part's object with its full length. A partition is accepted if it was
+ *   captured in the epoch that it had when the run began, or in a later epoch. The partition then contains every write
+ *   that was acknowledged before the run.
+ * - That guarantee does not hold for a partition that has lost its replicas and restarted during the run. The manifest
+ *   counts such partitions, and the run fails. The manifest is still written, because the backup may be the only
+ *   remaining copy of the other partitions.
  * - The run fails after `stallMs` without progress.
  */
 
@@ -51,16 +52,22 @@ export interface BackupRunPorts {
   readonly random: Random
   readonly log: Log
   readonly parts: PartsPort
-  /** @throws CacheError NOT_READY if there is none yet */
+  /**
+   * Returns the current topology.
+   * @throws CacheError NOT_READY if the node has no topology yet
+   */
   topology(): Topology
-  /** When a majority of the voters last confirmed that topology; −∞: never. */
+  /** Returns the time at which a majority of the voters last confirmed the topology, or −∞ if they never have. */
   confirmedMs(): number
 }
 
 const TURN_MS = 200
 const CONFIRM_CHECK_MS = 50
 const CONFIRM_MS = 15_000
-/** Longest time without progress. Covers the restart of a node and a slow location. */
+/**
+ * The time without progress after which a backup fails. The limit allows for a node restart and for slow backup
+ * storage.
+ */
 const STALL_MS = 180_000
 
 interface FoundPart {
@@ -76,7 +83,7 @@ export class BackupRun {
   readonly #stallMs: number
   readonly #parts = new Map<string, FoundPart>()
   readonly #covered = new Set<number>()
-  /** Parts reported by nodes that are still to be read. */
+  /** The names of reported parts whose metadata has not been read yet. */
   readonly #named = new Set<string>()
   #partitionsDone = 0
   #movedMs = 0
@@ -96,7 +103,7 @@ export class BackupRun {
     this.#stallMs = stallMs
   }
 
-  /** @throws CacheError as ClusterBackups.create */
+  /** @throws CacheError in the same cases as `ClusterBackups.create` */
   async run(): Promise<BackupManifest> {
     const manifest = await this.#complete()
     const loss = lossOf(manifest)
@@ -154,7 +161,7 @@ export class BackupRun {
     )
   }
 
-  /** Reads what an earlier run was to back up, or stores it for this one. */
+  /** Reads the `begun.json` of an earlier run that is being resumed, or writes that file for a new backup. */
   async #begin(): Promise<BackupBeginning> {
     const { name, resume } = this.#spec
     const { signal } = this.#options
@@ -270,11 +277,12 @@ export class BackupRun {
         counts.storedBytes += summary.storedBytes
       }
     }
-    // The counts of nodes may fall after a failure, but progress must not.
+    // Keep the highest value so far. The counts that nodes report may fall after a failure, but the reported progress
+    // must not.
     this.#partitionsDone = Math.max(this.#partitionsDone, this.#covered.size, workers.moved.partitions)
     const partitionsDone = Math.min(partitions, this.#partitionsDone)
     const elapsedMs = clock.monotonicMs() - begunMs
-    // Once all partitions are written, the rest depends only on the location.
+    // Give no estimate once all partitions are written, because the remaining time depends only on the backup storage.
     const etaMs =
       partitionsDone === 0 || partitionsDone === partitions
         ? undefined
@@ -293,7 +301,8 @@ export class BackupRun {
   async #finish(beginning: BackupBeginning): Promise<BackupManifest> {
     const { signal } = this.#options
     const { name } = this.#spec
-    // The writer of a part may know of a loss before this node does.
+    // Refresh the topology if a part has a newer epoch, because the part's writer may have learned of lost replicas
+    // before this node did.
     if (this.#hasUnknownEpochs()) await this.#confirm()
     const topology = this.#ports.topology()
     const parts = this.#chosen()
@@ -328,14 +337,15 @@ export class BackupRun {
         if (!partitions.includes(summary.partition)) continue
         sums.entries += summary.entries
         sums.rawBytes += summary.rawBytes
-        // The record names only the last loss, so every later epoch may follow one.
+        // The topology records only a partition's latest loss. If that loss happened during the run, any epoch after
+        // the run began may follow a loss, and counts as lost.
         const recoveredAt = topology.partitions[summary.partition]?.recoveredAt ?? 0
         const begunAt = beginning.partitionEpochs[summary.partition] ?? 0
         if (recoveredAt > begunAt && summary.partitionEpoch > begunAt) lostPartitions++
       }
     }
     const { clusterId, clusterName, startedMs, epoch, partitionEpochs } = beginning
-    // Without the key with which nodes vouch for callers.
+    // Save only the rules and revocations, and leave out the secret key with which nodes vouch for callers.
     const { rules = [], revoked = [] } = topology.security ?? {}
     const manifest: BackupManifest = {
       format,

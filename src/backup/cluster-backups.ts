@@ -1,19 +1,21 @@
 /**
- * Operations on backups of the whole cluster, which any node can run. If that node fails, another one can continue the
- * run, because its whole state is in the backup's location.
+ * Operations on backups of the whole cluster, which any node can run. If that node fails, another node can continue the
+ * run, because the run's whole state is stored in the backup location.
  *
- * A *place* is the location of backups: a folder (`/var/backups`) or a bucket (`s3://bucket/prefix`). '' means the
- * configured one.
+ * A *place* is a backup location: a folder (`/var/backups`) or a bucket (`s3://bucket/prefix`). An empty string selects
+ * the configured location.
  */
 
 import type { Retention } from '../snapshot/retention.ts'
 import type { BackupManifest } from './backup-manifest.ts'
 
 export interface BackupSpec {
-  /** 1 to 64 letters, digits, dots, hyphens and underscores, the first a letter or digit. */
+  /**
+   * The name of the backup: 1 to 64 letters, digits, dots, hyphens and underscores, beginning with a letter or digit.
+   */
   readonly name: string
   readonly place: string
-  /** Limit for all nodes together; 0: no limit. */
+  /** The throughput limit for all nodes together. A value of 0 means no limit. */
   readonly bytesPerSecond: number
   /** Continues an earlier run of this name. A complete backup is returned unchanged. */
   readonly resume: boolean
@@ -23,10 +25,10 @@ export interface BackupProgress {
   readonly partitionsDone: number
   readonly partitions: number
   readonly entries: number
-  /** Bytes of entries before packing. */
+  /** The total size of the entries before compression. */
   readonly rawBytes: number
   readonly storedBytes: number
-  /** Undefined while it cannot be estimated. */
+  /** The estimated remaining time, or undefined while no estimate is possible. */
   readonly etaMs: number | undefined
 }
 
@@ -40,13 +42,17 @@ export interface RunOptions<Progress> {
 export interface BackupListing {
   readonly name: string
   /**
-   * `complete`: its manifest exists. `partial`: so it does, but partitions were lost during the run; retention neither counts
-   * nor removes it. `incomplete`: a run is in progress, or ended early. `unusable`: see `reason`.
+   * The state of the backup:
+   * - `complete`: the manifest exists.
+   * - `partial`: the manifest exists, but partitions were lost during the run. Retention rules neither count nor remove
+   *   such a backup.
+   * - `incomplete`: the run is still in progress, or ended early.
+   * - `unusable`: the backup cannot be read, and `reason` says why.
    */
   readonly state: 'complete' | 'partial' | 'incomplete' | 'unusable'
-  /** Beginning of the run or, if that is unknown, the time of its oldest object. */
+  /** The start time of the run or, if that is unknown, the modification time of the backup's oldest object. */
   readonly startedMs: number
-  /** Time of the manifest; for an incomplete backup, of its newest object. */
+  /** The finish time from the manifest or, for an incomplete backup, the modification time of its newest object. */
   readonly finishedMs: number
   readonly clusterId: string
   readonly clusterName: string
@@ -56,23 +62,29 @@ export interface BackupListing {
 }
 
 export interface BackupRetention extends Retention {
-  /** Only backups whose names begin with it are considered. Default: all. */
+  /**
+   * Limits the retention rules to backups whose names begin with this prefix. By default, all backups are considered.
+   */
   readonly prefix?: string
 }
 
 export interface ClusterBackups {
   /**
-   * Creates a backup. It is valid once its manifest exists, which is written last.
-   * @throws CacheError INVALID_ARGUMENT if there is one of this name (without `resume`), CONFIGURATION,
-   * PERMISSION_DENIED, UNAVAILABLE if the location cannot be used, ABORTED
+   * Creates a backup. The backup becomes valid when its manifest is written, which is the last step.
+   * @throws CacheError INVALID_ARGUMENT if the name is taken and `resume` is not set; CONFIGURATION, PERMISSION_DENIED
+   * or UNAVAILABLE if the location cannot be used; ABORTED if the signal is aborted
    */
   create(spec: BackupSpec, options?: RunOptions<BackupProgress>): Promise<BackupManifest>
-  /** Newest first, at most 1000. */
+  /** Lists at most 1000 backups, newest first. */
   list(place: string, options?: RunOptions<never>): Promise<readonly BackupListing[]>
   /**
-   * Removes a backup, complete or not, with the manifest first. @throws CacheError INVALID_ARGUMENT if there is none
+   * Removes a complete or incomplete backup, starting with its manifest.
+   * @throws CacheError INVALID_ARGUMENT if the backup does not exist
    */
   delete(place: string, name: string, options?: RunOptions<never>): Promise<void>
-  /** Removes backups of this cluster that no rule keeps; the newest complete one always stays. @returns the names removed */
+  /**
+   * Removes this cluster's backups that no retention rule keeps. The newest complete backup is always kept.
+   * @returns the names of the removed backups
+   */
   prune(place: string, retention: BackupRetention, options?: RunOptions<never>): Promise<readonly string[]>
 }

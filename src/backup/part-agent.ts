@@ -1,9 +1,10 @@
 /**
- * Writes a node's partitions for backups: the requested ones, part after part, to the given location.
+ * Writes this node's partitions to a backup location when the backup's coordinator requests them, one part after
+ * another.
  *
- * - One task runs at a time; another one gets the answer `busy`.
- * - The coordinator repeats its request to get the progress. After LEASE_MS without a request the task ends.
- * - A part contains about PART_BYTES, so that a failure loses little.
+ * - One task runs at a time. A request for a second task gets the answer `busy`.
+ * - The coordinator repeats its request to poll the progress. The task is aborted after LEASE_MS without a request.
+ * - A part contains about PART_BYTES, so that a failure loses little work.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -32,7 +33,10 @@ export interface PartAgentPorts {
   readonly compression: Compression
   /** Opens a location of backups. @throws CacheError if it cannot be used */
   open(place: string, signal: AbortSignal): Promise<BackupStore>
-  /** The requested partitions of which this node is primary. @throws CacheError NOT_READY while it holds nothing */
+  /**
+   * Returns a data source for the requested partitions of which this node is primary.
+   * @throws CacheError NOT_READY while the node holds no data
+   */
   source(partitions: readonly number[]): PartSource
 }
 
@@ -58,7 +62,7 @@ interface Task {
 
 export class PartAgent {
   readonly #ports: PartAgentPorts
-  /** The current task, or the last one. */
+  /** The running task, or the most recently finished task. */
   #task: Task | undefined
 
   constructor(ports: PartAgentPorts) {
@@ -172,7 +176,10 @@ export class PartAgent {
     }
   }
 
-  /** Groups partitions to about PART_BYTES. A larger one is a part of its own. */
+  /**
+   * Splits the partitions into groups of about PART_BYTES, one group per part. A partition larger than that gets a part
+   * of its own.
+   */
   *#portions(partitions: readonly number[]): Generator<readonly number[]> {
     let some: number[] = []
     let bytes = 0

@@ -37,7 +37,10 @@ export class PartStream implements SnapshotStore {
   #wakeReader: (() => void) | undefined
   #wakeWriter: (() => void) | undefined
 
-  /** @param id of the snapshot that is written. @param opener of its records, if they are encrypted */
+  /**
+   * @param id the id of the snapshot that is being written
+   * @param opener decrypts the snapshot's records, if they are encrypted
+   */
   constructor(id: string, opener?: Opener) {
     this.#opener = opener
     this.#id = id
@@ -45,7 +48,7 @@ export class PartStream implements SnapshotStore {
 
   async write(changes: readonly DurableChange[]): Promise<void> {
     if (this.#error !== undefined) throw this.#error
-    // Copied, since the writer reuses its memory.
+    // Copy the records into a new chunk, because the snapshot writer reuses its buffers.
     const chunk = this.#frame(changes)
     if (chunk.length > 0) {
       this.#queue.push(chunk)
@@ -59,7 +62,10 @@ export class PartStream implements SnapshotStore {
     if (this.#error !== undefined) throw this.#error
   }
 
-  /** All bytes in order, until `end`. @throws the error passed to `fail` */
+  /**
+   * Yields the written bytes in order, until `end` is called.
+   * @throws the error that was passed to `fail`
+   */
   async *content(): AsyncGenerator<Uint8Array> {
     for (;;) {
       if (this.#error !== undefined) throw this.#error
@@ -78,7 +84,7 @@ export class PartStream implements SnapshotStore {
     }
   }
 
-  /** Nothing more is written. */
+  /** Signals that nothing more will be written. */
   end(): void {
     this.#ended = true
     this.#wakeReader?.()
@@ -91,7 +97,7 @@ export class PartStream implements SnapshotStore {
     this.#wakeWriter?.()
   }
 
-  /** The writer abandons the current partition. */
+  /** Forgets the current partition's offsets. The snapshot writer calls this method when it abandons the partition. */
   async clear(): Promise<void> {
     this.#offsets.clear()
   }
@@ -133,7 +139,7 @@ export class PartStream implements SnapshotStore {
     return chunk
   }
 
-  /** The partition's summary was written, so it is complete. */
+  /** Records a partition as complete, once its summary has been written. */
   #whole(key: string, value: Uint8Array, end: number): void {
     const whole = decodeSummary(unsealed(key, openRecord(key, value), this.#opener).body)
     const summary = this.#opener === undefined ? whole : withoutTraces(whole)
@@ -146,7 +152,10 @@ export class PartStream implements SnapshotStore {
   }
 }
 
-/** Without tags and hashes, which tell something of the entries. The encrypted summary in the part has them. */
+/**
+ * Removes the tags and hashes from a summary, because they would reveal information about encrypted entries. The
+ * encrypted summary inside the part still has them.
+ */
 function withoutTraces({ invalidations: _, ...rest }: PartitionSummary): PartitionSummary {
   return { ...rest, digest: [], described: [] }
 }

@@ -1,9 +1,15 @@
 /**
- * Adds a site to regions. The member with the latest list is the anchor. A site joins if it is the new one, or if its list
- * differs from the anchor's because it missed a change. A site that joins is emptied and gets a new id.
+ * Adds a site (another cluster) to regions. Each site stores a list of the region's sites, and the member with the
+ * newest list is called the anchor. A site must join if it is new, or if its list differs from the anchor's list
+ * because it missed a change. A joining site is emptied and gets a new id.
  *
- * The steps for a region: unlink those that join, settle the region's number, tell those that stay, then tell and empty
- * each that joins. The anchor never loses its list, so a second run finds all members.
+ * The steps for each region are:
+ * 1. Unlink the joining sites.
+ * 2. Give the region the same id in all sites.
+ * 3. Write the new list to the staying sites.
+ * 4. Write the list to each joining site, and empty that site.
+ *
+ * The anchor never loses its list, so a second run after a failure still finds all members.
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
@@ -34,21 +40,28 @@ import {
   survey,
 } from './site.ts'
 
-/** A setting that is left out stays as the present sites have it. */
+/** The options of `addSite`. An omitted setting keeps the value that the existing sites use. */
 export interface AddSiteOptions extends SiteOptions {
-  /** `copy` (default) sends values. `invalidate` sends sets as deletes. */
+  /**
+   * Selects what is sent to the other sites. `copy` (the default) sends the written values, and `invalidate` sends a
+   * delete for each written key.
+   */
   readonly mode?: SiteMode | undefined
-  /** The only site that sends. Default, or `''`: all do. */
+  /** The name of the only site that sends changes. By default, or with `''`, all sites send changes. */
   readonly source?: string | undefined
-  /** What a site does with a partition of which it has missed changes. Default `clear`. */
+  /** Selects what a site does with a partition for which it has missed changes. The default is `clear`. */
   readonly onGap?: GapPolicy | undefined
-  /** If the site replaces an earlier one of its name, the others keep their entries, although they may lack its last deletes. */
+  /**
+   * Whether the other sites keep their entries when the new site replaces an earlier site of the same name. The other
+   * sites may have missed the earlier site's last deletes.
+   */
   readonly keep?: boolean | undefined
 }
 
 /**
- * Links the regions of `newcomer` with those of `others`, which must be all their present sites. It creates missing regions,
- * and empties those of the newcomer. Call it again after a failure: what is done already stays as it is.
+ * Links the regions of `newcomer` with the same regions in `others`, which must include all current sites of these
+ * regions. Missing regions are created, and the newcomer's regions are emptied. After a failure, call the function
+ * again: completed steps are kept.
  * @throws CacheError INVALID_ARGUMENT before any change if the regions cannot be linked
  */
 export async function addSite(
@@ -71,7 +84,7 @@ export async function addSite(
     )
     if (plan !== undefined) plans.push(plan)
   }
-  // A cluster gives out region numbers in rising order only.
+  // Process the regions in order of their ids, because a cluster assigns region ids only in increasing order.
   return carryOut(
     plans.sort((a, b) => a.order - b.order),
     options,
@@ -82,7 +95,7 @@ interface AddPlan extends RegionPlan {
   readonly order: number
 }
 
-/** @param given the newcomer is last */
+/** @param given the region in each site, with the newcomer's region last */
 async function planRegion(
   given: readonly SiteRegion[],
   options: AddSiteOptions,
@@ -117,7 +130,7 @@ async function planRegion(
   const wanted = wantedList(anchor, all, joining, options)
   const unfinished = staying.filter(({ sites }) => isJoining(sites))
   if (joining.length + unfinished.length === 0 && all.every(({ sites }) => isSameList(sites, wanted))) {
-    // This changes nothing, but waits for the primaries that an interrupted run has not reached.
+    // Write the unchanged list again, to wait for any primaries that an interrupted run did not reach.
     if (options.dryRun !== true) for (const one of all) await one.write(wanted)
     return undefined
   }
@@ -151,7 +164,10 @@ async function planRegion(
   }
 }
 
-/** Whether the list has a member of this name that may have sent changes. One whose addition was interrupted has not. */
+/**
+ * Returns whether `list` has a member with this site's name that may have sent changes. A member whose addition was
+ * interrupted has not sent any changes.
+ */
 function hasSent(one: SiteRegion, list: SitesMessage): boolean {
   const member = list.members.find(({ name }) => name === one.site.name)
   if (member === undefined || !isSender(list, member.name)) return false
@@ -186,11 +202,11 @@ function wantedList(
     throw invalidArgument(
       `the region ${region} is linked with another mode or source. \`ringcache site promote\` moves the source. For other changes, remove the other sites and add them again`,
     )
-  // One version is left free for unlinking.
+  // Skip one version number, which the joining sites use when they are unlinked.
   const lastVersion = Math.max(...all.map(({ sites }) => sites.version)) + 1
-  // An anchor that no site follows starts afresh, too, so that it sends nothing from before.
+  // If all other sites are joining, the anchor gets a new id too, so that it sends no changes from before the link.
   const renewed = joining.length === all.length - 1 ? [anchor, ...joining] : joining
-  // Above all ids: see `isJoining`.
+  // The version must exceed all member ids, because `isJoining` treats a version equal to an id as an unfinished join.
   const version = lastVersion + renewed.length + 1
   const order = (one: SiteRegion): number => {
     const at = present.members.findIndex(({ name }) => name === one.site.name)

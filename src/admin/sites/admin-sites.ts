@@ -1,4 +1,4 @@
-/** The sites of the regions of one cluster, as that cluster knows them. */
+/** Shows and changes one cluster's view of the sites with which its regions are linked. */
 
 import { toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
@@ -18,31 +18,37 @@ export class AdminSites {
     this.#link = link
   }
 
-  /** The id of the cluster, and each region with its sites. */
+  /** Returns the id of the cluster, and each region with its sites. */
   list(): Promise<ListSitesReply> {
     return this.#link.nodes.any().listSites({})
   }
 
-  /** Lag and counts for each region and each site that sends to this cluster. */
+  /** Returns the replication lag and counters for each region and each site that sends changes to this cluster. */
   async status(): Promise<Listing<SiteLink>> {
     const { answers, missing } = await this.#link.nodes.askAll('getMetrics', {})
     const links = siteLinks(answers)
     return listing(links, links.length, missing)
   }
 
-  /** For each linked region and cause, how many partitions were emptied without a command since their nodes started. */
+  /** Returns how many partitions were emptied automatically since their nodes started, per linked region and cause. */
   async emptied(): Promise<Listing<SiteEmptying>> {
     const { answers, missing } = await this.#link.nodes.askAll('getMetrics', {})
     const rows = siteEmptyings(answers)
     return listing(rows, rows.length, missing)
   }
 
-  /** One step of `addSite`, `removeSite` and `promoteSite`, which keep the sites consistent. Prefer those. */
+  /**
+   * Replaces a region's list of sites in this cluster only. This is a low-level step: prefer `addSite`, `removeSite`
+   * and `promoteSite`, which keep all sites consistent.
+   */
   async change(region: string, expectedVersion: number, sites: SitesMessage): Promise<void> {
     await this.#link.nodes.any().changeSites({ region, expectedVersion, sites })
   }
 
-  /** Clears a region that its client may not have heard of yet, because it is new or has a new number. */
+  /**
+   * Clears a region, and retries while the client does not know the region yet, because the region is new or has a new
+   * id.
+   */
   async clear(region: { clear(): Promise<unknown> }): Promise<void> {
     for (let waitedMs = 0; ; waitedMs += RETRY_MS) {
       try {
@@ -54,7 +60,10 @@ export class AdminSites {
     }
   }
 
-  /** Replaces a region by an empty one with the same settings and this number. A step of `addSite`. */
+  /**
+   * Replaces a region by an empty region with the same settings and the id `regionId`. This is a low-level step of
+   * `addSite`.
+   */
   async renumber(region: string, regionId: number): Promise<void> {
     await this.#link.nodes.any().renumberRegion({ region, regionId })
   }

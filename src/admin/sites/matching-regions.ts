@@ -1,18 +1,22 @@
 /**
- * Makes a region the same in several sites. The partition of a key follows from the key, the number of the region and the
- * count of partitions, so the last two must match. Nodes, copies and the secret hash key of a cluster may differ.
+ * Makes a region compatible across several sites. A key's partition depends on the key, the region's id and the number
+ * of partitions, so the id and the number of partitions must match in all sites. The clusters may differ in their
+ * nodes, their number of copies and their secret hash key.
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import { REGION_SETTINGS, SETTINGS, settingsIn } from '../../topology/region-settings.ts'
 import { inSite, type SiteRegion } from './site.ts'
 
-/** Whether the region has this number or can get it. Numbers are never reused. */
+/** Returns whether the region already has the id `regionId` or can still get it. A cluster never reuses a region id. */
 export function fitsNumber({ found, site }: SiteRegion, regionId: number): boolean {
   return found?.regionId === regionId || site.cluster.nextRegionId <= regionId
 }
 
-/** @param regionId default: the lowest number that is free in all these sites */
+/**
+ * Gives the region the same id in all its sites.
+ * @param regionId the new id. The default is the lowest id that is free in all the sites.
+ */
 export async function renumber(regions: readonly SiteRegion[], regionId?: number): Promise<void> {
   const free = async ({ site }: SiteRegion) =>
     (await inSite(site, () => site.admin.sites.list())).nextRegionId
@@ -21,8 +25,9 @@ export async function renumber(regions: readonly SiteRegion[], regionId?: number
 }
 
 /**
- * Checks that the regions can follow `model`, and returns the function that creates the missing ones with its settings.
- * @throws CacheError INVALID_ARGUMENT that says how to make them match
+ * Checks that `regions` can be linked with `model`, and returns a function that creates the missing regions with the
+ * model's settings.
+ * @throws CacheError INVALID_ARGUMENT that says how to make the regions match
  */
 export async function planCreation(
   model: SiteRegion,

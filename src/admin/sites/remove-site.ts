@@ -1,4 +1,7 @@
-/** Removes a site from regions, or makes it their source. Both work with the sites that answer. */
+/**
+ * Removes a site from regions, or promotes a site to be the source of their changes. Both operations need only the
+ * sites that are reachable.
+ */
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import { refuseUnknown } from '../../kernel/option-checks.ts'
@@ -20,14 +23,16 @@ import {
 } from './site.ts'
 
 export interface RemoveSiteOptions extends SiteOptions {
-  /** All sites keep their entries, although they may lack the last deletes of the others. */
+  /** Whether all sites keep their entries, even though they may have missed the last deletes from other sites. */
   readonly keep?: boolean | undefined
 }
 
 /**
- * Removes the site `name`, which need not be among `sites`. A site that loses one of its senders is emptied.
- * @param sites all that answer
- * @throws CacheError INVALID_ARGUMENT before any change if it is no member, or the source of several other sites
+ * Removes the site `name`, which need not be among `sites`. A site that stops receiving another site's changes as a
+ * result is emptied.
+ * @param sites all reachable sites
+ * @throws CacheError INVALID_ARGUMENT before any change if `name` is not a member, or is the source for several other
+ * sites
  */
 export async function removeSite(
   name: string,
@@ -43,10 +48,11 @@ export async function removeSite(
 }
 
 /**
- * Makes the site `name` the source of the regions that have one. It keeps its entries. The other sites empty theirs when
- * they first hear from it, because they may hold changes of the old source that it never got.
- * @param sites all that answer, including that site
- * @throws CacheError INVALID_ARGUMENT before any change if it is no member, or all sites send
+ * Makes the site `name` the source of all regions that have a single source. The promoted site keeps its entries. The
+ * other sites discard their entries when they first hear from the new source, because they may hold changes from the
+ * old source that the new source never received.
+ * @param sites all reachable sites, including the site to promote
+ * @throws CacheError INVALID_ARGUMENT before any change if `name` is not a member, or if all sites already send changes
  */
 export async function promoteSite(
   name: string,
@@ -66,7 +72,10 @@ export async function promoteSite(
   )
 }
 
-/** The regions of which some site lists `name` as a member, each in all given sites. */
+/**
+ * Finds the regions in which any site lists `name` as a member. Each element of the result holds one such region as
+ * seen in every given site.
+ */
 async function regionsWith(
   name: string,
   sites: readonly Site[],
@@ -98,7 +107,8 @@ function planRemoval(name: string, given: readonly SiteRegion[], keep: boolean):
   const losing = staying.filter(
     ({ sites }) => !keep && isSender(sites, name) && sites.members.some((member) => member.name === name),
   )
-  // Another cluster may have taken over the address of a lost site.
+  // Touch the leaving site only if its cluster id is listed, because another cluster may have taken over the address of
+  // a lost site.
   const left = leaving && (leaving.isIn(present) || leaving.isIn(leaving.sites)) ? [leaving] : []
   const cutOff = keep || present.source === name || members.length === 0 ? [] : left
   return {
@@ -110,7 +120,7 @@ function planRemoval(name: string, given: readonly SiteRegion[], keep: boolean):
     ],
     async run() {
       for (const one of left) await one.unlink()
-      // Before the lists change, so that a second run cannot skip it.
+      // Clear the regions before the lists change, so that a rerun after an interruption cannot skip the clearing.
       for (const one of [...cutOff, ...losing]) await one.clear()
       for (const one of staying) await one.write(wanted)
     },
@@ -123,7 +133,7 @@ function planPromotion(name: string, given: readonly SiteRegion[]): RegionPlan |
   const promoted = reached.find(({ site }) => site.name === name)
   if (promoted === undefined)
     throw invalidArgument(`${name} must answer, and be a site of the region ${region}, to become its source`)
-  // The new id tells the others that its log is not the one they have followed.
+  // Give the promoted site a new id, so that the other sites know that its log is not the log they have been following.
   const id = present.version + 1
   const version = id + 1
   const members = present.members.map((one) => (one.name === name ? { ...one, id } : one))
@@ -141,7 +151,10 @@ function planPromotion(name: string, given: readonly SiteRegion[]): RegionPlan |
   }
 }
 
-/** Leaves out a site whose addition was not finished, and another cluster under the name of a member. */
+/**
+ * Returns the given sites that are full members of `list`. This excludes a site whose addition was not finished, and a
+ * different cluster that uses a member's name.
+ */
 function membersAmong(given: readonly SiteRegion[], list: SitesMessage): SiteRegion[] {
   return given.filter((one) => one.isIn(list) && one.isIn(one.sites))
 }

@@ -1,7 +1,8 @@
 /**
- * What the procedures over several sites share. No transaction spans clusters, so each procedure reads all sites, plans, asks,
- * and then changes one site after the other. Its last step is the one by which a second run sees that nothing is left to do.
- * A site refuses a change if somebody else has changed its list since it was read.
+ * Shared code for the procedures that change several sites. No transaction spans clusters, so each procedure reads all
+ * sites, makes a plan, asks for confirmation, and then changes one site after the other. The step that marks the work
+ * as finished comes last, so an interrupted procedure can be run again. A site refuses a change if its list of sites
+ * has been modified since it was read.
  */
 
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
@@ -11,13 +12,16 @@ import type { ListSitesReply, SiteRegionMessage, SitesMessage } from '../../wire
 import type { Admin } from '../admin.ts'
 import { checkList } from '../link.ts'
 
-/** A cluster, with the clients that reach it. */
+/** A named cluster, with an admin client and a cache client that are connected to it. */
 export interface Site {
   readonly name: string
   readonly admin: Admin
-  /** A client without a key prefix. It empties regions. */
+  /** The cache client that is used to empty regions. The client must not have a key prefix. */
   readonly cache: { region(name: string): { clear(): Promise<unknown> } }
-  /** Where the other sites reach it: `host:port,host:port`. `addSite` records it. Default: it stays as it is. */
+  /**
+   * The addresses at which the other sites reach this site, as `host:port,host:port`. `addSite` records the addresses.
+   * If they are omitted, the recorded addresses are kept.
+   */
   readonly address?: string | undefined
 }
 
@@ -28,26 +32,29 @@ export interface Emptying {
 }
 
 export interface SiteOutcome {
-  /** The regions whose sites change. Empty: there is nothing to do. */
+  /** The regions whose list of sites changes. An empty array means that there is nothing to do. */
   readonly regions: readonly string[]
-  /** Where entries are deleted. */
+  /** The regions and sites in which entries are deleted. */
   readonly emptied: readonly Emptying[]
-  /** Members that were not given, and so keep their old list. Run the procedure again once they answer. */
+  /**
+   * The member sites that were not passed to the procedure, and so keep their old list of sites. Run the procedure
+   * again once they are reachable.
+   */
   readonly missing: readonly string[]
 }
 
 export interface SiteOptions {
-  /** Default: all regions with `sites`. */
+  /** The regions to change. The default is every region that has the `sites` setting. */
   readonly regions?: readonly string[] | undefined
-  /** Called before the first change. If it rejects, nothing is changed. */
+  /** Called before the first change. If the returned promise rejects, nothing is changed. */
   readonly confirm?: ((outcome: SiteOutcome) => Promise<void>) | undefined
-  /** Returns what would happen, and changes nothing. */
+  /** If true, the procedure only returns what would happen, and changes nothing. */
   readonly dryRun?: boolean | undefined
 }
 
 export const SITE_OPTIONS: readonly string[] = ['regions', 'confirm', 'dryRun']
 
-/** What a procedure will do with one region. */
+/** The planned changes to one region. */
 export interface RegionPlan {
   readonly region: string
   readonly emptied: readonly Emptying[]
@@ -63,7 +70,7 @@ export interface SurveyedSite extends Site {
 export class SiteRegion {
   readonly site: SurveyedSite
   readonly name: string
-  /** Undefined: the site has no such region. */
+  /** The region as the site has reported it, or undefined if the site has no such region. */
   readonly found: SiteRegionMessage | undefined
   #sites: SitesMessage
 
@@ -78,13 +85,18 @@ export class SiteRegion {
     return this.#sites
   }
 
-  /** Whether the list names this very cluster, and not an earlier one of the same name. */
+  /**
+   * Returns whether the list of sites contains this exact cluster, as opposed to an earlier cluster with the same name.
+   */
   isIn({ members }: SitesMessage): boolean {
     const { name, cluster } = this.site
     return members.some((member) => member.name === name && member.clusterId === cluster.clusterId)
   }
 
-  /** Stores the list here. One that is here already is sent again, since a former run may not have reached every primary. */
+  /**
+   * Stores the list of sites in this site. An unchanged list is sent again, because an earlier run may not have reached
+   * every primary.
+   */
   async write(wanted: SitesMessage): Promise<void> {
     const { version } = this.#sites
     const site = wanted.members.length === 0 ? '' : this.site.name
@@ -102,13 +114,13 @@ export class SiteRegion {
   }
 
   /**
-   * Makes it a member, with nothing left of what it held. It is emptied once it notes its changes, since a value from
-   * before that would stay here alone.
+   * Makes this site a member and discards its previous entries. The region is cleared after the site has begun to
+   * record its changes, because a value written before that point would never reach the other sites.
    */
   async join(wanted: SitesMessage): Promise<void> {
     if (isJoining(this.#sites)) await this.#store(this.#sites)
     else {
-      // Nothing old may be copied to the others meanwhile.
+      // Also clear before linking, so that no old entry is copied to the other sites during the join.
       await this.clear()
       const version = Math.max(...wanted.members.map(({ id }) => id))
       await this.#store({ ...wanted, site: this.site.name, version })
@@ -117,7 +129,7 @@ export class SiteRegion {
     await this.write(wanted)
   }
 
-  /** From now on it neither sends nor receives. */
+  /** Unlinks the region, so that this site neither sends nor receives its changes. */
   async unlink(): Promise<void> {
     await this.write({ ...this.#sites, members: [] })
   }
@@ -131,20 +143,20 @@ export class SiteRegion {
   }
 }
 
-/** Whether two sites have the same members and settings. */
+/** Returns whether two lists of sites have the same members and settings. */
 export function isSameList(a: SitesMessage, b: SitesMessage): boolean {
   const textOf = ({ mode, source, onGap, members }: SitesMessage): string =>
     JSON.stringify([mode, source, onGap, members.map((m) => [m.name, m.clusterId, m.id, m.address])])
   return textOf(a) === textOf(b)
 }
 
-/** The member with the latest list; the first of them if several have it. */
+/** Returns the member whose list of sites has the highest version. In a tie, the first such member wins. */
 export function newest(regions: readonly SiteRegion[]): SiteRegion | undefined {
   const members = regions.filter((region) => region.isIn(region.sites))
   return members.sort((a, b) => b.sites.version - a.sites.version)[0]
 }
 
-/** The members of a list that are not among these. */
+/** Returns the names of the list's members that are not in `given`. */
 export function absent({ members }: SitesMessage, given: readonly SiteRegion[]): string[] {
   return members.map(({ name }) => name).filter((name) => !given.some(({ site }) => site.name === name))
 }
@@ -171,7 +183,10 @@ export async function survey(sites: readonly Site[]): Promise<SurveyedSite[]> {
   return all
 }
 
-/** The regions that were asked for, or else all of these sites that have `sites`. */
+/**
+ * Returns the region names in `asked`, or by default the names of all regions that have the `sites` setting in any
+ * given site.
+ */
 export function regionsOf(sites: readonly SurveyedSite[], asked: readonly string[] | undefined): string[] {
   const known = sites.flatMap(({ cluster }) => cluster.regions)
   if (asked === undefined) return [...new Set(known.filter((one) => one.sites).map(({ name }) => name))]
@@ -193,7 +208,7 @@ export async function carryOut(plans: readonly RegionPlan[], options: SiteOption
   return outcome
 }
 
-/** Adds the name of the site to an error. */
+/** Runs `call`, and adds the site's name to the message of any error. */
 export async function inSite<T>({ name }: Pick<Site, 'name'>, call: () => Promise<T>): Promise<T> {
   try {
     return await call()
