@@ -1,9 +1,9 @@
 /**
- * A part of a backup as a readable record store (snapshot/snapshot-store.ts), so that the code for snapshots also reads
- * and checks backups.
+ * Presents a part of a backup as a read-only record store (snapshot/snapshot-store.ts), so that the snapshot code can
+ * also read and check backups.
  *
- * Partitions are read in the order of their offsets. So the object is fetched in windows of WINDOW_BYTES, and the next
- * one while the current one is used. Larger partitions are streamed.
+ * Partitions are read in the order of their offsets, so the data object is fetched in windows of WINDOW_BYTES. The next
+ * window is prefetched while the current window is in use. A partition larger than a window is streamed.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -15,7 +15,10 @@ import { FRAME_HEAD_BYTES } from './part-stream.ts'
 
 const WINDOW_BYTES = 2 * 1024 * 1024
 const KEY_BYTES_MAX = 256
-/** Records with large entries may be larger than others; see stored-record.ts. */
+/**
+ * The size limit for one record. The limit allows for records with large entries, which exceed the usual record size
+ * (see stored-record.ts).
+ */
 const RECORD_BYTES_MAX = 80 * 1024 * 1024
 
 interface Window {
@@ -49,7 +52,7 @@ export class PartView implements SnapshotStore {
       const key = (number: number): string => recordKey(record.name, partition, number)
       this.#byPartition.set(partition, one)
       this.#byKey.set(partitionKey(record.name, partition), [at, end])
-      // Terms first: without entries, they begin with record 0.
+      // Register the range of the digest terms first. In a partition without entries, the terms begin at record 0.
       this.#byKey.set(key(termsFrom), [terms, at])
       if (termsFrom > 0) this.#byKey.set(key(0), [begin, terms])
       this.#byKey.set(key(records), [at, at])
@@ -63,7 +66,10 @@ export class PartView implements SnapshotStore {
     return undefined
   }
 
-  /** Reads from the beginning of a partition or of its terms, up to its terms or its end. */
+  /**
+   * Yields the records of a key range. The range must begin at a partition's first record or at its digest terms, and
+   * end at the digest terms or at the partition's end.
+   */
   async *read(from: string, to: string): AsyncIterable<readonly [string, Uint8Array]> {
     const begin = this.#byKey.get(from)?.[0]
     const end = this.#byKey.get(to)?.[0]
@@ -77,7 +83,7 @@ export class PartView implements SnapshotStore {
     try {
       yield* this.#recordsOf(new Bytes(pieces), from, to)
     } finally {
-      // This closes the file or the download of a partition that is streamed.
+      // End the generator, to close the file or download of a streamed partition.
       await pieces.return(undefined)
     }
   }
@@ -96,7 +102,7 @@ export class PartView implements SnapshotStore {
         throw this.#damaged(`there is no valid record at byte ${at}`)
       const framed = await source.take(keyBytes + recordBytes)
       if (framed === undefined) throw this.#damaged(`it ends at byte ${at} instead of ${to}`)
-      // The record's checksum also covers its key.
+      // The key needs no separate check, because the record's checksum also covers the key.
       yield [framed.toString('latin1', 0, keyBytes), framed.subarray(keyBytes)]
       at += FRAME_HEAD_BYTES + keyBytes + recordBytes
     }
@@ -116,7 +122,7 @@ export class PartView implements SnapshotStore {
     yield bytes.subarray(from - window.from, to - window.from)
   }
 
-  /** A window with the whole partition, and some bytes after it. */
+  /** Returns a read window that covers the whole partition from `begin` to `end`, and possibly some following bytes. */
   #windowOf(begin: number, end: number): Window {
     const covers = (window: Window | undefined): window is Window =>
       window !== undefined && window.from <= begin && end <= window.to
@@ -128,7 +134,7 @@ export class PartView implements SnapshotStore {
     }
     const { to } = this.#window
     if (this.#next === undefined && to < this.#record.bytes) {
-      // Begins with the first partition that is not completely in this one.
+      // Prefetch the next window, starting at the first partition that the current window does not fully cover.
       const following = this.#record.partitions.find(({ offsets }) => offsets[3] > to)?.offsets
       if (following !== undefined && following[3] - following[0] <= WINDOW_BYTES)
         this.#next = this.#fetch(following[0])
@@ -141,7 +147,7 @@ export class PartView implements SnapshotStore {
     const buffer = this.#spare ?? new Uint8Array(Math.min(WINDOW_BYTES, this.#record.bytes))
     this.#spare = undefined
     const bytes = this.#whole(from, to, buffer.subarray(0, to - from))
-    // The error is reported to the reader of the window.
+    // Prevent an unhandled rejection. The code that later awaits this window receives the error.
     bytes.catch(() => {})
     return { from, to, buffer, bytes }
   }
@@ -191,7 +197,10 @@ class Bytes {
     this.#pieces = pieces[Symbol.asyncIterator]()
   }
 
-  /** Returns a copy, because windows are reused. Returns undefined if fewer bytes are left. */
+  /**
+   * Returns the next `bytes` bytes, or undefined if fewer are left. The result is a copy, because the window buffers
+   * are reused.
+   */
   async take(bytes: number): Promise<Buffer | undefined> {
     const taken = Buffer.allocUnsafe(bytes)
     for (let filled = 0; filled < bytes; ) {

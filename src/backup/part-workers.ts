@@ -1,9 +1,10 @@
 /**
- * The nodes that write a backup, as its coordinator sees them. Each one is asked to write the partitions of which it is
- * primary, and then repeatedly for its progress. Nodes exchange nothing else; the results are in the backup's location.
+ * The coordinator's view of the nodes that write a backup. Each node is asked to write the partitions of which it is
+ * primary, and is then polled for its progress. Nodes exchange nothing else, because the results go to the backup
+ * location.
  *
- * A node that is not asked for a while ends its work. One that does not answer is asked again once it does, or the new
- * primaries of its partitions are.
+ * A node that is not polled for a while stops its work. If a node does not answer, its partitions are requested again,
+ * either from the same node once it answers or from their new primaries.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -12,7 +13,7 @@ import type { Log } from '../kernel/log.ts'
 import { isUp, type Topology } from '../topology/topology.ts'
 import type { WritePartsReply, WritePartsRequest } from '../wire/admin.ts'
 
-/** Sends requests to other nodes and to this one. */
+/** Sends backup requests to any node, including the local node. */
 export interface PartsPort {
   /** @throws CacheError UNAVAILABLE, TIMEOUT, NOT_READY if the node cannot be asked */
   writeParts(address: string, request: WritePartsRequest): Promise<WritePartsReply>
@@ -26,7 +27,7 @@ export interface PartWorkersOptions {
   readonly clock: Clock
   readonly log: Log
   nextTask(): string
-  /** A node reported that this part is stored. */
+  /** Called when a node reports that it has stored `part`. */
   stored(part: string): void
 }
 
@@ -40,9 +41,12 @@ interface Worker {
   reply: WritePartsReply | undefined
 }
 
-/** After this time without an answer a node is given up, and the present primaries are asked for its partitions. */
+/**
+ * If a node has not answered for this long, its task is abandoned, and its partitions are requested from their current
+ * primaries.
+ */
 const SILENCE_MS = 10_000
-/** Consecutive failures of one node without a stored part. */
+/** The backup fails once a node has failed this many times in a row without storing a part. */
 const FAILURES_MAX = 2
 const AGAIN_MS = 1000
 const AGAIN_MS_MAX = 10_000
@@ -50,21 +54,24 @@ const AGAIN_MS_MAX = 10_000
 export class PartWorkers {
   readonly #options: PartWorkersOptions
   readonly #workers = new Map<string, Worker>()
-  /** By node: when it may be asked again after a failure. */
+  /**
+   * The backoff of each node after a failure, keyed by node id. `untilMs` is the time at which the node may be asked
+   * again.
+   */
   readonly #pauses = new Map<string, { untilMs: number; delayMs: number }>()
-  /** By node: failures since it last stored a part. */
+  /** The number of failures since each node last stored a part, keyed by node id. */
   readonly #failures = new Map<string, number>()
-  /** Totals of finished tasks. */
+  /** The total entries and bytes of the finished tasks. */
   #entries = 0
   #rawBytes = 0
-  /** The last error of a node. */
+  /** The most recent error from any node. */
   lastError: CacheError | undefined
 
   constructor(options: PartWorkersOptions) {
     this.#options = options
   }
 
-  /** Entries and bytes so far, including those that were read again. */
+  /** The entries and bytes processed so far. Data that had to be read again is counted again. */
   get moved(): { readonly entries: number; readonly rawBytes: number; readonly partitions: number } {
     let { entries, rawBytes } = { entries: this.#entries, rawBytes: this.#rawBytes }
     let partitions = 0
@@ -132,7 +139,7 @@ export class PartWorkers {
     } catch (error) {
       this.lastError = toCacheError(error)
       worker.silentSinceMs ??= nowMs
-      // A task that never began may be requested again at once.
+      // If the task never began, drop it without waiting for SILENCE_MS, so that its partitions can be requested again.
       if (isNew || nowMs - worker.silentSinceMs > SILENCE_MS) this.#over(worker, nowMs, true)
       return
     }
@@ -163,7 +170,10 @@ export class PartWorkers {
     this.#over(worker, nowMs, reply.state !== 'done' || worker.seen.size === 0)
   }
 
-  /** @throws the error if a retry would not help */
+  /**
+   * Counts a node's failure.
+   * @throws `error` if a retry would not help
+   */
   #countFailure(nodeId: string, error: CacheError): void {
     const failures = (this.#failures.get(nodeId) ?? 0) + 1
     this.#failures.set(nodeId, failures)

@@ -1,7 +1,7 @@
 /**
- * Writes one part: some partitions of this node, each consistent at one sequence, from memory to the backup's location
- * while the node serves (snapshot/snapshot-writer.ts). The description follows once the object is stored; a part
- * without one does not count.
+ * Writes one part of a backup while the node keeps serving (snapshot/snapshot-writer.ts). A part holds some of this
+ * node's partitions, each consistent as of one log sequence number. The part's metadata file is written after its data
+ * object, and a part without that file is ignored.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -31,8 +31,8 @@ export interface PartWriterOptions {
 }
 
 /**
- * @returns undefined if none of the partitions could be written: nothing is stored then
- * @throws CacheError ABORTED, and errors of the store: the part does not count then
+ * @returns the part's metadata, or undefined if no partition could be written, in which case nothing is stored
+ * @throws CacheError ABORTED, or any error of the store. The part is then not included in the backup.
  */
 export async function writePart(options: PartWriterOptions): Promise<PartRecord | undefined> {
   const { backup, part, clusterId, node, store, clock, signal, onProgress } = options
@@ -46,7 +46,7 @@ export async function writePart(options: PartWriterOptions): Promise<PartRecord 
       stream.fail(error)
       throw error
     })
-  // The error is reported through the writer first.
+  // Prevent an unhandled rejection. A storage error surfaces through `writer.write()` first.
   storing.catch(() => {})
   const writer = new SnapshotWriter({
     ...options,

@@ -1,11 +1,13 @@
 /**
- * Restores a backup into a running cluster of any number of nodes and partitions. Entries are restored as ordinary
+ * Restores a backup into a running cluster with any number of nodes and partitions. Entries are restored as ordinary
  * writes that a quorum acknowledges, so they get new versions, and no existing entry returns to an older version.
  *
- * - An entry is restored to the region of its name. Missing regions are created with their settings from the backup.
- * - The time to live continues: entries that have expired since are omitted, and others expire when they would have.
- * - `absent` (the default) restores only missing keys. `newer` also replaces entries that were written before those of
- *   the backup, by the times of their primaries. `overwrite` restores all. The primary of the key decides in one step.
+ * - An entry is restored to the region with the same name as its original region. Missing regions are created with
+ *   their settings from the backup.
+ * - Entries keep their original expiry times, and entries that have expired since the backup are skipped.
+ * - `absent` (the default) restores only missing keys. `newer` also replaces entries that were written before the
+ *   backup's entries, judged by the primaries' timestamps. `overwrite` restores every entry. The key's primary checks
+ *   and writes atomically.
  * - An interrupted restore can be repeated. Existing entries are kept (`absent`, `newer`) or written again.
  */
 
@@ -28,16 +30,16 @@ export type RestoreMode = 'absent' | 'newer' | 'overwrite'
 export interface RestoreSpec {
   readonly name: string
   readonly place: string
-  /** Names of regions; empty: all. */
+  /** The names of the regions to restore. An empty list selects all regions. */
   readonly regions: readonly string[]
-  /** Prefix of keys; '': all. */
+  /** The prefix of the keys to restore. An empty prefix selects all keys. */
   readonly prefix: string
   readonly mode: RestoreMode
   /** Writes nothing, and reports what would be written. */
   readonly dryRun: boolean
-  /** Omits damaged data, which otherwise ends the restore. */
+  /** Whether to skip damaged data. Otherwise damaged data makes the restore fail. */
   readonly skipDamaged: boolean
-  /** Bytes of entries before packing; 0: no limit. */
+  /** The throughput limit, in uncompressed bytes of entries. A value of 0 means no limit. */
   readonly bytesPerSecond: number
 }
 
@@ -46,16 +48,16 @@ export interface RestoredEntry {
   readonly codec: number
   readonly value: Uint8Array
   readonly createdAtMs: number
-  /** 0: never. */
+  /** The expiry time, or 0 if the entry never expires. */
   readonly expiresAtMs: number
-  /** The last part of the entry's life, in which it is stale. */
+  /** The grace period, which is the time just before `expiresAtMs` during which the entry is stale. */
   readonly graceMs: number
   readonly tags: readonly string[]
-  /** Roles that it is reserved for. */
+  /** The roles to which access to the entry is restricted. */
   readonly roles: readonly string[]
 }
 
-/** `expired`: before it was written. */
+/** The result of restoring one entry. `expired` means that the entry expired before it could be written. */
 export type WriteResult = 'written' | 'kept' | 'expired'
 
 /** The cluster into which the backup is restored. */
@@ -64,12 +66,12 @@ export interface RestoreTarget {
   readonly awaitMemory?: ((until: AbortSignal, bytes: number) => Promise<void>) | undefined
   readonly security: SecurityTarget
   regions(): readonly RegionRecord[]
-  /** Rises whenever a partition starts over. */
+  /** Returns a counter that increases whenever a partition is restarted after losing its replicas. */
   losses(): number
   createRegion(region: RegionRecord): Promise<void>
   /**
-   * Writes an entry; with `dryRun`, only determines the result.
-   * @throws CacheError if it cannot be written, after all useful retries
+   * Writes an entry. With `dryRun`, the method only determines what the result would be.
+   * @throws CacheError if the entry cannot be written and further retries would not help
    */
   write(
     region: string,
@@ -81,12 +83,12 @@ export interface RestoreTarget {
 export interface RestoreProgress {
   readonly partitionsDone: number
   readonly partitions: number
-  /** Entries read, including omitted ones. */
+  /** The number of entries read, including skipped entries. */
   readonly entries: number
   readonly written: number
   readonly kept: number
   readonly expired: number
-  /** Entries of other regions or prefixes. */
+  /** The number of entries that were skipped because of their region or key prefix. */
   readonly passedOver: number
   readonly refused: number
   readonly rawBytes: number
@@ -102,11 +104,17 @@ export interface RestoreReport extends Omit<RestoreProgress, 'etaMs'> {
     readonly kept: number
     readonly created: boolean
   }[]
-  /** The access rules and the revocations that the cluster got. Missing: none. */
+  /**
+   * Summaries of the access rules and revocations that were applied to the cluster. The field is absent if nothing was
+   * applied.
+   */
   readonly applied?: readonly string[]
-  /** Differences from the backup in the settings of regions, in access rules and in revocations. What the cluster has stays. */
+  /**
+   * The ways in which the cluster's region settings, access rules and revocations differ from the backup. The cluster
+   * keeps its own settings.
+   */
   readonly differences: readonly string[]
-  /** Damaged data that was omitted. */
+  /** The error messages for damaged data that was skipped. */
   readonly damaged: readonly string[]
   /** Distinct reasons why entries were refused. */
   readonly refusals: readonly string[]
@@ -124,7 +132,7 @@ export class RestoreRun {
   readonly #clock: Clock
   readonly #options: RunOptions<RestoreProgress>
   readonly #regions = new Map<number, RegionTally>()
-  /** Regions of the backup whose entries are copies of rows here. */
+  /** The ids of the backup's regions that are backed by a database in this cluster. Their entries are not restored. */
   readonly #copiesOfRows = new Set<number>()
   readonly #differences: string[] = []
   readonly #damaged: string[] = []
@@ -243,12 +251,13 @@ export class RestoreRun {
       large: async (entry, pieces) => {
         const region = this.#wanted(entry)
         if (region === undefined) return
-        // The pieces come from later records, which replace the fields of the entry.
+        // Copy the entry first, because reading the value's pieces from later records overwrites the fields of `entry`.
         const kept = ownCopy(entry)
         const bytes = entry.largeBytes ?? 0
         const transfer = new AbortController()
         try {
-          // Smaller values are within the limit of bytes in flight. For a larger one, `#room` awaits its write.
+          // Reserve memory only for a value that reaches IN_FLIGHT_BYTES_MAX, since that limit already covers smaller
+          // values. The reservation lasts until the write ends, because `#room` waits for it.
           if (bytes >= IN_FLIGHT_BYTES_MAX) await this.#target.awaitMemory?.(transfer.signal, bytes)
           const value = new Uint8Array(bytes)
           let at = 0
@@ -319,7 +328,9 @@ export class RestoreRun {
     if (this.#refusals.size < REFUSALS_MAX) this.#refusals.add(error.message)
   }
 
-  /** Undefined if the next entry may follow at once. */
+  /**
+   * Returns a promise to await if too many writes are in flight, or undefined if the next entry can be written at once.
+   */
   #room(): Promise<void> | undefined {
     if (this.#error !== undefined) throw this.#error
     if (this.#inFlight < IN_FLIGHT_MAX && this.#inFlightBytes < IN_FLIGHT_BYTES_MAX) return undefined
@@ -371,7 +382,7 @@ interface RegionTally {
   kept: number
 }
 
-/** These errors concern a single entry. The others are still restored. */
+/** The error codes that affect only a single entry. After such an error, the other entries are still restored. */
 const REFUSED: readonly string[] = ['KEY_TOO_LARGE', 'VALUE_TOO_LARGE', 'INVALID_ARGUMENT', 'UNSUPPORTED']
 
 /** A copy of the entry without its value. */

@@ -1,9 +1,10 @@
 /**
- * The access rules and the revocations of a backup, at a restore. They come before the entries, which they protect.
+ * Restores the access rules and revoked credentials of a backup. This happens before the entries are restored, so that
+ * the entries are protected from the start.
  *
- * - A cluster without rules gets both.
- * - Another cluster with the same rules, such as one that was founded anew from cluster.yaml, gets the revocations.
- * - Otherwise nothing changes, and the differences are reported: what the cluster has may be newer.
+ * - A cluster without rules gets both the rules and the revocations.
+ * - A different cluster with the same rules, such as a cluster recreated from cluster.yaml, gets the revocations.
+ * - In all other cases, the differences are only reported, because the cluster's own settings may be newer.
  */
 
 import type { AccessRule, Revocation, SecurityRecord } from '../topology/security-record.ts'
@@ -11,11 +12,11 @@ import type { AccessRule, Revocation, SecurityRecord } from '../topology/securit
 export type SavedSecurity = Pick<SecurityRecord, 'rules' | 'revoked'>
 
 export interface SecurityTarget {
-  /** What holds now. */
+  /** Returns the cluster's current access rules and revocations. */
   security(): SavedSecurity & { readonly clusterId: string }
-  /** Why the cluster can take neither rules nor revocations, if so. */
+  /** Returns the reason why the cluster cannot accept rules or revocations, or undefined if it can. */
   obstacle(): string | undefined
-  /** Adds the revocations, and sets the rules if there are none. */
+  /** Adds the saved revocations, and applies the saved rules if the cluster has no rules. */
   secure(saved: SavedSecurity): Promise<void>
 }
 
@@ -24,7 +25,7 @@ export interface SecurityReport {
   readonly differences: readonly string[]
 }
 
-/** Of each kind of difference. */
+/** The maximum number of differences of each kind that the report lists. */
 const LISTED_MAX = 20
 
 export async function restoreSecurity(
@@ -68,13 +69,13 @@ function endOf({ untilMs }: Revocation): number {
   return untilMs === 0 ? Number.POSITIVE_INFINITY : untilMs
 }
 
-/** Those of `rules` that `others` lack. */
+/** Returns, as text, the rules that are in `rules` but not in `others`. */
 function lacking(rules: readonly AccessRule[], others: readonly AccessRule[]): string[] {
   const known = new Set(others.map(ruleText))
   return rules.map(ruleText).filter((text) => !known.has(text))
 }
 
-/** As in cluster.yaml. */
+/** Formats a rule as JSON with the same fields as in cluster.yaml. */
 function ruleText({ pattern, regions, channels, permissions, roles }: AccessRule): string {
   const lists = Object.entries({ regions, channels, permissions, roles }).filter(
     ([, list]) => list.length > 0,

@@ -1,6 +1,6 @@
 /**
- * Reads a whole backup and checks it: the length of each part, the checksum, order and number of the records, and that
- * each live entry exists once and the entries give their partition's digest.
+ * Reads a whole backup and verifies it. The checks cover the length of each part, and the checksum, order and number of
+ * the records. Each live entry must also occur exactly once, and the entries must match their partition's digest.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -17,7 +17,7 @@ export interface Verification {
   readonly partitions: number
   readonly entries: number
   readonly storedBytes: number
-  /** Damage by part; at most 100 messages. */
+  /** Messages that describe the damage in each part. At most 100 messages are kept. */
   readonly problems: readonly string[]
   /** Number of damaged parts and partitions. */
   readonly problemCount: number
@@ -38,7 +38,7 @@ export class VerifyRun {
     this.#options = options
   }
 
-  /** @throws CacheError ABORTED, and if the location cannot be read */
+  /** @throws CacheError ABORTED, or the store's error if the backup location cannot be read */
   async run(): Promise<Verification> {
     const { manifest } = this.#reader
     const begunMs = this.#clock.monotonicMs()

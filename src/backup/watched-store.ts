@@ -20,7 +20,10 @@ export class WatchedStore implements BackupStore {
     this.#stallMs = stallMs
   }
 
-  /** Opens a store and watches it. @throws CacheError its errors, and UNAVAILABLE if it takes too long */
+  /**
+   * Waits for a store to open, and wraps it with the timeout.
+   * @throws CacheError from opening the store, or UNAVAILABLE if opening takes too long
+   */
   static async open(
     opening: Promise<BackupStore>,
     scheduler: Scheduler,
@@ -32,7 +35,7 @@ export class WatchedStore implements BackupStore {
     try {
       return new WatchedStore(await watch.end(opening), scheduler, stallMs)
     } catch (error) {
-      // It may still open later and must then be closed.
+      // Close the store if it finishes opening after the timeout.
       opening.then((store) => store.close()).catch(() => {})
       throw error
     }
@@ -50,13 +53,13 @@ export class WatchedStore implements BackupStore {
       options.signal,
     )
     const observed = async function* (): AsyncIterable<Uint8Array> {
-      // The store is open and waits for content.
+      // Pause the timeout while the store waits for the first piece of content.
       watch.pause()
       try {
         for await (const piece of content) {
           watch.begin()
           yield piece
-          // The store waits for more content.
+          // Pause the timeout while the store waits for the next piece of content.
           watch.pause()
         }
       } finally {
@@ -108,7 +111,7 @@ export class WatchedStore implements BackupStore {
       }
     } finally {
       watch.close()
-      // Not awaited, since an iterator that hangs would not end here either.
+      // Close the iterator without awaiting it, because a hanging iterator would hang here too.
       if (!isDone) iterator.return?.()?.catch(() => {})
     }
   }
@@ -138,7 +141,7 @@ class Watch {
     return this.#abort.signal
   }
 
-  /** Starts the timeout: the store must act now. */
+  /** Starts or restarts the timeout within which the store must make progress. */
   begin(): void {
     this.#timer?.cancel()
     this.#timer = this.#scheduler.after(this.#stallMs, () =>
@@ -155,7 +158,10 @@ class Watch {
     this.#timer?.cancel()
   }
 
-  /** `Promise.race` with one promise for all steps would keep the result of every step in memory. */
+  /**
+   * Awaits `work`, but rejects on a timeout or abort. `Promise.race` is avoided, because racing every step against one
+   * long-lived promise would keep all results in memory.
+   */
   race<T>(work: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       this.#reject = reject

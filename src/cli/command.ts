@@ -6,7 +6,7 @@
 import { Command as BaseCommand, Help, type Option } from 'commander'
 import { onItsLines } from '../kernel/one-line.ts'
 
-/** The heading of the options that every command has that connects to a cluster. */
+/** The help heading for the options that are shared by all commands that connect to a cluster. */
 export const COMMON_OPTIONS = 'Common options:'
 
 const COLUMNS_MAX = 80
@@ -19,23 +19,29 @@ export class Command extends BaseCommand {
     super(name)
     this.helpOption('-h, --help', 'show this help')
     this.addHelpText('after', () => ['\nExamples:', ...this.examples].join('\n  '))
-    // Usage errors quote the arguments, which may contain control characters.
+    // Escape control characters in usage errors, because these errors quote the user's arguments.
     this.configureOutput({ writeErr: (text) => process.stderr.write(onItsLines(text)) })
   }
 
-  /** For example `ringcache region create`. */
+  /** The command's name including its parent commands, such as `ringcache region create`. */
   get fullName(): string {
     return this.parent instanceof Command ? `${this.parent.fullName} ${this.name()}` : this.name()
   }
 
-  /** Complete command lines. By default, a group has the first example of each subcommand, and a command its name. */
+  /**
+   * The example command lines for the help. Without explicit examples, a command group shows the first example of each
+   * subcommand, and any other command shows its full name.
+   */
   get examples(): readonly string[] {
     if (this.#examples.length > 0) return this.#examples.map((args) => `${this.fullName} ${args}`.trimEnd())
     if (this.commands.length === 0) return [this.fullName]
     return this.commands.flatMap(({ examples }) => examples.slice(0, 1))
   }
 
-  /** @param lines for each example, what follows the name of the command in a shell */
+  /**
+   * Adds examples to the help.
+   * @param lines the arguments of each example, as typed in a shell after the command's name
+   */
   example(...lines: string[]): this {
     this.#examples.push(...lines)
     return this

@@ -1,16 +1,16 @@
 /**
- * Parses durations and sizes of the command line as cluster.yaml and the client do: a string with a unit (`30s`, `64mb`),
- * or a bare number of milliseconds or bytes.
+ * Parses durations and sizes of the command line as cluster.yaml and the client do: a string with a unit (`30s`,
+ * `64mb`), or a bare number of milliseconds or bytes.
  */
 
 import { InvalidArgumentError } from 'commander'
 import { type Bytes, type Duration, parseBytes, parseDurationMs } from '../../kernel/units.ts'
 
-/** A smaller bare number is probably meant in seconds. */
+/** The smallest duration that is accepted without a unit. A smaller bare number was probably meant as seconds. */
 const NUMBER_MIN = 1000
 const NONE: readonly string[] = ['0', 'none', 'never']
 
-/** Milliseconds. */
+/** Parses a duration argument into milliseconds. */
 export function duration(text: string): number {
   const ms = parsed(parseDurationMs, text)
   if (isNumber(text) && ms < NUMBER_MIN)
@@ -18,12 +18,15 @@ export function duration(text: string): number {
   return ms
 }
 
-/** A time to live in milliseconds; 0: none. */
+/** Parses a time to live into milliseconds. A result of 0 means no expiry. */
 export function timeToLive(text: string): number {
   return NONE.includes(text) ? 0 : duration(text)
 }
 
-/** The time to live of an entry in milliseconds; 0: it does not expire, which must be written as `never` or `none`. */
+/**
+ * Parses an entry's time to live into milliseconds. A result of 0 means no expiry, which the user must write as `never`
+ * or `none`.
+ */
 export function entryTimeToLive(text: string): number {
   const ms = timeToLive(text)
   if (ms === 0 && /\d/.test(text))
@@ -31,7 +34,7 @@ export function entryTimeToLive(text: string): number {
   return ms
 }
 
-/** Bytes. */
+/** Parses a size argument into bytes. */
 export function size(text: string): number {
   return parsed(parseBytes, text)
 }

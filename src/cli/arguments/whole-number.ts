@@ -2,7 +2,7 @@
 
 import { InvalidArgumentError } from 'commander'
 
-/** Accepts integers from 1. */
+/** Parses an integer of at least 1. */
 export function wholeNumber(text: string): number {
   const number = Number(text)
   if (!/^\d+$/.test(text) || number < 1 || !Number.isSafeInteger(number))
@@ -10,7 +10,7 @@ export function wholeNumber(text: string): number {
   return number
 }
 
-/** Accepts integers from 1 to `max`. */
+/** Returns a parser for integers from 1 to `max`. */
 export function wholeNumberUpTo(max: number): (text: string) => number {
   return (text) => {
     const number = Number(text)

@@ -120,7 +120,7 @@ function ruleCommand(name: string): ClusterCommand {
 
 async function warnOfRegions(api: Pick<AdminApi, 'listRegions'>, names: readonly string[]): Promise<void> {
   if (names.length === 0) return
-  // The command has already succeeded, and the new rule may deny this call.
+  // Ignore a failure here, because the command has already succeeded, and the new rule may deny this call.
   const known = await api.listRegions({}).catch(() => undefined)
   for (const name of new Set(names))
     if (known?.regions.every((region) => region.name !== name) === true)

@@ -1,4 +1,4 @@
-/** The commands that use the admin API. They are loaded together. */
+/** Re-exports the commands that use the admin API, so that they are loaded together. */
 
 export { accessCommand } from './access.ts'
 export { alertCommand } from './alert.ts'

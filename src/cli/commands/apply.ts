@@ -1,4 +1,4 @@
-/** `ringcache cluster apply`: gives a running cluster the access rules and regions of its configuration. */
+/** `ringcache cluster apply`: applies the access rules and regions in the configuration file to a running cluster. */
 
 import { isDeepStrictEqual } from 'node:util'
 import { type Applied, planOf, type Step, type Used } from '../../config/apply-plan.ts'
@@ -37,7 +37,8 @@ async function apply(options: ApplyOptions): Promise<void> {
         ? 'there is nothing to apply'
         : [...steps.map(stepText), dryRun ? 'nothing was changed' : 'applied'].join('\n'),
     )
-  // An upgrade that repairs a cluster must not depend on that cluster.
+  // Do not contact the cluster if the file has no relevant edits, so that an upgrade meant to repair a broken cluster
+  // does not fail here.
   if (earlier !== undefined && isUnedited(wanted, earlier)) return show([])
   await withCluster(options, async (api) => {
     const used = await usedBy(api)

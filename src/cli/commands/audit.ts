@@ -1,4 +1,7 @@
-/** `ringcache audit`: checks and shows the audit logs on this machine. It reads files and asks no node. */
+/**
+ * `ringcache audit`: checks and shows the audit logs on this machine. The command reads the files directly, without
+ * contacting a node.
+ */
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
@@ -139,7 +142,7 @@ async function* entriesOf(folder: string): AsyncGenerator<PlacedLine> {
     try {
       for await (const line of linesOf(join(folder, name))) yield { ...line, place: `${name}:${++number}` }
     } catch (error) {
-      // The node removed its oldest file meanwhile.
+      // Skip a missing file, because the node may have removed its oldest file in the meantime.
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw unreadable(folder, error)
     }
   }

@@ -62,7 +62,7 @@ function listText({ revoked }: RevokedReply): string {
   return table(['CREDENTIAL', 'UNTIL'], rows)
 }
 
-/** Milliseconds since the Unix epoch. */
+/** Parses a date, or a duration from now, into milliseconds since the Unix epoch. */
 function timeOf(text: string): number {
   if (/^\d{4}-\d\d/.test(text)) {
     const ms = Date.parse(text)

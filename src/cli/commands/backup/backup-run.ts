@@ -1,4 +1,4 @@
-/** Shared code of the backup commands: the place, progress, and Ctrl-C. */
+/** Shared code of the backup commands: the options for the backup location, progress output, and Ctrl-C handling. */
 
 import { Option } from 'commander'
 import { systemClock } from '../../../adapters/system/clock.ts'
@@ -24,12 +24,15 @@ export function backupCommand(name: string): ClusterCommand {
   )
 }
 
-/** A command that only reads from the location, and therefore also accepts `--from`. */
+/** Creates a command that only reads from the backup location, and therefore also accepts `--from`. */
 export function readingCommand(name: string): ClusterCommand {
   return backupCommand(name).addOption(new Option('--from <place>', 'the same as --to').conflicts('to'))
 }
 
-/** @param text describes the progress */
+/**
+ * Runs a backup operation with progress output, and cancels it on Ctrl-C.
+ * @param text formats the progress line
+ */
 export function withRun<T>(
   { to, from, rate, ...options }: PlaceOptions,
   run: (backups: AdminBackups, common: BackupOptions) => Promise<T>,
@@ -49,7 +52,10 @@ export function withRun<T>(
   return work().finally(() => line.end())
 }
 
-/** Progress on stderr: one line that is overwritten on a terminal, a line now and then elsewhere. */
+/**
+ * Shows progress on stderr. On a terminal, a single line is overwritten. Otherwise a new line is printed every few
+ * seconds.
+ */
 class ProgressLine {
   readonly #isShown: boolean
   #width = 0
@@ -63,7 +69,7 @@ class ProgressLine {
     if (!this.#isShown || text === '') return
     const nowMs = systemClock.monotonicMs()
     if (process.stderr.isTTY) {
-      // A line that the terminal breaks could not be overwritten.
+      // Truncate the line to the terminal's width, because a wrapped line could not be overwritten.
       const line = onOneLine(text).slice(0, (process.stderr.columns || 80) - 1)
       process.stderr.write(`\r${line.padEnd(this.#width)}`)
       this.#width = line.length

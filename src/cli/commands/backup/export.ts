@@ -93,7 +93,7 @@ async function runExport(options: ExportCommandOptions, transfer: Transfer): Pro
     options.output === 'json'
       ? shownJson({ file: options.file, regions: names, entries, bytes, gone, durationMs }, 2)
       : `${entriesText(entries)} of ${names.join(', ')} written, ${sizeText(bytes)} in ${durationText(durationMs)}`
-  // stdout contains the entries.
+  // Print the summary to stderr if stdout carries the exported entries.
   if (options.file === '-') console.error(summary)
   else console.log(summary)
 }
@@ -112,7 +112,7 @@ function chosen(
   })
 }
 
-/** Approximate, because entries change during the export. */
+/** Estimates the number of entries to export. The number is approximate, because entries change during the export. */
 async function entriesIn({ client }: Transfer, regions: readonly RegionMessage[]): Promise<number> {
   const stats = await Promise.all(
     regions.flatMap(({ name, write }) => (write === undefined ? [client.region(name).stats()] : [])),

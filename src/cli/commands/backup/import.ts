@@ -155,7 +155,10 @@ async function regionPreparer(
   }
 }
 
-/** Gives a region that this import created the settings of a line that came after its entries. */
+/**
+ * Applies the exported settings to a region that this import has already created, when the header line comes after the
+ * region's entries.
+ */
 async function describe(api: AdminApi, name: string, exported: RegionMessage): Promise<void> {
   const { region } = await api.alterRegion({ name, settings: settingsOf(exported) })
   const group = exported.group ?? 'default'
@@ -177,7 +180,7 @@ async function untilKnown(ask: () => Promise<void>): Promise<void> {
   }
 }
 
-/** Takes over only settings of the right type; the node validates the rest. */
+/** Returns the exported region settings that have the right type. The node does all further validation. */
 function settingsOf(exported: RegionMessage | undefined): RegionSettingsMessage | null {
   if (exported === undefined) return null
   const { coherent, ...settings } = settingsIn(exported)

@@ -1,7 +1,8 @@
 /**
  * The source or target of an export: a file, or stdin and stdout (`-`).
  *
- * A file gets its name when it is complete. Until then it is `<name>.partial`, which is removed when the export fails.
+ * An export is written to `<name>.partial`, and renamed when it is complete. The partial file is removed if the export
+ * fails.
  */
 
 import { constants } from 'node:fs'
@@ -24,9 +25,9 @@ export interface TextTarget {
 }
 
 export interface TextSource {
-  /** For messages. */
+  /** The name of the source, as shown in messages. */
   readonly name: string
-  /** Undefined: unknown. */
+  /** The total size of the source, or undefined if the size is unknown. */
   readonly totalBytes: number | undefined
   readonly readBytes: number
   readonly chunks: AsyncIterable<Uint8Array>
@@ -39,7 +40,7 @@ export async function openTarget(file: string, replace: boolean): Promise<TextTa
   if (existing?.isDirectory() === true) throw configuration(`${file} is a folder; pass the path of a file`)
   if (existing?.isFile() === true && !replace)
     throw configuration(`${file} already exists; choose another name or use --replace`)
-  // A device or a pipe cannot be renamed into place.
+  // Use a temporary file only for a regular file, because a device or a pipe cannot be replaced by renaming.
   const isOrdinary = existing === undefined || existing.isFile()
   if (existing?.isFile() === true) await access(file, constants.W_OK).catch((cause) => fail(file, cause))
   const path = isOrdinary ? `${file}.partial` : file
@@ -141,7 +142,7 @@ class StreamSource implements TextSource {
   }
 
   async *#read(): AsyncGenerator<Uint8Array> {
-    // The source may be silent for a long time, so the read must be interrupted.
+    // Destroy the stream on abort, because a pending read could otherwise wait for input for a long time.
     const stop = (): void => void this.#stream.destroy(new CacheError('ABORTED', 'stopped'))
     this.#signal.addEventListener('abort', stop, { once: true })
     try {

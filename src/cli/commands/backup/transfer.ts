@@ -1,4 +1,7 @@
-/** Shared code of commands that read or write all entries: a client for raw values, and Ctrl-C. */
+/**
+ * Shared code of the commands that read or write all entries. This module provides a client for raw values, and handles
+ * Ctrl-C.
+ */
 
 import { systemClock } from '../../../adapters/system/clock.ts'
 import { systemScheduler } from '../../../adapters/system/scheduler.ts'
@@ -10,7 +13,7 @@ import type { AdminApi } from '../../../wire/admin.ts'
 import { withCache } from '../../connection/cache-access.ts'
 import { type SharedOptions, withCluster } from '../../connection/connection.ts'
 
-/** Time limit of each call, including retries. Long enough for a failover. */
+/** The time limit of each call, including retries. The limit is long enough to outlast a failover. */
 const CALL_TIMEOUT_MS = 30_000
 
 export interface Transfer {
