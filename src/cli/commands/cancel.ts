@@ -1,4 +1,7 @@
-/** `ringcache cluster cancel`: undoes the last change of the ring, which surprises if its rebalance is over. */
+/**
+ * `ringcache cluster cancel`: undoes the last change of the hash ring. If that change's rebalance has already finished,
+ * the result may be unexpected, so the command asks or warns first.
+ */
 
 import { toCacheError } from '../../kernel/errors.ts'
 import type { AdminApi } from '../../wire/admin.ts'
@@ -33,12 +36,14 @@ export function cancelCommand(): Command {
 export async function mayBeOver(api: AdminApi): Promise<boolean> {
   try {
     const { progress, changeRunning } = await api.rebalance({ action: 'SHOW', includeDrained: false })
-    // An earlier release does not say. Its state is also `running` during a repair, which leaves no copies to remove.
+    // Nodes of earlier releases omit `changeRunning`, so fall back to the pending removals. `progress.state` would not
+    // do, because it is also `running` during a repair, which has no copies to remove.
     const isRunning = changeRunning ?? progress.removalsLeft > 0
-    // If nothing ever moved, the node refuses to cancel.
+    // No warning is needed if nothing has ever moved, because the node then refuses to cancel.
     return !isRunning && progress.copiesTotal > 0
   } catch (error) {
-    // Cancelling needs `admin`, which does not include `monitor`.
+    // Assume that the rebalance may be over if the caller cannot check. Cancelling needs only the permission `admin`,
+    // which does not include `monitor`.
     if (toCacheError(error).code === 'PERMISSION_DENIED') return true
     throw error
   }

@@ -1,4 +1,4 @@
-/** The commands that use a client of the cache. They are loaded together. */
+/** Re-exports the commands that use a cache client, so that they are loaded together. */
 
 export { keyCommand } from './key/key.ts'
 export { lockCommand } from './lock.ts'

@@ -29,7 +29,7 @@ export function eventsCommand(): Command {
     )
 }
 
-/** `ringcache cluster events`: the same command without --follow. */
+/** Creates `ringcache cluster events`, which works like `ringcache events tail` without `--follow`. */
 export function clusterEventsCommand(): Command {
   return listCommand('events')
 }
@@ -60,9 +60,7 @@ function show({ events, missing }: Events, options: EventOptions): void {
   if (missing.length > 0) process.exitCode = EXIT.unreachable
 }
 
-/**
- * Prints each event as one line, also in JSON. A node that does not answer is reported once, until it answers again.
- */
+/** Prints each event on one line, even with JSON output. An unresponsive node is reported only once per outage. */
 async function follow(polls: AsyncIterable<Events>, options: EventOptions): Promise<void> {
   exitWhenPipeCloses()
   let silent: readonly SilentNode[] = []

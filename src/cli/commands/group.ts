@@ -1,4 +1,4 @@
-/** `ringcache group`: lists, creates and alters placement groups, and with them the replication factor. */
+/** `ringcache group`: lists, creates and alters placement groups, including their replication factors. */
 
 import { Option } from 'commander'
 import type { NewGroup } from '../../admin/groups.ts'

@@ -1,4 +1,6 @@
-/** `ringcache health`: probes nodes, for people and for the health checks of containers. */
+/**
+ * `ringcache health`: checks whether nodes are serving. The command suits both manual use and container health checks.
+ */
 
 import { Option } from 'commander'
 import { ALONE, LIVENESS, READINESS, REPLICAS } from '../../adapters/grpc/health.ts'
@@ -61,9 +63,9 @@ async function healthOf(address: string, { live, member, timeout }: HealthOption
 }
 
 /**
- * Whether the node is alone in its cluster, while most nodes of the configuration are members of a larger one. The node
- * cannot know that if it was started with a file that lists no others. Addresses that do not come from a configuration
- * may belong to different clusters on purpose.
+ * Returns whether the node has formed a cluster on its own, while most configured nodes belong to a larger cluster. The
+ * node cannot detect this itself if it was started with a file that lists no other nodes. The check is skipped for
+ * addresses that do not come from a configuration file, because they may belong to different clusters on purpose.
  */
 async function isStray(address: string, options: HealthOptions): Promise<boolean> {
   if (options.live || (options.address ?? process.env['RINGCACHE_ADDRESS']) !== undefined) return false

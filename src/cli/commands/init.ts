@@ -16,7 +16,10 @@ interface InitOptions {
   readonly port: number
 }
 
-/** The HTTP ports follow the ports of the largest cluster. */
+/**
+ * The distance between a node's main port and its HTTP port. The two port ranges do not overlap even in the largest
+ * cluster.
+ */
 const HTTP_OFFSET = NODES_MAX
 const PORT_MAX = 65_535 - HTTP_OFFSET - NODES_MAX
 const NAME_LENGTH_MAX = 64
@@ -49,7 +52,10 @@ Next: ${shownText(withConfig('npx ringcache up', config))}`)
     })
 }
 
-/** After the folder and the file, so that the clusters on one machine differ. */
+/**
+ * Derives the cluster's name from the configuration's folder and file name, so that clusters on one machine get
+ * different names.
+ */
 function clusterNameOf(config: string): string {
   const { dir, base, name } = parse(resolve(config))
   const words = `${basename(dir)} ${base === DEFAULT_CONFIG ? '' : name}`.match(/[A-Za-z0-9]+/g)
@@ -57,7 +63,8 @@ function clusterNameOf(config: string): string {
 }
 
 function configText({ config, nodes, port }: InitOptions): string {
-  // Two clusters in one folder must not share their data directories.
+  // Give a non-default configuration file its own data directories, because two clusters in one folder must not share
+  // them.
   const { base, name } = parse(config)
   const dataDir = (id: string): string =>
     base === DEFAULT_CONFIG ? '' : `, dataDir: ${JSON.stringify(`data/${name}/${id}`)}`

@@ -1,4 +1,4 @@
-/** `ringcache key hot`, `key big`, `slow` and `client list`. */
+/** The inspection commands `ringcache key hot`, `key big`, `slow` and `client list`. */
 
 import { InvalidArgumentError, Option } from 'commander'
 import type { Admin } from '../../admin/admin.ts'

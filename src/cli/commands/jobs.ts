@@ -90,7 +90,10 @@ interface ScheduleOptions extends SharedOptions {
   readonly never?: boolean
 }
 
-/** @param only the name of the job; undefined: the first argument names it */
+/**
+ * @param only the name of the job that the command applies to, or undefined if the user names the job in the first
+ * argument
+ */
 export function scheduleCommand(command: string, only: string | undefined): Command {
   const base = new ClusterCommand(command)
     .description(`Show or change the schedule of ${only === undefined ? 'a job' : `the ${only} job`}.`)

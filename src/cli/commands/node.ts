@@ -100,7 +100,7 @@ function removeCommand(): Command {
 }
 
 async function warnOfFewNodes(admin: Admin, removedId: string): Promise<void> {
-  // The change has been made, so a failure of this question must not fail the command.
+  // Ignore a failure to list the nodes, because the change has already been made and the command must not fail now.
   const nodes = await admin.getNodes().catch(() => [])
   const left = nodes.map(({ nodeId }) => nodeId).filter((nodeId) => nodeId !== removedId)
   if (left.length === 0 || left.length >= 3) return

@@ -1,4 +1,4 @@
-/** `ringcache cluster recover`: continues after the loss of replicas, or of the majority of the voters. */
+/** `ringcache cluster recover`: restores service after the loss of replicas or of a majority of the voters. */
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { ForceRecoveryReply } from '../../wire/admin.ts'

@@ -1,4 +1,4 @@
-/** `ringcache region advise`: the hit ratio of regions at other sizes. */
+/** `ringcache region advise`: estimates the hit ratio that regions would have at other sizes. */
 
 import { Option } from 'commander'
 import { roundedSize } from '../../kernel/unit-text.ts'

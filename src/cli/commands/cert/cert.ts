@@ -1,4 +1,4 @@
-/** `ringcache cert`: a development authority, and the certificates of nodes and clients. */
+/** `ringcache cert`: creates a certificate authority for development, and issues node and client certificates. */
 
 import { relative } from 'node:path'
 import { InvalidArgumentError, Option } from 'commander'
@@ -44,7 +44,7 @@ export function certCommand(): Command {
 
 function initCommand(): Command {
   const leave = new Option('--no-config', 'do not add the `tls` section to the configuration')
-  // Commander would take it for the opposite of --config.
+  // Store `--no-config` under its own name, because Commander would otherwise treat it as the negation of `--config`.
   leave.attributeName = () => 'addsSection'
   return certificateCommand('init')
     .description(

@@ -1,6 +1,6 @@
 /**
- * The files of a development authority: `ca.crt`, `ca.key`, and a certificate with its key for each node and client.
- * Keys are readable for their owner only. A file appears complete or not at all, because nodes watch them.
+ * Manages the files of a development certificate authority: `ca.crt`, `ca.key`, and a certificate with its key for each
+ * node and client. Key files are readable only by their owner. Files are written atomically, because nodes watch them.
  */
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
@@ -27,7 +27,9 @@ export interface Issued {
 
 const HOUR_MS = 3600 * 1000
 const DAY_MS = 24 * HOUR_MS
-/** An authority outlives the certificates that it signs. */
+/**
+ * The validity of a certificate authority, which is long so that the authority outlives the certificates that it signs.
+ */
 const AUTHORITY_DAYS = 3650
 const PEM_BLOCK = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----\r?\n?/g
 
@@ -78,7 +80,7 @@ export class CertificateStore {
     if (!existsSync(ignored)) await store(ignored, '# Keys are secret.\n*.key\n', 0o644)
   }
 
-  /** Puts a new authority before the former ones, which stay trusted. */
+  /** Creates a new authority and adds it at the start of the CA file. The previous authorities stay trusted. */
   async renewAuthority(clusterName: string): Promise<void> {
     const former = await readText(this.authorityFile)
     const pair = await newAuthority(clusterName)
@@ -86,7 +88,10 @@ export class CertificateStore {
     await store(this.authorityKeyFile, pair.key, 0o600)
   }
 
-  /** Trusts only the authority that signs. @returns how many others were trusted */
+  /**
+   * Removes every authority except the current signing authority from the CA file.
+   * @returns the number of authorities removed
+   */
   async dropFormerAuthorities(): Promise<number> {
     const { cert } = await this.#authority()
     const others = (await readText(this.authorityFile)).match(PEM_BLOCK) ?? []
@@ -123,7 +128,7 @@ export class CertificateStore {
   }
 }
 
-/** Authorities differ by their names, so that nobody confuses them when one follows another. */
+/** Creates an authority whose name includes the current time, so that successive authorities cannot be confused. */
 function newAuthority(clusterName: string): Promise<KeyPair> {
   const nowMs = systemClock.wallMs()
   const time = new Date(nowMs).toISOString().slice(0, 19)

@@ -3,10 +3,15 @@
 import { hostname, networkInterfaces } from 'node:os'
 import { isWildcard } from '../../../kernel/address.ts'
 
-/** The machine of a node reaches it by these, too. */
+/**
+ * The loopback names that every node certificate includes, so that the node can also be reached from its own machine.
+ */
 const LOCAL = ['localhost', '127.0.0.1', '::1']
 
-/** @param host from the address of the node; one that stands for all addresses of a machine means those of this one */
+/**
+ * @param host the host of the node's address. A wildcard such as 0.0.0.0 expands to this machine's host name and
+ * addresses.
+ */
 export function hostsOf(host: string): readonly string[] {
   const own = isWildcard(host)
     ? [

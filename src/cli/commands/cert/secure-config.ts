@@ -1,4 +1,4 @@
-/** The configuration of a cluster with the section `tls`, which can be added where it is missing. */
+/** Loads a cluster's configuration with its `tls` section, and can add that section to a file that lacks it. */
 
 import { readFile, writeFile } from 'node:fs/promises'
 import type { ClusterConfig } from '../../../config/cluster-config.ts'
@@ -15,7 +15,7 @@ import { CacheError } from '../../../kernel/errors.ts'
 
 export interface SecureConfig {
   readonly config: ClusterConfig & { readonly tls: TlsConfig }
-  /** What the file lacks. */
+  /** The text of the `tls` section to add, if the file lacks that section. */
   readonly section?: string
   /** Adds the section to the file. @returns false when that has to be done by hand */
   readonly addSection?: () => Promise<boolean>
@@ -30,13 +30,13 @@ export async function secureConfig(path: string, mode: Mode = 'required'): Promi
     if (tls === undefined) throw new CacheError('CONFIGURATION', `${path} has no \`tls\` section`)
     return { config: { ...config, tls } }
   }
-  // Without the section, a file with addresses of other machines is refused.
+  // Parse the file as if it already had the `tls` section, because addresses of other machines are refused without TLS.
   const { tls, ...config } = parseClusterConfigAt(configuredWithTls(text, mode), path)
   return {
     config: { ...config, tls: tls as TlsConfig },
     section: TLS_SECTIONS[mode].text,
     addSection: async () => {
-      // A file in another encoding stays as it is.
+      // Edit the file only if it is UTF-8. A file in another encoding is left unchanged.
       const changed = bytes.equals(Buffer.from(text)) ? withTlsSection(text, mode) : undefined
       if (changed === undefined) return false
       try {

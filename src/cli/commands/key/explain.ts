@@ -1,4 +1,7 @@
-/** `ringcache key explain`: where a key lives and why, what its copies hold, and what may have removed it. */
+/**
+ * `ringcache key explain`: shows which nodes store a key and why, which version each replica holds, and what may have
+ * removed a missing entry.
+ */
 
 import { type KeyCopy, type KeyPlacement, placementOf } from '../../../admin/key-placement.ts'
 import type { CacheClient } from '../../../client/cache-client.ts'
@@ -16,9 +19,9 @@ import { namedValues, table } from '../../terminal/table.ts'
 import { expiryText, RegionCommand } from './key-options.ts'
 
 interface ReadCopy extends KeyCopy {
-  /** Of the entry on this node; undefined: it has none, or did not answer. */
+  /** The version of the entry on this node, or undefined if the node has no entry or did not answer. */
   readonly version: string | undefined
-  /** Why it was not read. */
+  /** The reason why this copy could not be read, if any. */
   readonly problem: string | undefined
 }
 
@@ -26,13 +29,13 @@ interface Explanation {
   readonly key: string
   readonly placement: KeyPlacement
   readonly entry: Entry<RawValue> | undefined
-  /** Why the primary did not return the entry, if so. */
+  /** The reason why the entry could not be read from the primary, if any. */
   readonly problem: string | undefined
   readonly copies: readonly ReadCopy[]
   readonly stats: Stats | undefined
 }
 
-/** The numbers of the region are not worth a longer wait. */
+/** The time limit for fetching the region's statistics, which are not important enough for a longer wait. */
 const STATS_MS = 2000
 
 const CODEC_NAMES: Readonly<Record<number, string>> = {
@@ -61,14 +64,14 @@ export function explainCommand(): Command {
 async function explain(access: CacheAccess, placement: KeyPlacement, key: string): Promise<Explanation> {
   const { client } = access
   const [primary, copies, counted] = await Promise.all([
-    // Nobody would answer before the time limit.
+    // Do not read from a blocked partition, because the read would only time out.
     placement.isBlocked
       ? { entry: undefined, problem: 'no node may serve it' }
       : read(() => client.getEntry(key)),
     Promise.all(placement.copies.map((copy) => readCopy(client, copy, key))),
     countedStats(access, STATS_MS).catch(() => undefined),
   ])
-  // Sums that lack nodes would mislead.
+  // Use the statistics only if all nodes were counted, because incomplete totals would be misleading.
   const stats = counted?.uncounted.length === 0 ? counted.stats : undefined
   return { key, placement, ...primary, copies, stats }
 }
@@ -76,7 +79,7 @@ async function explain(access: CacheAccess, placement: KeyPlacement, key: string
 async function readCopy(client: CacheClient<RawValue>, copy: KeyCopy, key: string): Promise<ReadCopy> {
   if (!copy.isUp) return { ...copy, version: undefined, problem: 'the node has failed' }
   if (copy.role === 'learner') return { ...copy, version: undefined, problem: 'being filled' }
-  // Shows also what a node holds that has lost contact with the others.
+  // Read with `allowStale`, so that even a node that has lost contact with the other nodes shows its copy.
   const { entry, problem } = await read(async () =>
     client.inspect(copy.nodeId).getEntry(key, { allowStale: true }),
   )

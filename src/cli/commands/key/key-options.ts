@@ -7,7 +7,7 @@ import { EXIT } from '../../exit-codes.ts'
 import { durationText, report } from '../../terminal/output.ts'
 import { shownText } from '../../terminal/shown-text.ts'
 
-/** The client's limit. */
+/** The longest timeout that the cache client accepts. */
 const TIMEOUT_MAX_MS = 30_000
 
 export const PATTERN_HELP = "glob pattern, such as 'user:*'; supports *, ?, [abc] and \\"
@@ -41,13 +41,13 @@ export function timeoutOf({ timeout }: SharedOptions): number {
   return timeout
 }
 
-/** For a command that needs the entry. */
+/** Reports that an entry which the command needs does not exist, and sets a failing exit code. */
 export function reportMissing(key: string, region: string): void {
   report(`there is no entry ${shownText(key)} in the region ${region}`)
   process.exitCode = EXIT.failed
 }
 
-/** @param ttlMs undefined: the entry does not expire */
+/** @param ttlMs the remaining time to live, or undefined if the entry does not expire */
 export function expiryText(ttlMs: number | undefined): string {
   return ttlMs === undefined ? 'does not expire' : `expires in ${durationText(ttlMs)}`
 }

@@ -1,4 +1,6 @@
-/** `ringcache key`: reads and changes single entries, and tells where they live. Values are JSON, as in exports. */
+/**
+ * `ringcache key`: reads and changes single entries, and shows which nodes store them. Values are JSON, as in exports.
+ */
 
 import { Command } from '../../command.ts'
 import { bigKeysCommand, hotKeysCommand } from '../inspection.ts'

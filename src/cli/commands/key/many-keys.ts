@@ -1,4 +1,4 @@
-/** `ringcache key list` and `delete`. */
+/** The commands `ringcache key list` and `ringcache key delete`. */
 
 import { once } from 'node:events'
 import type { Cache } from '../../../client/cache.ts'
@@ -13,7 +13,7 @@ import { shownJson, shownText } from '../../terminal/shown-text.ts'
 import { type KeyOptions, PATTERN_HELP, RegionCommand, withRegion } from './key-options.ts'
 
 const LIMIT = 1000
-/** Keys deleted by one call. */
+/** The number of keys that are deleted per `mdelete` call. */
 const DELETES = 1000
 
 interface ListOptions extends KeyOptions {
@@ -57,11 +57,12 @@ export function deleteCommand(): Command {
     })
 }
 
-/** Prints keys as they arrive, since all of them may not fit into memory. */
+/** Prints keys as they arrive, because the whole list may not fit into memory. */
 async function list(keys: AsyncIterable<string>, options: ListOptions): Promise<void> {
   exitWhenPipeCloses()
   const isJson = options.output === 'json'
-  // Printed with the first key, so that a scan that fails at once prints nothing.
+  // The opening of the JSON output is printed together with the first key, so that a scan that fails at once prints
+  // nothing.
   const start = `{\n  "region": ${shownJson(options.region)},\n  "keys": [`
   let count = 0
   let isMore = false

@@ -1,4 +1,4 @@
-/** `ringcache key get`, `set` and `ttl`. */
+/** The commands `ringcache key get`, `key set` and `key ttl`. */
 
 import { Option } from 'commander'
 import { EntryLines } from '../../../admin/export/entry-line.ts'
@@ -132,7 +132,10 @@ async function store(
   if (!isStored) process.exitCode = EXIT.failed
 }
 
-/** `increment` refuses other numbers, so a counter that is set must stay one. */
+/**
+ * Returns whether the key holds a counter. A number that replaces a counter must be stored as a counter too, because
+ * `increment` refuses ordinary numbers.
+ */
 async function hasCounter(cache: Cache<RawValue>, key: string): Promise<boolean> {
   const value = await cache.get(key)
   return value !== undefined && (value.codec & Codec.mask) === Codec.counter

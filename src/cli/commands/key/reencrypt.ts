@@ -1,4 +1,4 @@
-/** `ringcache key reencrypt`. */
+/** `ringcache key reencrypt`: re-encrypts the values of a region with the current encryption key. */
 
 import type { ReencryptProgress } from '../../../client/options/methods.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
@@ -55,7 +55,8 @@ async function run(pattern: string, options: Options): Promise<void> {
       await cache.reencrypt({ pattern, encryptPlain, rate, signal: stop.signal, onProgress, ...from }),
     )
   } catch (error) {
-    // A run from the cursor would not report the entries that failed before it.
+    // Suggest resuming only if no entry has failed, because a resumed run would not report the failures before the
+    // cursor.
     if (last !== undefined && last.scanned > 0 && last.failed === 0)
       report(`to continue, add --cursor ${last.cursor}`)
     throw error

@@ -1,19 +1,22 @@
-/** Reads values that an operator typed: JSON with the `$` members of exports (docs/reference/export.md), and exact numbers. */
+/**
+ * Parses values that an operator has typed. A value is JSON, and may use the `$` type tags of exports
+ * (docs/reference/export.md). Numbers that would be rounded are refused.
+ */
 
 import { buffer } from 'node:stream/consumers'
 import { parseExactJson } from '../../../admin/export/exact-json.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 
-/** Describes an argument that `readValue` reads. */
+/** The help text for an argument that `readValue` parses. */
 export const VALUE_HELP = `JSON, such as 12, '"Ada"' or '{"name":"Ada"}'; - reads from stdin`
 
-/** @param isString whether the argument is the value itself rather than JSON */
+/** @param isString whether to take the argument as a literal string instead of parsing it as JSON */
 export async function readValue(argument: string, isString = false): Promise<unknown> {
   const text = argument === '-' ? await readStdin() : argument
   return isString ? text : parseValue(text)
 }
 
-/** @throws CacheError INVALID_ARGUMENT when the text is not JSON, or has a number that would change */
+/** @throws CacheError INVALID_ARGUMENT if the text is not JSON, or contains a number that parsing would round */
 function parseValue(text: string): unknown {
   try {
     return parseExactJson(text.replace(/^\ufeff/, ''), 'refuse', '').value
