@@ -10,8 +10,8 @@ const COUNT = 10_000
 const keys: readonly string[] = Array.from({ length: COUNT }, (_, i) => `user:${i}`)
 const pairs = keys.map((key, i) => [key, i] as const)
 
-describe('many times more keys than may be pending', () => {
-  it('are written, read and deleted, and leave room for other calls', async () => {
+describe('very long lists of keys', () => {
+  it('are written, read and deleted despite a smaller maxPending, without blocking other calls', async () => {
     const { cache, run, time } = await open({ maxPending: 2500 })
     const before = await run(cache.stats())
     const others: Promise<unknown>[] = []
@@ -33,7 +33,7 @@ describe('many times more keys than may be pending', () => {
     expect((await run(cache.stats())).sets - before.sets).toBe(COUNT)
   })
 
-  it('are sent at most a portion in one turn of the event loop', async () => {
+  it('are consumed at no more than PORTION_MAX keys per event-loop turn', async () => {
     const { cache, run, time } = await open()
     const perTurn = new Map<number, number>()
     const counted = function* (): Iterable<string> {
@@ -49,7 +49,7 @@ describe('many times more keys than may be pending', () => {
     }
   })
 
-  it('may come from any list: a Set, a Map, a generator, a scan', async () => {
+  it('can be given as a Set, a Map, an iterator or a scan', async () => {
     const { cache, run } = await open()
     await run(cache.mset(new Map(pairs)))
     expect(await run(cache.mget(new Set(keys)))).toEqual(pairs.map(([, value]) => value))
@@ -58,7 +58,7 @@ describe('many times more keys than may be pending', () => {
     expect(await run(cache.keys())).toHaveLength(COUNT - 1111)
   })
 
-  it('are the keys that the list held when the call began', async () => {
+  it('are captured when the call begins, so later changes to the array have no effect', async () => {
     const { cache, run } = await open()
     const list = [...keys]
     const writing = cache.mset(pairs)
@@ -71,7 +71,7 @@ describe('many times more keys than may be pending', () => {
   })
 })
 
-describe('a short list', () => {
+describe('a short list of keys', () => {
   it('is read in order, written with an outcome for each key, and deleted with a count', async () => {
     const { cache, run } = await open()
     const outcomes = await run(
@@ -96,7 +96,7 @@ describe('a short list', () => {
     expect(await run(cache.mdelete([]))).toBe(0)
   })
 
-  it('is sent at once: later calls do not overtake it, and later changes of its values do not count', async () => {
+  it('is sent at once, so later calls do not overtake it and later changes to its values have no effect', async () => {
     const { cache, run } = await open()
     const value = { n: 1 }
     const all = [cache.mset({ a: value, b: value }), cache.set('a', 'later')]
@@ -107,7 +107,7 @@ describe('a short list', () => {
     expect(await run(cache.mget(['a', 'b']))).toEqual(['kept', undefined])
   })
 
-  it('keeps the last value of a key that it holds twice', async () => {
+  it('that contains a key twice stores the last value of that key', async () => {
     const { cache, run } = await open()
     const outcomes = await run(
       cache.mset([
@@ -122,10 +122,10 @@ describe('a short list', () => {
   })
 })
 
-describe('a call that fails', () => {
+describe('a multi-key call', () => {
   const wrong = [...keys, 'half \ud800']
 
-  it('sends nothing if a key of its list is wrong', async () => {
+  it('sends nothing if any key in its list is invalid', async () => {
     const { cache, run, failure, requests, time } = await open()
     for (const list of [wrong, wrong.slice(-10)]) {
       for (const call of [() => cache.mget(list), () => cache.mdelete(list)])
@@ -137,7 +137,7 @@ describe('a call that fails', () => {
     await run(cache.set('k', 1))
   })
 
-  it('on one node fails as a whole if it reads, and for the keys of that node if it writes', async () => {
+  it('that fails on one node fails completely for mget, and only for the keys of that node for mset', async () => {
     const { cache, run, failure, cluster } = await openBench()
     const node = cluster.node(0)
     node.behave = () => 'VALUE_TOO_LARGE'
@@ -150,7 +150,7 @@ describe('a call that fails', () => {
     expect(await failure(cache.mget(keys))).toMatchObject({ code: 'VALUE_TOO_LARGE' })
   })
 
-  it('leaves nothing running, and says how many entries it deleted', async () => {
+  it('stops sending after a failure, and mdelete reports how many entries it has deleted', async () => {
     const { cache, run, failure, cluster, time } = await openBench()
     await run(cache.mset(pairs))
     for (const node of cluster.nodes) {
@@ -169,7 +169,7 @@ describe('a call that fails', () => {
     await time.advance(5000)
     expect(cluster.received).toHaveLength(sent)
     expect(error.done).toBe(sent - 1)
-    // The fake node deletes before it refuses.
+    // The refused key is gone too, because the fake node deletes the entry before it returns the error.
     expect(await run(cache.keys())).toHaveLength(COUNT - sent)
 
     for (const node of cluster.nodes) node.received.length = 0
@@ -185,7 +185,7 @@ describe('a call that fails', () => {
     expect(cluster.received).toHaveLength(asked)
   })
 
-  it('of mset stops after a failure that is not about one entry, and gives every entry an outcome', async () => {
+  it('to mset stops after an error that is not specific to one entry, and gives every entry an outcome', async () => {
     const { cache, run, cluster } = await openBench()
     for (const node of cluster.nodes)
       node.behave = (op) => (op.key === 'user:2000' ? 'PERMISSION_DENIED' : undefined)
@@ -203,7 +203,7 @@ describe('a call that fails', () => {
     })
   })
 
-  it('ends when its signal fires', async () => {
+  it('stops when its signal is aborted', async () => {
     const { cache, run, failure, cluster, time } = await openBench()
     const aborted = async (call: (signal: AbortSignal) => Promise<unknown>): Promise<unknown> => {
       const controller = new AbortController()
@@ -224,7 +224,7 @@ describe('a call that fails', () => {
     })
   })
 
-  it('of a list that throws ends with the cause, and closes the list', async () => {
+  it('reports an error of its iterator as the cause, and closes the iterator after an invalid key', async () => {
     const { cache, failure } = await open()
     const cause = new Error('no more')
     const broken = function* (): Iterable<string> {

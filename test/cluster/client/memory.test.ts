@@ -1,4 +1,7 @@
-/** What holds values or errors of the application has a bound in bytes, and frees them. */
+/**
+ * Tests that every part of the client that holds the application's values or errors limits their size in bytes, and
+ * releases them for garbage collection.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { EventEmitter } from 'node:events'
@@ -34,7 +37,7 @@ const REGION = {
   prefixBytes: new Uint8Array(0),
   formatId: 0,
 } as unknown as RegionHandle
-/** Compresses to a few KiB. */
+/** A value of 1 MiB that compresses to a few KiB. */
 const PAGE = 'x'.repeat(MIB)
 
 let garbage: Garbage
@@ -89,7 +92,7 @@ describe('a codec frees', () => {
   it.for([
     [5, true],
     [24, false],
-  ] as const)("msgpackr's buffer only if it is huge: after %i MiB", async ([mib, isKept]) => {
+  ] as const)('the buffer of msgpackr only if it has grown very large, tested with a value of %i MiB', async ([mib, isKept]) => {
     const write = (): void => {
       const range = { bytes: new Uint8Array(0), start: 0, end: 0 }
       new MsgpackCodec().encode([Buffer.alloc(mib * MIB)], range)
@@ -101,7 +104,7 @@ describe('a codec frees', () => {
 })
 
 describe('messages', () => {
-  it('are refused beyond the bytes of the publisher, until others are settled', async () => {
+  it('are rejected with OVERLOADED above the byte limit of the publisher, until earlier messages settle', async () => {
     const time = new VirtualTime()
     const services = {
       clock: { nowMs: () => time.monotonicMs() },
@@ -121,7 +124,7 @@ describe('messages', () => {
     expect(() => publish(1000)).not.toThrow()
   })
 
-  it('are freed when they are aborted behind a request that hangs', async () => {
+  it('are freed when they are aborted while queued behind a hanging request', async () => {
     const { cache, cluster, time } = await openOwnCluster({}, ONE)
     for (const { host } of cluster.nodes) cluster.network.cut('app', host.name)
     cache.publish('c', 1).catch(() => {})
@@ -136,7 +139,7 @@ describe('messages', () => {
     expect(await garbage.kept()).toEqual([false])
   })
 
-  it('that wait for a loop count by their size before compression', async () => {
+  it('that are buffered for an iterator count against its limit with their uncompressed size', async () => {
     const { cache, run } = await openOwnCluster({}, ONE)
     const subscription = await run(cache.subscribe('c'))
     for (let i = 0; i < 20; i++) await run(cache.publish('c', PAGE))
@@ -158,7 +161,7 @@ describe('messages', () => {
     ['count', 0, BUFFERED_MAX + 5, BUFFERED_MAX],
     ['bytes', PAGE, 20, 16],
   ] as const)(
-    'that wait for a key have a bound in %s, and keep their order',
+    'that wait for an encryption key are limited by %s, and keep their order',
     async ([, message, sent, kept]) => {
       let keys = Promise.resolve([keyNamed('old')])
       const { cache, connect, run, time } = await openOwnCluster({ encryption: { keys: () => keys } }, ONE)
@@ -182,10 +185,10 @@ describe('messages', () => {
 })
 
 describe('a watch', () => {
-  /** Decodes each value to an object that is watched. */
+  /** A serializer that decodes each value to an object whose garbage collection is tracked. */
   const serializer = { encode: () => Buffer.from(PAGE), decode: () => garbage.watch({}) }
 
-  it('asks for no more while 16 MiB wait, and loses nothing', async () => {
+  it('stops fetching changes while 16 MiB are unread, and loses no change', async () => {
     const { cache, run, time } = await openOwnCluster({ serializer }, ONE)
     const watch = await run(cache.watch('k'))
     for (let i = 0; i < 20; i++) {
@@ -220,7 +223,7 @@ describe('a near cache', () => {
     expect(await garbage.kept()).toEqual([false])
   })
 
-  it('counts tags', async () => {
+  it('counts the tags of an entry towards maxBytes', async () => {
     const { cache, run } = await openOwnCluster({ nearCache: { maxBytes: 10_000 } }, ONE)
     await run(cache.set('tagged', 1, { tags: Array.from({ length: 60 }, (_, i) => `${i}`.padEnd(200, 't')) }))
     await run(cache.set('plain', 1))
@@ -228,7 +231,7 @@ describe('a near cache', () => {
     expect([cache.peek('tagged'), cache.peek('plain')]).toEqual([undefined, 1])
   })
 
-  it('keeps the bytes of a small value outside the pool of Buffer', async () => {
+  it('stores a small value in its own buffer, outside the shared Buffer pool', async () => {
     const { cache, run } = await openOwnCluster({ nearCache: true }, ONE)
     await run(cache.set('k', { n: 1 }))
     const keep = vi.spyOn(NearCache.prototype, 'store')
@@ -240,7 +243,7 @@ describe('a near cache', () => {
 })
 
 describe('loading', () => {
-  it('frees an outcome that was not stored once its callers have it', async () => {
+  it('frees the error of a failed load once all waiting callers have received it', async () => {
     const { cache, run, time } = await openOwnCluster({}, ONE)
     const slow = cache.getOrSet('slow', () => sleep(time, 10_000))
     const load = async (): Promise<never> => {
@@ -249,12 +252,12 @@ describe('loading', () => {
     }
     const ask = (): Promise<string> => cache.getOrSet('k', load).catch((error: Error) => error.message)
     expect(await run(Promise.all([ask(), ask(), ask()]))).toEqual(['502', '502', '502'])
-    // One load for all, and a call for another key keeps nothing.
+    // The three callers shared one load, and the running load of another key does not keep the error alive.
     expect(await garbage.kept()).toEqual([false])
     await run(slow)
   })
 
-  it('keeps an error only while the breaker is open', async () => {
+  it('keeps the error of a loader only while the circuit breaker is open', async () => {
     const breaker = new Breaker(new VirtualTime(), { failures: 2, retryAfterMs: 1 })
     breaker.recordFailure(garbage.watch({}))
     expect(await garbage.kept()).toEqual([false])
@@ -265,7 +268,7 @@ describe('loading', () => {
     breaker.admit()
   })
 
-  it('keeps no object of the first call of a wrapped function', async () => {
+  it('does not retain the receiver or the arguments of the first call to a wrapped function', async () => {
     const { cache, run } = await openOwnCluster({}, ONE)
     const wrapped = cache.wrap((_: object) => 1, { key: 'k' })
     await run(wrapped.call(garbage.watch({}), garbage.watch({})))
@@ -273,7 +276,7 @@ describe('loading', () => {
     expect(wrapped).toBeDefined()
   })
 
-  it('remembers long keys without keeping them', async () => {
+  it('tracks long keys in a KeyMap without retaining the full strings', async () => {
     const map = new KeyMap<number>()
     await garbage.kept()
     const before = process.memoryUsage().heapUsed
@@ -285,7 +288,7 @@ describe('loading', () => {
   })
 })
 
-it('a stopped job frees the events that waited to be warmed', async () => {
+it('a stopped warming job frees its queued events', async () => {
   const { cache, cluster, run } = await openOwnCluster({}, ONE)
   const emitter = new EventEmitter()
   const warmer = new Warmer(cache, { host: cluster.clientHost('app') })
@@ -328,7 +331,7 @@ it('the error of a flush in the background is freed', async () => {
   expect(kept).not.toContain(true)
 })
 
-it('the bus of BentoCache forgets the namespaces that changed longest ago', async () => {
+it('the BentoCache bus limits its memory by forgetting the least recently changed namespaces', async () => {
   const namespaceOf = (i: number): string => `${i}`.padEnd(10_000, 'n')
   const subscribe = async (_: string, handler: (message: unknown) => void, options: { onMissed(): void }) => {
     for (let i = 0; i < 1000; i++)
@@ -344,7 +347,7 @@ it('the bus of BentoCache forgets the namespaces that changed longest ago', asyn
   expect([emptied.includes(0), emptied.includes(300), emptied.includes(999)]).toEqual([false, true, true])
 })
 
-it("'use cache' forgets reads whose soft tags are long", async () => {
+it("the Next.js 'use cache' handler forgets old reads once their soft tags take too much memory", async () => {
   const results = { read: async () => {}, begin: async () => {} } as unknown as Results
   const handler = createUseCacheHandler(results, { clock: new VirtualTime() } as unknown as NextPorts)
   await handler.get('first', garbage.watch(['t']))

@@ -1,4 +1,7 @@
-/** What the client promises of messages, on virtual time. Failing nodes are in test/simulation/messages.test.ts. */
+/**
+ * Tests the client's guarantees for publish and subscribe, on virtual time. Node failures are tested in
+ * test/simulation/messages.test.ts.
+ */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -20,13 +23,13 @@ beforeEach(async () => {
 })
 afterEach(() => cluster.close())
 
-/** Bytes that can't be compressed. */
+/** Returns random bytes, which cannot be compressed. */
 function noise(bytes: number): Buffer {
   const random = new SeededRandom(1)
   return Buffer.from(Array.from({ length: bytes }, () => random.uint32()))
 }
 
-/** The next `count` messages. */
+/** Reads and returns the next `count` messages. */
 async function read<T>(messages: AsyncIterable<T>, count: number): Promise<T[]> {
   const iterator = messages[Symbol.asyncIterator]()
   const found: T[] = []
@@ -39,7 +42,7 @@ function failure(promise: Promise<unknown>): Promise<CacheError> {
 }
 
 describe('a subscription', () => {
-  it('is sent what its own client publishes before that call is answered', async () => {
+  it('receives a message from its own client before the publish call is answered', async () => {
     const subscription = await cluster.run(cache.subscribe('news', () => {}))
     const frames: number[] = []
     cluster.network.onDelivery = (_, to, body) => to === 'app' && frames.push(body[0] as number)
@@ -48,7 +51,7 @@ describe('a subscription', () => {
     await cluster.run(subscription.close())
   })
 
-  it('gets what is published to its channel, as it was given, and nothing else', async () => {
+  it('receives the messages of its channel unchanged, and none from other channels or regions', async () => {
     const values = ['text', 7, null, { at: new Date(5), big: 7n }, new Map([[1, 'a']]), Buffer.from('bytes')]
     const subscription = await cluster.run(cache.subscribe('news'))
     for (const value of values) expect(await cluster.run(cache.publish('news', value))).toBe(1)
@@ -61,7 +64,7 @@ describe('a subscription', () => {
     expect(await cluster.run(cache.publish('news', 'late'))).toBe(0)
   })
 
-  it('to a pattern gets all channels that match, under the prefix of its client only', async () => {
+  it('to a pattern receives all matching channels, but only under the keyPrefix of its client', async () => {
     const own = await cluster.connect({ keyPrefix: 'a*:' }, 'own')
     const seen: unknown[] = []
     await cluster.run(
@@ -78,7 +81,7 @@ describe('a subscription', () => {
     ])
   })
 
-  it('gets the messages of one client in the order of its calls, though nobody awaits them', async () => {
+  it('receives the messages of one client in call order, even if the publish calls are not awaited', async () => {
     const seen: unknown[] = []
     await cluster.run(cache.subscribe('n', (n) => seen.push(n)))
     const numbers = Array.from({ length: 3000 }, (_, i) => i)
@@ -89,7 +92,7 @@ describe('a subscription', () => {
     expect(seen.map((one) => (Array.isArray(one) ? one[0] : one))).toEqual(numbers)
   })
 
-  it('ends with its loop, its signal, or its client', async () => {
+  it('ends when its for await loop exits, its signal is aborted, or its client closes', async () => {
     const end = new AbortController()
     const own = await cluster.connect({}, 'own')
     const aborted = await cluster.run(own.subscribe('a', undefined, { signal: end.signal }))
@@ -123,7 +126,7 @@ describe('a subscription', () => {
     expect(await failure(own.subscribe('a'))).toMatchObject({ code: 'CLOSED' })
   })
 
-  it('keeps a bounded number of messages for a loop, and counts the others', async () => {
+  it('buffers a limited number of messages for its iterator, and counts the rest as dropped', async () => {
     let missed = 0
     const subscription = await cluster.run(
       cache.subscribe<number>('n', undefined, {
@@ -141,7 +144,7 @@ describe('a subscription', () => {
     expect(kept.map(({ message }) => message)).toEqual(Array.from({ length: BUFFERED_MAX }, (_, i) => i))
   })
 
-  it('tells a loop where messages are missing, after the older ones', async () => {
+  it('calls onMissed only after its iterator has read the messages that precede the gap', async () => {
     const copies = new Map<string, number>()
     const store = (id: string, price: number): Promise<number> =>
       cluster.run(cache.publish('prices', [id, price]))
@@ -166,7 +169,7 @@ describe('a subscription', () => {
     expect([...copies]).toEqual([['c', 3]])
   })
 
-  it('is told of each loss that comes after it has read its data again', () => {
+  it('calls onMissed once for the losses of one event-loop turn, and again for a later loss', () => {
     const ends: (() => void)[] = []
     const scheduler = {
       after: () => ({ cancel() {} }),
@@ -187,7 +190,7 @@ describe('a subscription', () => {
     expect(inbox.dropped).toBe(6)
   })
 
-  describe('that is not live yet', () => {
+  describe('whose subscribe call has not resolved yet', () => {
     function held(handler: (message: unknown, inbox: Inbox<unknown>) => unknown, onMissed: () => void) {
       const inbox: Inbox<unknown> = new Inbox({
         handler: (message) => handler(message, inbox),
@@ -199,7 +202,7 @@ describe('a subscription', () => {
       return inbox
     }
 
-    it('keeps a bounded number of messages, and tells of the others after them', async () => {
+    it('buffers a limited number of messages, and calls onMissed after delivering them', async () => {
       const events: unknown[] = []
       const inbox = held(
         (n) => events.push(n),
@@ -228,7 +231,7 @@ describe('a subscription', () => {
       expect(events).toEqual([1])
     })
 
-    it('calls nothing more once its handler has closed it', async () => {
+    it('invokes no more callbacks once its handler has closed it', async () => {
       const events: unknown[] = []
       const inbox = held(
         (n, own) => {
@@ -246,7 +249,7 @@ describe('a subscription', () => {
     })
   })
 
-  it('of a process that stands still loses messages, and delays nobody', async () => {
+  it('in a paused process drops messages, without delaying the publisher or other subscribers', async () => {
     const slow = await cluster.connect({}, 'slow')
     const seen = { slow: [] as unknown[], quick: [] as unknown[] }
     const subscription = await cluster.run(slow.subscribe<[number]>('n', ([n]) => seen.slow.push(n)))
@@ -266,8 +269,8 @@ describe('a subscription', () => {
   })
 })
 
-describe('an exception of a handler', () => {
-  it('is thrown outside, and the next message arrives', () => {
+describe('an exception in a message handler', () => {
+  it('is rethrown asynchronously, and the next message is still delivered', () => {
     const thrown: (() => void)[] = []
     const scheduler = {
       after: () => ({ cancel() {} }),
@@ -289,7 +292,7 @@ describe('an exception of a handler', () => {
 })
 
 describe('publish and subscribe refuse', () => {
-  it('names and messages that would never arrive, and say what to do', async () => {
+  it('invalid channels and oversized messages, with errors that say what to do', async () => {
     expect(await failure(cache.publish('news:*', 1))).toMatchObject({
       code: 'INVALID_ARGUMENT',
       operation: 'publish',
@@ -315,7 +318,7 @@ describe('publish and subscribe refuse', () => {
     })
   })
 
-  it('nodes of an earlier release', async () => {
+  it('to work with nodes of an earlier release, and fail with UNSUPPORTED', async () => {
     const { cache: old, failure: failed } = await openBench()
     expect(await failed(old.publish('a', 1))).toMatchObject({ code: 'UNSUPPORTED' })
     expect(await failed(old.subscribe('a'))).toMatchObject({ code: 'UNSUPPORTED' })
@@ -323,7 +326,7 @@ describe('publish and subscribe refuse', () => {
 })
 
 describe('a message', () => {
-  it('that may have been passed on is not sent again', async () => {
+  it('that may already have been delivered is not sent again after a lost connection', async () => {
     const seen: unknown[] = []
     await cluster.run(cache.subscribe('a', (message) => seen.push(message)))
     const own = await cluster.connect({}, 'own')
@@ -338,7 +341,7 @@ describe('a message', () => {
     expect(seen).toEqual(['once'])
   })
 
-  it('that waits for the cluster ends at its own timeout', async () => {
+  it('that waits for an unreachable cluster fails at its own timeout', async () => {
     const own = await cluster.connect({}, 'own')
     cluster.network.cut('own', 'node-1')
     cluster.network.reset('own', 'node-1')
@@ -355,7 +358,7 @@ describe('a message', () => {
     for (const [i, limit] of [1500, 300, 900].entries()) expect(all[i]).toBeLessThan(limit + 50)
   })
 
-  it('of a client that is not connected yet is sent once it is', async () => {
+  it('that is published before a lazy client has connected is sent after it connects', async () => {
     const machine = cluster.clientHost('lazy')
     const ports = {
       clock: machine,

@@ -1,4 +1,7 @@
-/** A client among the other work of its process: waits for oneself, async contexts, blocked loops, and closing. */
+/**
+ * Tests how a client interacts with the rest of its process: self-deadlocks, async contexts, starvation of the event
+ * loop, and closing.
+ */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -15,7 +18,7 @@ afterEach(() => cache.close())
 
 const ITSELF = { message: expect.stringContaining('would wait for itself') }
 
-describe.concurrent('waiting for oneself fails and says so', () => {
+describe.concurrent('self-deadlock detection', () => {
   const own = (): Promise<Cache> => connect({ ...PATIENT, embedded: { memory: '16mb' } })
   const nested: Readonly<Record<string, (one: Cache) => Promise<unknown>>> = {
     'a loader that asks for its key': (one) => one.getOrSet('k', () => one.getOrSet('k', () => 1)),
@@ -39,17 +42,17 @@ describe.concurrent('waiting for oneself fails and says so', () => {
       one.withLock('k', () => one.withLock('k', () => 1, { waitTimeout: '1h' })),
     'a drain from a loader': (one) => one.getOrSet('k', () => one.close({ drain: true })),
   }
-  it.each(Object.keys(nested))('%s', async (name) => {
+  it.each(Object.keys(nested))('rejects %s', async (name) => {
     await using one = await own()
     await expect(nested[name]?.(one)).rejects.toMatchObject(ITSELF)
   })
 
-  it('also without a cluster', async () => {
+  it('rejects a loader that asks for its own key even if the cluster is unreachable', async () => {
     await using away = await connect({ nodes: ['127.0.0.1:1'], lazy: true, timeout: 100 })
     await expect(away.getOrSet('k', () => away.getOrSet('k', () => 1))).rejects.toMatchObject(ITSELF)
   })
 
-  it('but not waiting for a slow loader of another request, or for a lock that the caller has left', async () => {
+  it('allows waiting for the slow loader of another request, or for a lock that the caller has since released', async () => {
     await using one = await own()
     const slow = one.getOrSet('k', () => sleep(700, 1))
     expect(await one.getOrSet('outer', () => one.getOrSet('k', () => 2))).toBe(await slow)
@@ -61,7 +64,7 @@ describe.concurrent('waiting for oneself fails and says so', () => {
   })
 })
 
-it('callbacks run in the async context of their own request, or of none', async () => {
+it('loaders run in the async context of their caller, while handlers and listeners run in no context', async () => {
   const request = new AsyncLocalStorage<string>()
   const seen: Record<string, string | undefined> = {}
   const note = (name: string) => (): string => {
@@ -88,7 +91,7 @@ it('callbacks run in the async context of their own request, or of none', async 
   })
 })
 
-it('the request in which an integration loads the client does not lend its context to callbacks', async () => {
+it('callbacks do not inherit the async context of the request in which an integration created the client', async () => {
   vi.resetModules()
   const { CacheSource } = await import('../../../src/integrations/cache-source.ts')
   const request = new AsyncLocalStorage<string>()
@@ -108,7 +111,7 @@ it.each<[string, () => Promise<unknown>]>([
   ['has', () => cache.has('k')],
   ['mget', () => cache.mget(['k'])],
   ['getOrSet', () => cache.getOrSet('k', () => 2)],
-])('hits of a near cache by %s let timers run', async (_, call) => {
+])('a tight loop of near-cache hits through %s lets timers run', async (_, call) => {
   await cache.set('k', 1)
   await cache.get('k')
   let timers = 0
@@ -118,7 +121,7 @@ it.each<[string, () => Promise<unknown>]>([
   expect(timers).toBeGreaterThanOrEqual(5)
 })
 
-it('a near cache takes no memory for entries that it does not hold, and keeps its limit', async () => {
+it('a near cache allocates no memory for unused capacity, and enforces maxEntries', async () => {
   const before = process.memoryUsage().arrayBuffers
   await using large = await connect({
     nodes: ['127.0.0.1:1'],
@@ -161,7 +164,7 @@ describe('close with drain', () => {
     expect(load).toHaveResolvedWith('new')
   })
 
-  it('ends at its timeout', async () => {
+  it('closes the client after its timeout even if a loader hangs', async () => {
     void cache.getOrSet('k', () => new Promise(() => {})).catch(() => {})
     await cache.close({ drain: true, timeout: 50 })
     expect(cache.status).toBe('closed')

@@ -4,7 +4,7 @@ import { openOwnCluster, shareCluster } from '../../support/client-on-cluster.ts
 const open = shareCluster()
 
 describe('regions', () => {
-  it('keep their keys apart', async () => {
+  it('store separate values under the same key', async () => {
     const { cache, run } = await open()
     const sessions = cache.region('sessions')
     await run(sessions.set('k', 'session'))
@@ -13,7 +13,7 @@ describe('regions', () => {
     expect(await run(sessions.get('k'))).toBe('session')
   })
 
-  it('are cleared one at a time', async () => {
+  it('are cleared independently of each other', async () => {
     const { cache, run } = await open()
     const sessions = cache.region('sessions')
     await run(cache.mset({ a: 1, b: 2 }))
@@ -28,7 +28,7 @@ describe('regions', () => {
     expect(cluster.nodes.map(({ core }) => core?.status().sessions)).toEqual([1, 1, 1])
   })
 
-  it('are listed in the error for an unknown one', async () => {
+  it('are listed in the error message for an unknown region', async () => {
     const { cache, failure } = await open()
     expect(await failure(cache.region('nope').get('k'))).toMatchObject({
       code: 'UNKNOWN_REGION',
@@ -59,7 +59,7 @@ describe('statistics', () => {
     expect(await run(cache.region('sessions').stats())).toMatchObject(unused)
   })
 
-  it('name a node that does not answer, and leave its counts out', async () => {
+  it('list a node that does not answer as missing, and omit its counts', async () => {
     const { cache, run, cluster } = await open()
     await run(cache.mset(entries))
     const { nodes, sets } = await run(cache.stats())

@@ -1,4 +1,4 @@
-/** getAndDelete and getAndTouch against a cluster on virtual time. */
+/** Tests `getAndDelete` and `getAndTouch` against a cluster on virtual time. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -14,11 +14,11 @@ async function open(
   return { cluster, cache: await cluster.connect(options), run: (promise) => cluster.run(promise) }
 }
 
-/** Does not get smaller when it is compressed, and takes more than one frame. */
+/** An incompressible value that is too large for a single frame. */
 const LARGE = Uint8Array.from({ length: 200_000 }, (_, i) => (i * i * 31 + (i >> 8)) >>> 3)
 
 describe('getAndDelete', () => {
-  it('returns the value and leaves nothing, in types of its own', async () => {
+  it('returns the value and removes the entry, for values of every type', async () => {
     const { cache, run } = await open(3)
     const values = [1, 'text', { a: [new Date(5)] }, null, new Uint8Array([1, 2]), LARGE, 'x'.repeat(5000)]
     for (const value of values) {
@@ -34,7 +34,7 @@ describe('getAndDelete', () => {
   it.each([
     ['small', 'code'],
     ['large', LARGE],
-  ])('gives a %s value to one of many callers', async (_, value) => {
+  ])('returns a %s value to only one of several concurrent callers', async (_, value) => {
     const { cluster, run } = await open(3)
     const caches = await Promise.all(
       Array.from({ length: 4 }, (_, i) => cluster.connect({ timeout: '20s' }, `app-${i}`)),
@@ -52,7 +52,7 @@ describe('getAndDelete', () => {
     expect(await run(cache.get('k', { allowStale: true }))).toBe(undefined)
   })
 
-  it('tells near caches', async () => {
+  it('removes the entry from the near caches of all clients', async () => {
     const { cluster, cache, run } = await open(1, { nearCache: true })
     const other = await cluster.connect({ nearCache: true }, 'other')
     await run(cache.set('k', 'v'))
@@ -83,8 +83,8 @@ describe('getAndTouch', () => {
   })
 })
 
-describe('in a batch and in an atomic group', () => {
-  it('they return the values', async () => {
+describe('getAndDelete and getAndTouch', () => {
+  it('return their values inside a batch and inside an atomic group', async () => {
     const { cache, run } = await open(3)
     await run(cache.mset({ '{g}a': 1, '{g}b': { x: 1 } }))
     expect(
@@ -111,7 +111,7 @@ describe('in a batch and in an atomic group', () => {
     expect(await run(cache.ttl('{g}n'))).toBeGreaterThan(7_100_000)
   })
 
-  it('a large value ends the group, which changes nothing', async () => {
+  it('make an atomic group fail without changes if the value to return is too large', async () => {
     const { cache, run } = await open()
     await run(cache.set('{g}large', LARGE))
     const group = cache.atomic().set('{g}a', 1).getAndDelete('{g}large').execute()

@@ -1,4 +1,4 @@
-/** Which nodes a client asks, and how many frames it sends them. */
+/** Tests which nodes a client sends its requests to, and how many frames it sends. */
 
 import { describe, expect, it } from 'vitest'
 import type { CacheClient } from '../../../src/client/cache-client.ts'
@@ -10,7 +10,7 @@ const open = shareCluster()
 const NODES = ['node-1', 'node-2', 'node-3']
 const KEYS = Array.from({ length: 100 }, (_, i) => `key-${i}`)
 
-/** Writes the key `k`, and tells its primary from its followers. */
+/** Writes the key `k`, and returns the client together with the key's primary and followers. */
 async function written(
   opened: ClientOnCluster,
 ): Promise<ClientOnCluster & { primary: string; followers: string[] }> {
@@ -67,7 +67,7 @@ describe('reads', () => {
     expect(time.monotonicMs()).toBe(startedMs)
   })
 
-  it('use the mode of connect unless they give their own', async () => {
+  it('use the read mode passed to connect, unless the call sets its own mode', async () => {
     const { cache, run, requests, primary, followers } = await written(await open({ read: 'replica' }))
     await run(cache.get('k'))
     await run(cache.mget(['k']))
@@ -87,7 +87,7 @@ describe('reads', () => {
 })
 
 describe('writes', () => {
-  it('wait for as many followers as the durability of connect asks, unless they give their own', async () => {
+  it('wait for the followers required by the durability passed to connect, unless the call overrides it', async () => {
     const { cache, run, cluster, time, primary, followers } = await written(await open({ durability: 'all' }))
     for (const [i, follower] of followers.entries()) cluster.network.delay(follower, primary, 10 * (i + 1))
     const tookMs = async (write: Promise<unknown>): Promise<number> => {

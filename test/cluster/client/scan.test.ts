@@ -44,7 +44,7 @@ describe('a scan', () => {
     expect(seen.length).toBeLessThan(320)
   })
 
-  it('refuses a cursor that it did not make', async () => {
+  it('rejects a malformed cursor, or a cursor of another region', async () => {
     const { cache, failure } = await open()
     for (const cursor of ['', 'x', '1:other:0:0', '1:default:0:64', '1:%:0:0']) {
       expect(() => cache.scan('*', { cursor })).toThrow(CacheError)

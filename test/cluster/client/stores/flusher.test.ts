@@ -1,4 +1,7 @@
-/** The passes of write-behind: their batches, and what happens when one fails or meets a newer write. */
+/**
+ * Tests the flush passes of write-behind: how they batch rows, and how they handle a failing store or a concurrent
+ * newer write.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it, onTestFinished } from 'vitest'
@@ -16,7 +19,7 @@ const entries = (count: number, value: unknown = 1) =>
   Array.from({ length: count }, (_, i) => [`k${i}`, value] as const)
 
 describe('a pass of the flusher', () => {
-  it('sends no empty batch after a full one', async () => {
+  it('sends no empty batch after the last full batch', async () => {
     const { users, store, run } = await openStored({ region, options: { batchSize: 5 } })
     await run(users.mset(entries(10)))
     await run(users.flush())
@@ -82,7 +85,7 @@ describe('a pass of the flusher', () => {
     await run(lazy.close())
   })
 
-  it('reports once that its caller lacks the permission', async () => {
+  it('reports a missing permission only once', async () => {
     const guarded = await GuardedCluster.open({ regions: [{}, { name: 'users', ...region }] })
     onTestFinished(() => guarded.cluster.close())
     await guarded.allow({ pattern: '*', permissions: ['read'], roles: ['reader'] })

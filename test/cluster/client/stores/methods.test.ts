@@ -1,4 +1,4 @@
-/** No method or option of a region with a store changes a row by surprise. */
+/** Tests that no method or option of a region with a store changes a database row unexpectedly. */
 
 import { describe, expect, it } from 'vitest'
 import type { StoredCache } from '../../../../src/client/cache.ts'
@@ -8,7 +8,7 @@ import { STRICT_METHOD_OPTIONS } from '../../../../src/client/options/methods.ts
 import type { Row } from '../../../../src/client/stores/local-times.ts'
 import { ADA, openTable } from './stored-table.ts'
 
-/** What a call does to the row `a` and to its copy. `refused` changes nothing. */
+/** The expected effect of a call on the database row `a` and on its cached copy. A `refused` call changes nothing. */
 type Effect = 'keeps' | 'evicts' | 'writes' | 'deletes' | 'refused'
 type Case = readonly [Effect, (users: StoredCache) => unknown]
 
@@ -18,7 +18,9 @@ const LIMIT = { limit: 1, window: 1000 }
 const versionOf = async (users: StoredCache) => ((await users.getEntry('a')) ?? expect.fail()).version
 const orThrow = (outcome: unknown) => (outcome instanceof Error ? Promise.reject(outcome) : outcome)
 
-/** They neither change nor drop an entry, or are tools of operators. */
+/**
+ * The client members that need no test case, because they neither change nor drop an entry, or are meant for operators.
+ */
 const UNRELATED =
   `constructor region regionName status on close handle core metrics locks pendingWrites inspect generateKey
   registerKeyPattern registerInvalidationStrategy publish subscribe watch scan stats`.split(/\s+/)
@@ -87,7 +89,10 @@ const METHODS: Readonly<Record<string, readonly Case[]>> = {
   rateLimit: [['refused', (users) => users.rateLimit('a', LIMIT)]],
 }
 
-/** `done`: as without the option. */
+/**
+ * Test values for each option, with their expected effect. `done` means that the call has the same effect as without
+ * the option.
+ */
 const OPTIONS: Readonly<Record<string, readonly (readonly [Effect | 'done', unknown])[]>> = {
   timeout: [
     ['done', 1000],
@@ -153,7 +158,7 @@ function allCases(): [name: string, ...Case][] {
   for (const method of ['set', 'mset', 'delete', 'mdelete', 'evict'] as const) {
     const [usual, call] = WITH_OPTIONS[method]
     for (const option of STRICT_METHOD_OPTIONS[method]) {
-      // Its type takes conditions only in the entries.
+      // Skip this combination, because the type of `mset` allows conditions only on individual entries.
       if (method === 'mset' && option === 'when') continue
       for (const [effect, value] of OPTIONS[option] ?? expect.fail(`classify the option ${option}`))
         cases.push([
@@ -172,13 +177,13 @@ function allCases(): [name: string, ...Case][] {
   return cases
 }
 
-it('classifies every method of the client', () => {
+it('the table of test cases covers every method of the client', () => {
   const names = Object.getOwnPropertyNames(CacheClient.prototype)
   expect(names.sort()).toEqual([...UNRELATED, ...Object.keys(METHODS)].sort())
 })
 
 describe.each(['behind', 'through'] as const)('a region with write-%s', (mode) => {
-  it('does to row and copy what each method and option says, or refuses it before anything changes', async () => {
+  it('gives each method and option its expected effect on row and cache, or rejects the call without changes', async () => {
     const { users, copies, table, run, records } = await openTable(mode, { connect: { nearCache: true } })
     for (const [name, effect, call] of allCases()) {
       await run(users.set('a', ADA, { tags: ['tag'] }).then(() => users.flush()))
@@ -218,7 +223,7 @@ describe.each(['behind', 'through'] as const)('a region with write-%s', (mode) =
 it.each([
   ['evict', (users: StoredCache) => users.evict('a')],
   ['a stale delete', (users: StoredCache) => users.delete('a', { mode: 'stale' })],
-])('keeps a pending write through %s', async (_, drop) => {
+])('a pending write-behind write survives %s', async (_, drop) => {
   const { users, table, run } = await openTable('behind')
   await run(users.set('a', { name: 'Eve' }))
   expect(await run(drop(users))).toBe(true)

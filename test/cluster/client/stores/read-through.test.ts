@@ -23,7 +23,7 @@ describe('a region with a store', () => {
     expect(Math.max(...store.loads.map(({ length }) => length))).toBeLessThanOrEqual(500)
   })
 
-  it('serves the stale copy while the store is down, and names the store otherwise', async () => {
+  it('serves a stale copy while the store is down, and fails with STORAGE_FAILED if there is no copy', async () => {
     const { users, store, run, time, failure, cache } = await openStored({
       rows: { a: 1 },
       options: { ttl: '1s', grace: '1m' },
@@ -39,7 +39,7 @@ describe('a region with a store', () => {
     })
   })
 
-  it('gives up on a store that does not answer', async () => {
+  it('fails a read after storeTimeout if the store does not answer', async () => {
     const { users, store, failure } = await openStored({ options: { storeTimeout: '300ms' } })
     store.hold('afterLoad')
     expect(await failure(users.get('a'))).toMatchObject({
@@ -47,7 +47,7 @@ describe('a region with a store', () => {
     })
   })
 
-  it('refreshes ahead, and remembers missing rows on request', async () => {
+  it('reloads rows early with refreshAhead, and caches missing rows with negativeTtl', async () => {
     const options = { ttl: '10s', refreshAhead: 0.5, negativeTtl: '1m' } as const
     const { users, store, run, time } = await openStored({ rows: { a: 1 }, options })
     await run(users.mget(['a', 'none']))
@@ -60,14 +60,14 @@ describe('a region with a store', () => {
     expect(store.loads).toHaveLength(2)
   })
 
-  it('loads again a copy that does not fit the schema', async () => {
+  it('reloads a row whose cached copy does not match the schema', async () => {
     const { users, copies, run } = await openStored({ rows: { a: 1 }, options: { schema: z.number() } })
     await run(copies.set('a', 'one'))
     expect(await run(users.get('a'))).toBe(1)
     expect((await run(users.stats())).mismatches).toBe(1)
   })
 
-  it('refuses a set that would not reach the store, and drops the copy on delete', async () => {
+  it('but no write mode rejects set, and only drops the cached copy on delete', async () => {
     const { users, store, run, failure } = await openStored({ rows: { a: 1 } })
     expect(await failure(users.set('a', 2))).toMatchObject({
       message: expect.stringContaining('created without `write`'),
@@ -78,7 +78,7 @@ describe('a region with a store', () => {
     expect(await run(users.get('a'))).toBe(3)
   })
 
-  it('names wrong options and wrong answers of a store', async () => {
+  it('reports invalid store options and invalid results of the store with clear errors', async () => {
     const { cache, store, failure } = await openStored()
     expect(() => cache.region('users', { batchSize: 5 } as never)).toThrow('needs the option store')
     expect(() => cache.region('users', { store: {} as never })).toThrow('must be a DataStore')

@@ -7,8 +7,8 @@ const options = { flushInterval: 1000 }
 const rowsOf = (prefix: string, count: number) =>
   Array.from({ length: count }, (_, i) => [`${prefix}${i}`, ADA] as const)
 
-describe('a write-behind that a table refuses', () => {
-  it('waits for its parent without a report, is then set aside, and still arrives by itself', async () => {
+describe('a write-behind row that the table refuses', () => {
+  it('for a missing parent row is retried silently, then marked as failed, and still stored once it is accepted', async () => {
     const { users, table, run, time, errors, records } = await openTable('behind', { options })
     table.refusesForNow = ({ key }) => key === 'child'
     await run(users.mset({ child: ADA, good: ADA }))
@@ -22,7 +22,7 @@ describe('a write-behind that a table refuses', () => {
     expect([table.rows.get('child'), await records('failed')]).toEqual([ADA, []])
   })
 
-  it('is stored by the flush that stores its parent', async () => {
+  it('for a missing parent row is stored by the same flush that stores the parent', async () => {
     const { users, table, run, time } = await openTable('behind')
     table.refusesForNow = ({ key }) => key === 'child' && !table.rows.has('parent')
     await run(users.set('child', ADA))
@@ -34,7 +34,7 @@ describe('a write-behind that a table refuses', () => {
   it.each([
     ['refuses', 'Ada'],
     ['refusesForNow', 'Eve'],
-  ] as const)('is part of the next write only if the refusal may end: %s', async (kind, name) => {
+  ] as const)('is merged into the next write only if the refusal is temporary (%s)', async (kind, name) => {
     const { users, table, run, failure } = await openTable('behind')
     table[kind] = () => true
     await run(users.set('a', { name: 'Eve' }))
@@ -44,7 +44,7 @@ describe('a write-behind that a table refuses', () => {
     expect(table.rows.get('a')).toEqual({ name, city: 'Rome', role: 'admin' })
   })
 
-  it('loses a member without a column to the next write', async () => {
+  it('because of an unknown column is merged into the next write without that field', async () => {
     const { users, table, run, failure } = await openTable('behind')
     await run(users.set('a', { name: 'Eve', ctiy: 'Rome' }))
     await failure(users.flush())
@@ -52,7 +52,7 @@ describe('a write-behind that a table refuses', () => {
     expect(table.rows.get('a')).toEqual({ name: 'Eve', city: 'Rome', role: 'admin' })
   })
 
-  it('keeps a member whose column may have been added while the database is down', async () => {
+  it('keeps an unknown field if the database is down, because the column may have been added', async () => {
     const { users, table, run, failure } = await openTable('behind')
     await run(users.set('a', { email: 'ada@example.com' }))
     await failure(users.flush())
@@ -64,11 +64,12 @@ describe('a write-behind that a table refuses', () => {
     expect(table.rows.get('a')).toEqual({ ...ADA, city: 'Rome', email: 'ada@example.com' })
   })
 
-  it('takes no good row with it when it runs out of time during a pass', async () => {
+  it('causes no valid row to fail when its retry time runs out during a flush', async () => {
     const { users, table, run, time, errors } = await openTable('behind', { options })
     table.refusesForNow = ({ key }) => key.startsWith('bad')
     await run(users.mset([...rowsOf('bad', 200), ...rowsOf('good', 50)]))
-    // The first pass has given up its search when the rows become too old to wait.
+    // Delay a write, so that the rows exceed their retry time only after the first flush pass has given up searching
+    // for the refused rows.
     table.beforeWrite = () =>
       sleep(time, table.writes.length > 2 && table.writes.at(-1)?.length === 125 ? 1500 : 0)
     await time.advance(10_000)
@@ -76,7 +77,7 @@ describe('a write-behind that a table refuses', () => {
     expect(table.rows.size).toBe(51)
   })
 
-  it('costs a bounded number of calls in a flood', async () => {
+  it('causes only a bounded number of store calls, even if hundreds of rows are refused', async () => {
     const { users, table, run, time, records } = await openTable('behind', { options })
     table.refusesForNow = ({ key }) => key.startsWith('bad')
     await run(users.mset([...rowsOf('bad', 400), ...rowsOf('good', 100)]))
@@ -91,12 +92,12 @@ describe('a write-behind that a table refuses', () => {
   })
 })
 
-describe('a write that a table rolls back', () => {
+describe('a write that the table rolls back because of a lock', () => {
   it.each([
     ['the locked rows', (keys: string[]) => keys, 2],
     ['no row', () => undefined, 16],
     ['an empty list', () => [], 16],
-  ])('stays pending and holds up no others if the table names %s', async (_, blames, callsMax) => {
+  ])('stays pending without delaying other rows if the error identifies %s', async (_, blames, callsMax) => {
     const { users, table, run, time, errors, records } = await openTable('behind', { options })
     table.locked.add('a')
     table.blames = (keys) => (table.writes.length > 1000 ? 'table' : blames(keys))
@@ -116,7 +117,7 @@ describe('a write that a table rolls back', () => {
   it.each([
     [undefined, 70],
     ['table', 10],
-  ] as const)('costs a bounded number of calls in a flood that names %s', async (of, callsMax) => {
+  ] as const)('causes a bounded number of store calls if 500 rows are locked and the reported cause is %s', async (of, callsMax) => {
     const { users, table, run, time, records } = await openTable('behind', { options })
     const rows = rowsOf('k', 500)
     for (const [key] of rows) table.locked.add(key)
@@ -127,7 +128,7 @@ describe('a write that a table rolls back', () => {
     expect(await records('pending')).toHaveLength(500)
   })
 
-  it('is waited for by flush, which names the row if the lock stays', async () => {
+  it('is retried by flush, which fails with the key of the row if the lock persists', async () => {
     const { users, table, run, time, failure } = await openTable('behind', {
       options: { flushInterval: '1h' },
     })
@@ -140,7 +141,7 @@ describe('a write that a table rolls back', () => {
   })
 
   it.each([(keys: string[]) => keys, () => undefined])(
-    'has a known outcome in write-through, and blocks no key',
+    'fails with a definite outcome in write-through, and does not block later writes of its key',
     async (blames) => {
       const { users, table, run, records } = await openTable('through')
       table.locked.add('a')
@@ -159,7 +160,7 @@ describe('a write that a table rolls back', () => {
     [500, undefined],
     [2000, 'none'],
   ])(
-    'is waited for only briefly in write-through if the whole table is locked (%i ms)',
+    'is retried only briefly in write-through when the whole table is locked for %i ms',
     async (ms, outcome) => {
       const { users, table, run, time } = await openTable('through')
       table.trigger = () => {

@@ -21,13 +21,13 @@ export interface Stored extends ClientOnCluster {
   readonly store: WatchedStore
   readonly errors: readonly StoreError[]
   readonly users: StoredCache
-  /** The same region without the store: it sees and drops cached copies. */
+  /** A handle for the same region without the store, which reads and deletes only the cached copies. */
   readonly copies: Cache
 }
 
 /**
- * A cluster with the region `users`, and a client that has a store behind it. In quick size it has one node, unless the test
- * asks for more.
+ * Starts a cluster with the region `users`, and a client that uses a store for that region. In a quick test run the
+ * cluster has one node, unless the test asks for more.
  */
 export async function openStored({ region, rows, options, connect, cluster }: Setup = {}): Promise<Stored> {
   const own = await openOwnCluster(connect, {

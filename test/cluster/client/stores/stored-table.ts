@@ -10,12 +10,12 @@ export const ADA: Row = { name: 'Ada', city: 'London', role: 'admin' }
 
 export interface StoredTable extends Omit<Stored, 'store'> {
   readonly table: WatchedTable
-  /** The same region in another process. */
+  /** Opens the same region and table through a second client, as another process would. */
   other(options?: Setup['options']): Promise<Stored['users']>
   records(state: 'pending' | 'failed'): Promise<PendingRecord[]>
 }
 
-/** As `openStored`, over a table whose row `a` is ADA. */
+/** Works like `openStored`, but the store is a simulated table whose row `a` initially holds `ADA`. */
 export async function openTable(write: WriteMode, setup: Setup = {}): Promise<StoredTable> {
   const table = new WatchedTable({ name: null, city: null, role: 'guest' }, { a: ADA })
   const options = { ...setup.options, store: table }
