@@ -1,4 +1,7 @@
-/** A key names one row of a table, or is refused before its write is acknowledged. */
+/**
+ * Tests that each cache key either identifies exactly one row of a table, or is refused before its write is
+ * acknowledged.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { postgresInstalled } from '../../scripts/harness/databases/postgres-server.ts'
@@ -10,12 +13,12 @@ const UUID = '3f2a9c1e-0b7d-4e55-8a10-abcdef012345'
 
 interface Case {
   readonly name: string
-  /** Creates the table `$T`, with the column `n`. */
+  /** The SQL that creates the table, which must have a column `n`. `$T` is replaced by the table's name. */
   readonly table: string
   readonly options?: Partial<PostgresStoreOptions>
-  /** The spellings of one key. */
+  /** Different spellings of the same key. */
   readonly keys: readonly string[]
-  /** Holds for its row. */
+  /** An SQL condition that matches the key's row. */
   readonly where: string
   readonly refused: readonly string[]
 }
@@ -89,7 +92,7 @@ describe.skipIf(!postgresInstalled)('keys in PostgreSQL', () => {
 
   describe.each(['through', 'behind'] as const)('with write-%s', (mode) => {
     it.each(CASES)(
-      'of $name name one row, or are refused at once',
+      'identify exactly one row, or are refused at once (case: $name)',
       async ({ table: text, options, keys, where, refused }) => {
         const table = await create(text)
         await using cache = await cacheWith({ rows: mode })
@@ -114,7 +117,7 @@ describe.skipIf(!postgresInstalled)('keys in PostgreSQL', () => {
       },
     )
 
-    it('of an enum follow its new labels', async () => {
+    it('of an enum type may use labels that were added to the enum later', async () => {
       const table = await create(`create type $T_mood as enum ('sad'); ${keyed('$T_mood')}`)
       await using cache = await cacheWith({ rows: mode })
       const rows = cache.region('rows', { store: store(table), storeTimeout: '1m' })
@@ -128,7 +131,7 @@ describe.skipIf(!postgresInstalled)('keys in PostgreSQL', () => {
       expect(await column(`select n from ${table} order by id`)).toEqual([1, 2, 3])
     })
 
-    it('that are not unique change no row', async () => {
+    it('are refused and change no row if the key column is not unique', async () => {
       const table = await create(`${PAIRED}; insert into $T values (1, 'a', 0), (2, 'a', 0)`)
       const cache = await cacheWith({ rows: mode })
       const rows = cache.region('rows', { store: store(table), storeTimeout: '1m' })

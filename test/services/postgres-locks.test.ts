@@ -1,4 +1,6 @@
-/** Locked rows and tables hold up nothing else, and the store's load on the server is bounded. */
+/**
+ * Tests that locked rows and tables do not delay other writes, and that the store puts a bounded load on the server.
+ */
 
 import pg from 'pg'
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
@@ -20,7 +22,7 @@ const PORT = 21424
 const BOUNCER_PORT = 21425
 const ROW_COUNT = 60
 const LONG_TIMEOUT = { flushInterval: 50, storeTimeout: '1m' } as const
-/** For flushes that have to give up, which they do after a share of `storeTimeout`. */
+/** Timing for flushes that are expected to give up. A flush gives up after a fraction of `storeTimeout`. */
 const HASTY = { flushInterval: '1h', storeTimeout: 1000 } as const
 const KEYS = Array.from({ length: ROW_COUNT }, (_, i) => String(i))
 const entries = (n: number) => KEYS.map((key) => [key, { n }] as const)
@@ -30,7 +32,10 @@ interface Timing {
   readonly storeTimeout: Duration
 }
 
-/** Starts a node with a region of write-behind, for one test. A client has one `storeTimeout`, so each timing gets a client. */
+/**
+ * Starts a node with a write-behind region for one test, and returns a function that opens the region with a given
+ * timing. Each timing needs its own client, because a client has only one `storeTimeout`.
+ */
 async function startBehind(
   store: PostgresStore<Row>,
 ): Promise<(timing: Timing) => Promise<StoredCache<Row>>> {
@@ -70,7 +75,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       return { opened, unlock, changed }
     }
 
-    it.each([1, 40])('stay pending while other write-behinds arrive (%i locked)', async (lockedCount) => {
+    it.each([1, 40])('stay pending while write-behind stores the other rows (%i locked)', async (lockedCount) => {
       const { opened, unlock, changed } = await open(lockedCount)
       const client = await startBehind(opened)
       const [rows, hasty] = [await client(LONG_TIMEOUT), await client(HASTY)]
@@ -82,10 +87,11 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect.poll(changed).toBe(ROW_COUNT)
     })
 
-    it.each([1, 40])('fail only their own write-throughs, for certain (%i locked)', async (lockedCount) => {
+    it.each([1, 40])('make only their own write-throughs fail, with a definite outcome (%i locked)', async (lockedCount) => {
       const { opened, unlock, changed } = await open(lockedCount)
       await using cache = await cacheWith({ rows: 'through' })
-      // One call has the rows that must time out and those that must be stored. They are tried for 12 s, and the rest is left for a stall.
+      // One call writes both the locked rows, which must time out, and the other rows. With this timeout, the rows are
+      // retried for 12 s, and the remaining time is a margin for a stalled machine.
       const rows = cache.region('rows', { store: opened, flushInterval: '1h', storeTimeout: '20s' })
       const outcomes = await rows.mset(entries(1))
       const failed = KEYS.filter((key) => outcomes.get(key) instanceof Error)
@@ -100,7 +106,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
   })
 
-  it('write-throughs of many locked rows wait in few statements', async () => {
+  it('write-throughs of many locked rows keep fewer than ten SQL statements waiting', async () => {
     const table = await create()
     await using cache = await cacheWith({ rows: 'through' })
     const rows = cache.region('rows', { store: store(table), storeTimeout: '1m' })
@@ -118,14 +124,14 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     expect(await column(`select distinct n from ${table}`)).toEqual([1])
   })
 
-  it('a slow trigger on one row holds up no other', async () => {
+  it('a slow trigger on one row does not delay the other rows', async () => {
     const table = await create()
     await sql(`create function slow() returns trigger language plpgsql as $$ begin perform pg_sleep(600); return new; end $$;
       create trigger slow before update on ${table} for each row when (new.id = 7) execute function slow()`)
     const client = await startBehind(store(table))
     const rows = await client({ ...LONG_TIMEOUT, flushInterval: '1h' })
     await rows.mset(entries(1).slice(0, 8))
-    // Only the time limit of its statements finds the slow row.
+    // Flush from a client with a short `storeTimeout`, because only a statement timeout can identify the slow row.
     await client({ ...HASTY, flushInterval: 50 })
     const unchanged = () => column(`select id from ${table} where n = 0 and id < 8`)
     await expect.poll(unchanged).toEqual([7])
@@ -133,7 +139,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     await expect.poll(unchanged).toEqual([])
   })
 
-  it('writes to a locked table arrive once it is free', async () => {
+  it('writes to a locked table are stored once the lock is released', async () => {
     const table = await create()
     const client = await startBehind(store(table))
     const [rows, hasty] = [await client(LONG_TIMEOUT), await client(HASTY)]
@@ -145,7 +151,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     await expect.poll(() => column(`select distinct n from ${table}`)).toEqual([1])
   })
 
-  it('a store has at most 10 statements behind a locked table, however many are given up', async () => {
+  it('at most 10 statements of a store wait for a locked table, however many calls are aborted', async () => {
     const table = await create()
     const opened = store(table, { url: appUrl })
     await opened.load(['0'], never)
@@ -203,13 +209,13 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     expect(await opened.load(['0'], never)).toEqual(new Map([['0', { n: 0 }]]))
   }
 
-  it.each(['load', 'write'])('a %s that is given up ends on the server', endsOnServer(PORT))
+  it.each(['load', 'write'])('an aborted %s is cancelled on the server', endsOnServer(PORT))
 
   describe.skipIf(!pgBouncerInstalled)('behind PgBouncer', () => {
     beforeAll(async () => {
       const bouncer = await startPgBouncer(BOUNCER_PORT, PORT)
       return () => bouncer.stop()
     })
-    it.each(['load', 'write'])('a %s that is given up ends on the server', endsOnServer(BOUNCER_PORT))
+    it.each(['load', 'write'])('an aborted %s is cancelled on the server through the pooler', endsOnServer(BOUNCER_PORT))
   })
 })

@@ -1,4 +1,7 @@
-/** A row that PostgreSQL rejects holds up no other, and arrives by itself if the cause passes. */
+/**
+ * Tests that a row which PostgreSQL rejects does not block other rows, and is stored automatically once the cause is
+ * gone.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { postgresInstalled } from '../../scripts/harness/databases/postgres-server.ts'
@@ -6,7 +9,10 @@ import { cacheWith, sharePostgres } from '../support/shared-postgres.ts'
 
 const PORT = 21426
 const BY_TIMER = { flushInterval: 50, storeTimeout: '1m' } as const
-/** A write that looks like an outage is tried for 12 of these seconds. The rest is left for a stall. */
+/**
+ * Timing for tests that flush explicitly. A write whose error looks like an outage is retried for 12 of the 20 seconds,
+ * and the remaining time is a margin for a stalled machine.
+ */
 const BY_CALL = { flushInterval: '1h', storeTimeout: '20s' } as const
 
 const trigger = (body: string, kind = 'trigger guard before insert on $T'): string => `
@@ -14,7 +20,10 @@ const trigger = (body: string, kind = 'trigger guard before insert on $T'): stri
     if new.n < 0 then ${body}; end if; return new; end $$;
   create ${kind} for each row execute function $T()`
 
-/** By the database's reason. */
+/**
+ * SQL that makes the table reject rows with a negative `n`, keyed by a part of the error message that the database then
+ * gives.
+ */
 const GUARDS = {
   'check constraint': 'alter table $T add check (n >= 0)',
   'own code': trigger(`raise 'own code' using errcode = 'AP001'`),
@@ -47,7 +56,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
 
   describe.each(['through', 'behind'] as const)('and write-%s', (mode) => {
     it.each(Object.entries(GUARDS))(
-      'one row fails with "%s", and the others arrive',
+      'one row fails with "%s", and the other rows are stored',
       async (reason, guard) => {
         const { store, values } = await create(guard)
         await using cache = await cacheWith({ rows: mode })
@@ -65,7 +74,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       },
     )
 
-    it('only the database gives out keys that are GENERATED ALWAYS', async () => {
+    it('rows whose key is GENERATED ALWAYS can be updated through the cache, but not inserted', async () => {
       const { table, store, values } = await create(`alter table $T alter id add generated always as identity,
         add number integer generated always as identity; insert into $T (n) values (1)`)
       await using cache = await cacheWith({ rows: mode })
@@ -84,7 +93,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     ['a privilege', 'revoke update on $T from app', 'grant update on $T to app'],
     ['the table', 'alter table $T rename to $T_away', 'alter table $T_away rename to $T'],
     ['the key column', 'alter table $T rename id to away', 'alter table $T rename away to id'],
-  ])('a write-through without %s fails for certain, and does not block its key', async (_, harm, repair) => {
+  ])('a write-through fails with a definite outcome if %s is missing, and does not block its key', async (_, harm, repair) => {
     const { table, store, values } = await create()
     await using cache = await cacheWith({ rows: 'through' })
     const rows = cache.region('rows', { store, ...BY_CALL, storeTimeout: '1h' })
@@ -98,7 +107,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     expect(await values()).toEqual([4])
   })
 
-  it.each(['insert', 'update', 'delete'])('write-behinds wait for the privilege %s', async (privilege) => {
+  it.each(['insert', 'update', 'delete'])('write-behinds stay pending until the privilege %s is granted', async (privilege) => {
     const { table, store, values } = await create(
       `insert into $T values (1, 0), (2, 0); revoke ${privilege} on $T from app`,
     )
@@ -113,7 +122,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     await expect.poll(values).toEqual([1, 3])
   })
 
-  describe('a child that is flushed before its parent', () => {
+  describe('a child row that is flushed before the parent row that it references', () => {
     const family = async (parentTiming: object, childTiming: object) => {
       const parent = await create()
       const child = await create(`alter table $T add foreign key (n) references ${parent.table}`)
@@ -125,7 +134,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       return { cache, parents, children, values: child.values }
     }
 
-    it('arrives by the timer', async () => {
+    it('is stored by a later periodic flush', async () => {
       const { cache, parents, values } = await family(BY_CALL, BY_TIMER)
       await using _ = cache
       await new Promise((resolve) => cache.on('storeError', resolve))
@@ -133,7 +142,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect.poll(values).toEqual([1])
     })
 
-    it('arrives by the next flush', async () => {
+    it('is stored by the next explicit flush', async () => {
       const { cache, parents, children, values } = await family(BY_CALL, BY_CALL)
       await using _ = cache
       await expect(children.flush()).rejects.toThrow(/row "1".*foreign key/)
@@ -142,14 +151,14 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await values()).toEqual([1])
     })
 
-    it('arrives when the cache closes', async () => {
+    it('is stored when the cache closes', async () => {
       const { cache, children, values } = await family(BY_CALL, BY_CALL)
       await expect(children.flush()).rejects.toThrow(/foreign key/)
       await cache.close()
       expect(await values()).toEqual([1])
     })
 
-    it('arrives in one flush if both are rows of one table', async () => {
+    it('is stored within the same flush if both rows are in one table', async () => {
       const { store, values } = await create('alter table $T add foreign key (n) references $T')
       await using cache = await cacheWith({ rows: 'behind' })
       const rows = cache.region('rows', { store, ...BY_CALL, batchSize: 2 })

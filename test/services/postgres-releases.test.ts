@@ -1,4 +1,7 @@
-/** Clients and nodes of an earlier release work beside those of this one, on the same tables, pending writes and outbox. */
+/**
+ * Tests that clients and nodes of an earlier release and of this release can share the same tables, pending writes and
+ * outbox.
+ */
 
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -34,7 +37,7 @@ describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.atLevel7))('with Postg
   })
 
   it.each(['public', 'own'])(
-    'old and new invalidators share an outbox in the schema %s, and the new migration takes its triggers over',
+    'old and new invalidators share an outbox in the schema %s, and the new migration adopts the old triggers',
     async (schema) => {
       const last = await load(buildRelease(RELEASES.withoutDirectPath))
       const table = `products_${schema}`
@@ -52,7 +55,7 @@ describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.atLevel7))('with Postg
       expect([waiting.length, await rows(), await triggerCount()]).toEqual([1, waiting, 2])
       await sql(older.down)
       expect(await triggerCount()).toBe(0)
-      // The old migration adds triggers for another spelling.
+      // The old migration adds a second pair of triggers when the table's name is spelled differently.
       await sql(older.up + last.invalidatorSql({ schema, triggers: triggers.map(qualified) }).up)
       expect(await triggerCount()).toBe(4)
       await sql(newer.down)
@@ -100,7 +103,7 @@ describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.atLevel7))('with Postg
       return cache.region(region, { store, flushInterval: '1h', storeTimeout: '1m' })
     }
 
-    it.each(['through', 'behind'])('old and new clients share the rows of a write-%s', async (mode) => {
+    it.each(['through', 'behind'])('old and new clients share the rows of a write-%s region', async (mode) => {
       const table = `${mode}_${age}`
       await sql(`create table ${table} (id integer primary key, name text, n integer default 7, born date);
         insert into ${table} values (9, 'gone')`)

@@ -1,4 +1,7 @@
-/** What others do to the tables of a store either does no harm, or gives an error that says what to do. */
+/**
+ * Tests that changes which other tools make to a store's tables either do no harm, or cause an error that says how to
+ * fix them.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { postgresInstalled } from '../../scripts/harness/databases/postgres-server.ts'
@@ -19,7 +22,10 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   const { sql, column, store, appUrl } = sharePostgres(PORT)
   let tableCount = 0
 
-  /** A store of the role `app` in its third generation. In `run`, $T is the table, $S has its stamps, and $G its generations. */
+  /**
+   * Creates a table and opens a store on it as the role `app`, at generation 3. In SQL that is passed to `run`, $T is
+   * the data table, $S is the table of stamps, and $G is the table of generations.
+   */
   const create = async (key: string | undefined) => {
     const table = `rows_${++tableCount}`
     const names = { $T: table, $S: key ? `${table}_cache_stamps` : table, $G: `${table}_cache_generations` }
@@ -38,7 +44,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   describe.each([
     ['an existing table', 'id'],
     ['a table of keys and values', undefined],
-  ])('%s', (_, key) => {
+  ])('a store on %s', (_, key) => {
     it.each([
       ['its own tables are dropped', 'drop table $S, $G'],
       ['its generations are dropped', 'drop table $G'],
@@ -53,7 +59,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toEqual({ n: 2 })
     })
 
-    it('is not written with a generation that would hide the writes of newer processes', async () => {
+    it('refuses to write with a lost generation that would hide the writes of newer processes', async () => {
       const { run, open, opened } = await create(key)
       await run('drop table $S, $G')
       const later = open()
@@ -69,7 +75,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       ['alter stamp type float8', 'alter stamp type numeric(39)', /"stamp" of the type numeric\(39\)/],
       ['alter stamp type numeric(10) using 0', 'alter stamp type numeric(65, 30)', /"stamp" of the type/],
       ['drop constraint $S_pkey', 'add primary key (key)', /needs the primary key "key"/],
-    ])('names the damage of "%s" to its stamps', async (harm, repair, text) => {
+    ])('reports the damage when its table of stamps is altered with "%s"', async (harm, repair, text) => {
       const { run, opened } = await create(key)
       await run(`alter table $S ${harm}`)
       await expect(put(opened, 1, 3)).rejects.toMatchObject(configurationError(text))
@@ -78,7 +84,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toEqual({ n: 2 })
     })
 
-    it('says that it was renamed, and is not created anew', async () => {
+    it('reports that its table was renamed, and does not create the table again', async () => {
       const { run, opened } = await create(key)
       await run('alter table $T rename to $T_away')
       const renamed = configurationError(/renamed to public.rows_\d+_away/)
@@ -88,7 +94,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toEqual({ n: 0 })
     })
 
-    it('follows a migration that swaps it for another', async () => {
+    it('keeps working after a migration has swapped its table for a new table', async () => {
       const { run, opened } = await create(key)
       await run(
         `alter table $T rename to $T_old; create table $T (like $T_old including all); grant all on $T to app`,
@@ -97,7 +103,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toEqual({ n: 1 })
     })
 
-    it('does not look empty under row security without a policy for the role', async () => {
+    it('reports an error, and not an empty table, if row security has no policy for its role', async () => {
       const { run, opened } = await create(key)
       await run(
         'alter table $T enable row level security; create policy other on $T to pg_monitor using (true)',
@@ -111,7 +117,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toBeUndefined()
     })
 
-    it.each(['$S', '$G'])('names row security on %s, and refuses no row for it', async (side) => {
+    it.each(['$S', '$G'])('reports row security on the table %s as a configuration error, and not as a refused row', async (side) => {
       const { run, opened } = await create(key)
       await run(`alter table ${side} enable row level security`)
       await expect(put(opened, 1, 3)).rejects.toMatchObject(configurationError(/row security hides/))
@@ -130,7 +136,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toEqual({ n: 0 })
     })
 
-    it('names the privileges that a second role lacks, and needs no ownership', async () => {
+    it('names the privileges that its role lacks, and does not need to own the tables', async () => {
       const { run, open, opened } = await create(key)
       await run('revoke all on $S, $G from app')
       const denied = configurationError(/permission denied for table rows_\d+.*grant/)
@@ -142,7 +148,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
   })
 
-  it('a trigger that calls one row read-only holds up no other', async () => {
+  it('a trigger that raises a read-only error for one row fails only that row, and not the whole table', async () => {
     const { table, run, opened } = await create('id')
     await run(`create function $T() returns trigger language plpgsql as $$ begin raise 'archived' using errcode = '25006'; end $$;
       create trigger archived before update on $T for each row execute function $T()`)

@@ -1,4 +1,7 @@
-/** A store does not depend on the defaults of its sessions, and leaves those behind that cannot write. */
+/**
+ * Tests that a store does not depend on the default settings of its database sessions, and discards sessions that
+ * cannot write.
+ */
 
 import { once } from 'node:events'
 import { createServer, connect as dial, type Socket } from 'node:net'
@@ -46,7 +49,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   describe.each([
     ['an existing table', 'id'],
     ['a table of keys and values', undefined],
-  ])('%s', (_, key) => {
+  ])('a store on %s', (_, key) => {
     const create = async (): Promise<string> => {
       const table = `rows_${++tableCount}`
       if (key !== undefined) await sql(`create table ${table} (id integer primary key, n integer)`)
@@ -56,7 +59,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       return table
     }
 
-    it('is loaded in one round trip, and written in as many as are documented', async () => {
+    it('loads in one round trip, and writes in the documented number of round trips', async () => {
       const own = poolOf({ connectionString: postgresUrl(PORT) })
       let count = 0
       const pool: PostgresPool = {
@@ -79,7 +82,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(count - 2).toBe(key === undefined ? 3 : 5)
     })
 
-    it('keeps the locks of a large write no longer than others if its process is paused', async () => {
+    it('uses the usual idle timeout for a large write, so that a paused process does not hold its locks longer', async () => {
       const own = poolOf({ connectionString: postgresUrl(PORT) })
       const limits = new Set<unknown>()
       const pool: PostgresPool = {
@@ -100,7 +103,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
 
     if (key === undefined)
-      it('is written through a view', async () => {
+      it('can write through a view', async () => {
         const table = await create()
         await sql(`alter table ${table} rename to ${table}_new; create view ${table} as table ${table}_new`)
         const opened = store(table, { key })
@@ -109,9 +112,10 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
         expect(await get(opened)).toEqual({ n: 1 })
       })
 
-    it('takes no part in serializable transactions', async () => {
+    it('takes no predicate locks, even if its session defaults to SERIALIZABLE', async () => {
       const table = await create()
-      // Predicate locks stay as long as an overlapping transaction does.
+      // Keep a serializable transaction open, so that any predicate locks stay visible. They persist while an
+      // overlapping transaction runs.
       await hold('set transaction isolation level serializable; select')
       const opened = store(table, { key, url: urlWith(SERIALIZABLE) })
       await opened.generation('b', never)
@@ -131,7 +135,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toEqual({ n: 1 })
     })
 
-    it.each(['lock_timeout', 'statement_timeout'])("outlasts the session's %s", async (limit) => {
+    it.each(['lock_timeout', 'statement_timeout'])("is not limited by the session's %s, and leaves that setting unchanged", async (limit) => {
       const table = await create()
       const pool = poolOf({ connectionString: urlWith(`${limit}=500`) })
       const opened = store(table, { key, url: undefined, pool })
@@ -144,7 +148,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect((await pool.query(`show ${limit}`)).rows).toEqual([{ [limit]: '500ms' }])
     })
 
-    it('has a write that waits only so long for a locked table', async () => {
+    it('limits how long a write waits for a locked table', async () => {
       const table = await create()
       await hold(`lock ${table} in share mode`)
       const error: unknown = await put(store(table, { key }), { n: 1 }, '1', 60_000).catch((thrown) => thrown)
@@ -152,21 +156,21 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(error).toMatchObject({ of: 'table', message: expect.stringContaining('has locked the table') })
     })
 
-    it('has a write whose statement takes only so long', async () => {
+    it('limits how long the statement of a write may run', async () => {
       const table = await create()
       await sql(`create function ${table}() returns trigger language plpgsql as $$ begin perform pg_sleep(20); return new; end $$;
         create trigger slow before update on ${table} for each row execute function ${table}()`)
       await expect(put(store(table, { key }), { n: 1 }, '1', 1000)).rejects.toThrow(/statement timeout/)
     })
 
-    it('stays the same table when the search_path of a session changes', async () => {
+    it('keeps using the same table when the search_path of a session changes', async () => {
       const table = await create()
       await sql(`create schema ${table}; create table ${table}.${table} (like ${table} including all)`)
       const pool = poolOf({ connectionString: postgresUrl(PORT), max: 1 })
       const opened = store(table, { key, url: undefined, pool })
       await get(opened)
       pool.on('connect', (client) => void client.query(`set search_path = ${table}`))
-      // After a failure the store looks for its table again.
+      // Provoke a failure, which makes the store look up its table again.
       await sql(`alter table ${table} rename to away`)
       await get(opened).catch(() => {})
       await sql(`alter table away rename to ${table}`)
@@ -178,7 +182,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       ['directly', PORT],
       ['behind PgBouncer', BOUNCER_PORT],
     ] as const)(
-      'is not written in a read-only session, but once new ones may write, %s',
+      'fails to write in a read-only session, and recovers once new sessions may write (connected %s)',
       async ([, port], { skip }) => {
         skip(port === BOUNCER_PORT && !pgBouncerInstalled)
         const table = await create()
@@ -201,7 +205,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     )
   })
 
-  describe.each(PRINT_SETTINGS)('in a session with %s', (setting) => {
+  describe.each(PRINT_SETTINGS)('a store in a session with %s', (setting) => {
     const opened = async (table: string, key: string | undefined) => {
       const pool = poolOf({ connectionString: postgresUrl(PORT), max: 1 })
       await pool.query(`set ${setting}`)
@@ -210,7 +214,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       return one
     }
 
-    it('writes and loads each type as in an ordinary one', async () => {
+    it('writes and loads each column type as in a default session', async () => {
       const table = `rows_${++tableCount}`
       const id = '123e4567-e89b-12d3-a456-426614174000'
       await sql(`create table ${table} (id uuid primary key, r real, d float8, ds float8[], p point, n numeric, day date, at timestamp,
@@ -233,14 +237,14 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       const [unusual, ordinary] = [await opened(table, 'id'), store(table)]
       await put(unusual, row, id)
       expect(await get(ordinary, id)).toEqual(row)
-      // The text of an interval follows the session.
+      // Ignore `span` in this comparison, because the text form of an interval depends on the session's settings.
       const loaded = await get(unusual, id)
       expect({ ...loaded, span: row.span }).toEqual(row)
       await put(unusual, { ...loaded, r: 7654320 }, id)
       expect(await get(ordinary, id)).toEqual({ ...row, r: 7654320 })
     })
 
-    it('loads nested bytes and the names of tables as in an ordinary one', async () => {
+    it('loads nested bytea values and regclass names as in a default session', async () => {
       const table = `rows_${++tableCount}`
       await sql(String.raw`create domain ${table}_digest as bytea; create type ${table}_file as (body bytea);
         create table ${table} (id integer primary key, digests ${table}_digest[], file ${table}_file, origin regclass);
@@ -263,7 +267,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
   })
 
-  it('finds types and operators outside the search_path, and leaves that to triggers', async () => {
+  it('a store finds types and operators outside the search_path, and does not change that path for triggers', async () => {
     await sql(`create extension citext; create type mood as enum ('glad');
       create table moods (id citext primary key, mood mood); insert into moods values ('Ada');
       create schema audit; create table audit.log ();
@@ -281,7 +285,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
   })
 
-  it('loads from a standby whose default is SERIALIZABLE, and writes once it is promoted', async () => {
+  it('a store loads from a standby that defaults to SERIALIZABLE, and writes once the standby is promoted', async () => {
     const server = await startPostgres(STANDBY_PORT)
     onTestFinished(() => server.stop())
     const admin = poolOf({
@@ -304,7 +308,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   describe('behind a proxy that requires TLS, a server name and a certificate', () => {
     beforeAll(() => sql('create table secret (id integer primary key)'))
 
-    it.each(['postgres', 'direct'] as const)('a load that is given up ends (%s)', async (sslnegotiation) => {
+    it.each(['postgres', 'direct'] as const)('an aborted load is cancelled on the server (sslnegotiation: %s)', async (sslnegotiation) => {
       const validity = { fromMs: Date.now() - 60_000, untilMs: Date.now() + 3_600_000 }
       const authority = await createAuthority('test', validity)
       const pair = await issueCertificate(authority, { ...validity, name: 'db', hosts: ['db.test'] })

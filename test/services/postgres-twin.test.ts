@@ -1,8 +1,9 @@
 /**
- * The same random changes go through the cache to one table, and as plain SQL to its twin. After a flush their text is equal.
+ * Applies the same random changes to one table through the cache, and to a twin table as plain SQL. After a flush, both
+ * tables must have the same rows.
  *
- * Write-behind gives the database the sum of a key's writes, so triggers and constraints see only that. A twin with such rules
- * gets the same sum at the flush. Any other twin gets each change at once.
+ * Write-behind merges the writes of a key, so triggers and constraints see only the merged write. A twin with such
+ * rules therefore receives the same merged write at the flush. Any other twin receives each change immediately.
  */
 
 import fc from 'fast-check'
@@ -33,10 +34,13 @@ import {
 } from '../support/twin-plans.ts'
 
 const PORT = 21420
-/** Of each write mode. `TWIN_RUNS=500 PROPERTY_SEED=random` searches further. */
+/** The number of random runs for each write mode. Set `TWIN_RUNS=500 PROPERTY_SEED=random` for a deeper search. */
 const RUNS = Number(process.env['TWIN_RUNS'] ?? 12)
 const KEYS = Array.from({ length: KEY_COUNT }, (_, key) => key)
-/** The columns of the release `chosen`. No migration drops them. */
+/**
+ * The columns used by the simulated application release `chosen`, which sets the option `columns`. No migration drops
+ * these columns.
+ */
 const CHOSEN = ['note', 'n', 'c0', 'c1']
 
 interface Application {
@@ -47,13 +51,13 @@ interface Application {
 
 interface Setting {
   readonly sql: (text: string) => Promise<Row[]>
-  /** Of the role `app`, to which row security applies. */
+  /** A pool that connects as the role `app`, to which row security applies. */
   readonly pool: pg.Pool
   readonly nodes: readonly string[]
   readonly mode: WriteMode
 }
 
-/** What the twin has still to get for a key. */
+/** The merged change for one key that has not yet been applied to the twin table. */
 interface Change {
   readonly isDeleted: boolean
   readonly cells: Readonly<Record<string, string>> | undefined
@@ -141,7 +145,7 @@ class Twins implements AsyncDisposable {
       'note text, n integer default 0, revision integer default 0',
       ...columns.map((column) => this.#define(column)),
     ]
-    // The last key has no row.
+    // Insert initial rows for all keys except the last, so that one key starts without a row.
     const rows = KEYS.slice(0, -1).map((n) => {
       const seeds = columns.map(({ type }, i) => at(type.seeds, n + i + columns.length))
       return `(${[...key.of(n).slice(1), ...seeds]})`
@@ -179,7 +183,8 @@ class Twins implements AsyncDisposable {
         return rows.delete(key, { mode: 'stale' })
       case 'flush':
         if (release !== 'chosen') return this.#flush(this.#release(release))
-        // It leaves the writes of other columns to a release that has them.
+        // This release cannot flush writes to columns that it does not know, so a new client with all columns flushes
+        // afterwards.
         await rows.flush().catch((error: unknown) => expectOutcome(error, false))
         return this.#flush(await this.#open())
       case 'add':
@@ -211,7 +216,10 @@ class Twins implements AsyncDisposable {
     for (const [n, isAccepted] of accepted) expectOutcome(outcomes.get(keyOf(n)), isAccepted)
   }
 
-  /** Each write has a new note. One that changes nothing runs no trigger, unlike an UPDATE. */
+  /**
+   * Builds the fields of a write, both as JavaScript values and as SQL literals. Each write gets a new `note`, because
+   * a cache write that changes nothing fires no trigger, whereas the twin's UPDATE would.
+   */
   #written(release: Release, { key, cells, n }: Edit): { members: Row; cells: Record<string, string> } {
     const note = `note ${++this.#noteCount}`
     const samples = new Map<string, Sample>([['note', [() => note, `'${note}'`]]])
@@ -229,7 +237,11 @@ class Twins implements AsyncDisposable {
     }
   }
 
-  /** @param cells undefined for a deletion @returns false if the twin has refused the change */
+  /**
+   * Applies a change to the twin table, or merges it into the change that is applied at the next flush.
+   * @param cells the new column values, or undefined for a deletion
+   * @returns false if the twin has refused the change
+   */
   async #change(key: number, cells: Change['cells']): Promise<boolean> {
     const earlier = this.#changes.get(key)
     const change = {
@@ -280,7 +292,8 @@ class Twins implements AsyncDisposable {
     const textOf = (table: string): Promise<Row[]> =>
       this.#setting.sql(`select t::text from ${table} t order by ${Object.keys(this.#plan.key.columns)}`)
     expect(await textOf('cached')).toEqual(await textOf('twin'))
-    // These reads fill the cache, so some keys are left out.
+    // Compare cached reads with the table. Skip some keys so that they stay uncached, because these reads fill the
+    // cache.
     for (const n of KEYS.slice(this.#noteCount % KEY_COUNT))
       for (const { rows, store } of [this.#release('latest'), this.#release('chosen')]) {
         const [key] = this.#plan.key.of(n)
@@ -289,10 +302,14 @@ class Twins implements AsyncDisposable {
       }
   }
 
-  /** Copies have the earlier type, as after any change in SQL. So they are cleared. */
+  /**
+   * Changes a column to a wider type. The cache is then cleared, as after any change made in SQL, because cached rows
+   * still have the old type.
+   */
   async #widen(name: string, { wider, ...type }: ColumnType): Promise<void> {
     if (wider === undefined) return
-    // A pending write-back would differ from what a load gives now, and run the trigger.
+    // Flush first. A pending write of an unchanged row would differ from the row in its new type, and so would fire the
+    // trigger.
     if (this.#plan.rules.includes('tidy')) await this.#flush(this.#release('running'))
     this.#types.set(name, type)
     await this.#migrate(`alter ${name} type ${wider}`)
@@ -350,7 +367,10 @@ function expectOutcome(outcome: unknown, isAccepted: boolean): void {
   else if (outcome instanceof Error) throw outcome
 }
 
-/** As an operator does. @returns why the writes were refused */
+/**
+ * Drops the region's failed writes, as an operator would.
+ * @returns the reasons why the writes were refused
+ */
 async function dropFailed(rows: unknown): Promise<unknown[]> {
   const { pendingWrites } = rows as CacheClient
   const reasons: unknown[] = []

@@ -1,4 +1,4 @@
-# For `promtool test rules`.
+# Unit tests for the shipped alert rules. Run them with `promtool test rules`.
 rule_files: [../../deploy/prometheus-alerts.yml]
 tests:
   - interval: 1m

@@ -1,6 +1,6 @@
 /**
- * For each shipped alert, what one node exposes in its trouble. Values are in the notation of `promtool test rules`, one a
- * minute, and the first is healthy.
+ * Lists, for each shipped alert, the series that a node exposes when the alert should fire. Values use the notation of
+ * `promtool test rules`, with one sample per minute. The first sample is always healthy.
  */
 
 type Series = Readonly<Record<string, string>>
@@ -48,7 +48,8 @@ export const TROUBLES: readonly (readonly [alert: string, series: Series])[] = [
     'RingcacheWritesNotFlushed',
     { 'ringcache_region_unflushed_writes{region="r",state="pending"}': '0 10001x30' },
   ],
-  // Five large values: first against maxPendingBytes, then against the memory of a small node.
+  // The next two cases have only five pending writes, but large values. The first case approaches maxPendingBytes, and
+  // the second uses much of a small node's memory.
   [
     'RingcacheWritesNotFlushed',
     { ...UNFLUSHED, 'ringcache_region_unflushed_bytes{region="r"}': '0 40000000x30' },

@@ -1,4 +1,4 @@
-/** A real Prometheus with the files of deploy/, and three node processes. */
+/** Tests the monitoring files in deploy/ with a real Prometheus and three node processes. */
 
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
@@ -30,7 +30,10 @@ async function query(expression: string): Promise<number[]> {
   return data.result.map(({ value }) => Number(value[1]))
 }
 
-/** The shipped files, with the ports of this test and shorter times. */
+/**
+ * Starts Prometheus with the shipped configuration and alert rules, changed to use this test's ports and shorter
+ * intervals.
+ */
 async function startPrometheus(): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-prometheus-'))
   const config = shipped('prometheus.yml')
@@ -64,7 +67,7 @@ it.skipIf(program === '')('promtool accepts the configuration, and the rules pas
   )
 })
 
-it.skipIf(program === '')('each alert fires in its trouble, and no other does', () => {
+it.skipIf(program === '')('each simulated problem fires its own alert and no other alert', () => {
   expect(new Set(TROUBLES.map(([alert]) => alert))).toEqual(new Set(RULES.map(({ alert }) => alert)))
   const expr = 'count by (alertname) (ALERTS{alertstate="firing"})'
   const tests = TROUBLES.map(([alert, series]) => ({
@@ -99,7 +102,7 @@ it.skipIf(program === '')(
       regions: { orders: { write: 'behind' } },
     })
     await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
-    // A site that never sends is enough for the series to exist.
+    // Register a second site, so that the site metrics exist. That site never has to send anything.
     await using admin = await connectAdmin({ ...PATIENT, nodes: cluster.addresses })
     const members = [(await admin.sites.list()).clusterId, 'ff'].map((clusterId, i) => ({
       name: `site${i}`,
@@ -113,7 +116,8 @@ it.skipIf(program === '')(
     const { panels } = JSON.parse(shipped('grafana-dashboard.json')) as {
       panels: { targets: { expr: string }[] }[]
     }
-    // A counter that first appears with its failure shows no increase, so each must be there while all is well.
+    // Every series that an alert uses must exist while the cluster is healthy, because a counter that first appears
+    // with a failure shows no increase.
     const selectors = RULES.flatMap(({ expr }) => expr.match(/ringcache_\w+(\{.*?\})?/g) ?? [])
     const expressions = [...panels.flatMap(({ targets }) => targets.map(({ expr }) => expr)), ...selectors]
     expect(expressions.length).toBeGreaterThan(10)
