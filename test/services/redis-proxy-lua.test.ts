@@ -1,6 +1,7 @@
 /**
- * Calls every function that a script can reach in a real Redis 7.0, there and in the proxy. Both must return the same values or both
- * must fail, unless the proxy refuses the script and changes nothing. The texts of Lua's errors are not compared.
+ * Calls every Lua function that scripts can use in Redis 7.0, both in a real Redis and in the proxy. The two must
+ * return the same values or must both fail, unless the proxy refuses the script and changes nothing. The texts of Lua's
+ * errors are not compared.
  */
 
 import { mkdtempSync } from 'node:fs'
@@ -23,7 +24,10 @@ const words = (text: string): string[] => text.trim().split(/\s+/)
 const NUMBERS = words(
   `0 1 2 3 -1 -2 2.5 -0.5 16 255 1/3 2^32+2 -2^32+1 2^53 2^63 1e300 1/0 -1/0 0/0 '2' '10' '4294967297'`,
 )
-/** As a count, one of these would keep Redis busy for long. */
+/**
+ * Large numbers that are not passed to functions that take a count, because such a count would keep Redis busy for a
+ * long time.
+ */
 const LARGE = words('2^31-1 2^31 -2^31 3e9 1700000000123')
 const TEXTS = words(
   String.raw`'' 'abcabc' 'b' '(b)(.)' '%' '[' '#' '0x1f' '-ff' '-0' '1e2' 'a\0b' '\200\255' '-A\32b\n' '\0327\32'`,
@@ -40,9 +44,14 @@ const JSON_TEXTS =
 const REFUSED_NAMES =
   /^(bit|struct|cmsgpack|load|collectgarbage|gcinfo|__redis|string.dump|cjson.(new|..code_)|redis.(set_repl|acl_check_cmd|breakpoint|debug))/
 const REFUSED_CALLS = /^(getmetatable,'|redis.setresp,3$|cjson.decode,('nan'|0\/0)$|redis.p?call,)/
-/** A position beyond 32 bits is refused only at the time limit, so test/cluster/proxy/embedded.test.ts tries just one. */
+/**
+ * Matches the calls of `table.insert` with a position beyond 32 bits, which are skipped here. The proxy stops such a
+ * call only at its time limit, so a single case is tested in test/cluster/proxy/embedded.test.ts.
+ */
 const STOPPED_CALLS = /^table.insert,.*,(-?2\^[^,]*|1e300|-?[01]\/0|'4294967297'),([^,]*|\{.*\})$/
-/** C libraries differ in the last bit of these. */
+/**
+ * Matches the math functions whose results are rounded before comparison, because C libraries differ in their last bit.
+ */
 const ROUNDED = /^math.(a?(sin|cos|tan)|exp|log|pow)/
 
 const NAMES = `local names = {}
@@ -53,7 +62,10 @@ const NAMES = `local names = {}
   table.sort(names)
   return table.concat(names, ' ')`
 
-/** Describes the results of a call, and its first argument afterwards. */
+/**
+ * Returns a Lua script that makes the call, and describes as text the call's results and the final state of its first
+ * argument.
+ */
 const scriptOf = (call: string): string => `
   local function echo(...) return ... end
   local function show(value)
@@ -126,7 +138,7 @@ beforeAll(async () => {
 })
 afterAll(() => Promise.all([cluster?.close(), server.stop()]))
 
-it(`functions give the same results, also with absent and odd arguments (seed ${SEED})`, async () => {
+it(`Lua functions give the same results as in Redis, even with missing or unusual arguments (seed ${SEED})`, async () => {
   const random = new SeededRandom(SEED)
   const differences: string[] = []
   for (const name of names.filter((name) => !REFUSED_NAMES.test(name) && !name.includes('REDIS_VERSION'))) {
@@ -134,7 +146,8 @@ it(`functions give the same results, also with absent and odd arguments (seed ${
     const theirs = await evaluate(redis, calls.map(scriptOf))
     expect(theirs.filter((answer) => answer[0] !== '$')).toEqual([])
     const ours: Answer[] = []
-    // Virtual time stands still, so all scripts of a pipeline share one time limit.
+    // Send only 50 scripts at a time. Virtual time does not advance during a pipeline, so all its scripts share one
+    // time limit.
     for (let i = 0; i < calls.length; i += 50)
       ours.push(...(await cluster.run(evaluate(proxy, calls.slice(i, i + 50).map(scriptOf)))))
     for (const [i, call] of calls.entries())
@@ -144,12 +157,12 @@ it(`functions give the same results, also with absent and odd arguments (seed ${
   expect(differences).toEqual([])
 })
 
-it('the proxy has no name that Redis lacks', async () => {
+it('the proxy defines no Lua global or library member that Redis lacks', async () => {
   const ours = words(String(await cluster.run(proxy.send('EVAL', NAMES, 0))).slice(1))
   expect(ours).toEqual(names.filter((name) => ours.includes(name) || !REFUSED_NAMES.test(name)))
 })
 
-it('whatever the proxy lacks is refused and changes nothing, even under pcall', async () => {
+it('a script that uses an unsupported Lua feature is refused and changes nothing, even under pcall', async () => {
   const uses = [
     ...names.filter((name) => REFUSED_NAMES.test(name)).flatMap((name) => [`${name}()`, `_G.${name}()`]),
     ...words(`getmetatable('') getmetatable(_G) redis.setresp(3) redis.pcall('sadd') cjson.decode('nan')
@@ -162,7 +175,7 @@ it('whatever the proxy lacks is refused and changes nothing, even under pcall', 
   expect(await cluster.run(proxy.send('GET', 'k'))).toBe('nil')
 })
 
-it('two proxies draw different numbers, even after scripts have set the same seed', async () => {
+it('two proxies generate different random numbers, even after earlier scripts have set the same seed', async () => {
   const clients = [proxy, (await simulatedProxy(cluster, 'other')).connect()]
   const scripts = ['math.randomseed(1)', 'return math.random(1e9)']
   const [first, second] = await cluster.run(Promise.all(clients.map((client) => evaluate(client, scripts))))

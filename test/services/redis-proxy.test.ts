@@ -1,4 +1,4 @@
-/** The same commands go to the proxy and to a real Redis 7.0, and the replies must be the same. */
+/** Sends the same commands to the proxy and to a real Redis 7.0, and expects identical replies. */
 
 import { mkdtempSync } from 'node:fs'
 import { connect } from 'node:net'
@@ -18,7 +18,8 @@ const REDIS_PORT = 24_100
 
 const server = new ServerProcess({
   program: 'redis-server',
-  // Redis keeps the order of fields only in its compact form of a hash.
+  // Raise `hash-max-listpack-value`, because Redis preserves the order of a hash's fields only in its compact listpack
+  // encoding.
   args: [
     '--bind',
     '127.0.0.1',
@@ -48,7 +49,10 @@ afterAll(async () => {
   await Promise.all([cluster?.close(), server.stop()])
 })
 
-/** Leaves out the order of keys, the time that has passed, and the line at which a script has failed. */
+/**
+ * Normalizes a reply for comparison by sorting keys, rounding times to live, and removing line numbers from script
+ * errors.
+ */
 function comparable(answer: Answer, command = ''): Answer {
   if (command === 'KEYS') return [...answer].sort()
   if (typeof answer !== 'string') return answer.map((item) => comparable(item))
@@ -56,7 +60,7 @@ function comparable(answer: Answer, command = ''): Answer {
   return answer.replace(/^(-.*), on @user_script:\d+\.$/, '$1')
 }
 
-describe.each([2, 3])('with RESP%i', (protocol) => {
+describe.each([2, 3])('in the proxy and in Redis, with RESP%i', (protocol) => {
   async function compare(run: (redis: RespClient, other: RespClient) => Promise<unknown>): Promise<void> {
     const results = [proxy.port, REDIS_PORT].map(async (port) => {
       const [redis, other] = [
@@ -155,7 +159,7 @@ describe.each([2, 3])('with RESP%i', (protocol) => {
     ))
 
   it.each(['?', '[^a]', '*', '**', '*?', ''])(
-    'the pattern %j treats an empty name in the same way',
+    'the pattern %j treats an empty key or field name in the same way',
     (pattern) =>
       compare((redis) =>
         Promise.all([
@@ -177,7 +181,7 @@ describe.each([2, 3])('with RESP%i', (protocol) => {
     (cursor) => compare((redis) => redis.all(`SCAN ${cursor}`, 'HSET h a 1', `HSCAN h ${cursor}`)),
   )
 
-  it.each(['+inf', '-Infinity', 'nan'])('sums with %s get the same errors', (number) =>
+  it.each(['+inf', '-Infinity', 'nan'])('floating-point increments with %s get the same errors', (number) =>
     compare((redis) =>
       redis.all(
         ...[`INCRBYFLOAT k ${number}`, `SET k ${number}`, 'INCRBYFLOAT k 1', 'INCRBYFLOAT k x'],
@@ -188,7 +192,7 @@ describe.each([2, 3])('with RESP%i', (protocol) => {
 
   it('the reply of INFO has the same type', () => compare((redis) => redis.all('INFO cluster', 'INFO none')))
 
-  it.each(['\va', '\f a\vb\f \v', '\v"a"'])('the inline argument %j is the same word', (text) =>
+  it.each(['\va', '\f a\vb\f \v', '\v"a"'])('the inline argument %j is parsed in the same way', (text) =>
     compare((redis) => redis.raw(`ECHO ${text}\r\n`)),
   )
 

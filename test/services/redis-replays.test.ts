@@ -1,4 +1,7 @@
-/** The commands of applications that the tests do not install get the same replies from the proxy as from Redis. */
+/**
+ * Replays the commands of applications that the tests do not install, and expects the same replies from the proxy as
+ * from Redis.
+ */
 
 import { mkdtempSync } from 'node:fs'
 import { connect } from 'node:net'
@@ -17,7 +20,7 @@ const REDIS_PORT = 24_170
 
 const server = new ServerProcess({
   program: 'redis-server',
-  // With this setting, Redis keeps the order of fields also in a hash with large values.
+  // Raise `hash-max-listpack-value`, so that Redis preserves the order of fields even in a hash with large values.
   args: [
     '--bind',
     '127.0.0.1',
@@ -47,7 +50,10 @@ afterAll(async () => {
   await Promise.all([cluster?.close(), server.stop()])
 })
 
-/** The replies, and then the keys that remain. The order of keys and the length of a TTL are left out. */
+/**
+ * Replays the commands, and returns their replies followed by the remaining keys. Keys are sorted, and the exact value
+ * of each TTL is omitted.
+ */
 async function play(port: number, replay: Replay): Promise<Answer[]> {
   const redis = new RespClient(connect(port, '127.0.0.1'))
   const answers: Answer[] = []

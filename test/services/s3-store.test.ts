@@ -1,4 +1,4 @@
-/** Backups in a bucket of a real server over HTTP, and through one that fails. */
+/** Tests `S3Store` against a real S3 server over HTTP, both directly and through a proxy that injects faults. */
 
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
@@ -17,7 +17,7 @@ import {
 
 const MIB = 1024 * 1024
 
-describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
+describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
   let server: S3Server
   let prefixes = 0
   const closings: (() => Promise<void>)[] = []
@@ -36,7 +36,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
     closings.push(() => store.close())
     return store
   }
-  /** A store whose requests go through the faults. */
+  /** Opens a store whose requests pass through a proxy, which injects the faults that `faultOf` chooses. */
   const openFaulty = async (
     faultOf: (method: string, number: number, path: string) => S3Fault,
     options: Partial<S3StoreOptions> = {},
@@ -78,7 +78,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
     expect(await list()).toEqual([])
   })
 
-  it('uploads with CRC-32 checksums, as to Amazon, when only the environment names the server', async () => {
+  it('uploads with CRC-32 checksums, as for Amazon S3, when only the environment sets the endpoint', async () => {
     const store = await S3Store.open({ bucket: BUCKET, prefix: 'crc' })
     closings.push(() => store.close())
     for (const bytes of [10, 5 * MIB, 10 * MIB, 17 * MIB]) {
@@ -89,7 +89,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
     await expect(whole(store.get('x'))).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
   })
 
-  it('keeps prefixes apart', async () => {
+  it('keeps objects of the same name apart under different prefixes', async () => {
     const [a, b] = [await open({ prefix: 'a' }), await open({ prefix: 'a/b/' })]
     await a.put('x', pieces(1))
     await b.put('x', pieces(2))
@@ -99,7 +99,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
   })
 
   it.each(['error-500', 'slow-down-503', 'cut'] as const)(
-    'gets over some requests that end in %s',
+    'succeeds although some requests fail with the fault %s',
     async (fault) => {
       const { store, proxy } = await openFaulty((_method, number) => (number % 3 === 1 ? fault : 'none'))
       const bytes = 17 * MIB
@@ -110,7 +110,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
     },
   )
 
-  it('goes on with a reading that breaks off', async () => {
+  it('resumes an interrupted download', async () => {
     let cuts = 0
     const { store } = await openFaulty((method) => (method === 'GET' && cuts++ < 4 ? 'cut-answer' : 'none'))
     const bytes = 4 * MIB
@@ -121,7 +121,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
     expect(kept.equals(given)).toBe(true)
   })
 
-  it.each(['error-500', 'cut'] as const)('gives up on a server that only answers %s', async (fault) => {
+  it.each(['error-500', 'cut'] as const)('gives up if every request fails with the fault %s', async (fault) => {
     const { store, proxy } = await openFaulty(() => fault, { attempts: 3 })
     await expect(store.put('x', pieces(1))).rejects.toMatchObject({
       code: 'UNAVAILABLE',
@@ -132,12 +132,12 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
     await expect(whole(store.get('x'))).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   })
 
-  it('gives up on a server that says nothing', async () => {
+  it('gives up on a server that never answers', async () => {
     const { store } = await openFaulty(() => 'hang', { attempts: 2, silenceTimeoutMs: 300 })
     await expect(store.put('x', pieces(1))).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   })
 
-  it('gives up on a server that is not there', async () => {
+  it('gives up on a server that is not running', async () => {
     const gone = await startS3Server()
     await gone.stop()
     await expect(open({ endpoint: gone.endpoint, attempts: 2 })).rejects.toMatchObject({
@@ -145,7 +145,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
     })
   })
 
-  it('says that the bucket is not there', async () => {
+  it('reports a missing bucket', async () => {
     await expect(open({ bucket: 'elsewhere' })).rejects.toMatchObject({
       code: 'CONFIGURATION',
       message: expect.stringContaining('there is no bucket elsewhere'),
@@ -153,7 +153,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
   })
 
   it('says that the credentials are wrong', async () => {
-    // This server has a code of its own for a user it does not know.
+    // Expect CONFIGURATION here, because this S3 server uses a non-standard error code for an unknown user.
     credentials('SOMEBODY', S3_SECRET)
     await expect(open()).rejects.toMatchObject({
       code: 'CONFIGURATION',

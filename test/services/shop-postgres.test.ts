@@ -1,4 +1,4 @@
-/** examples/shop on PostgreSQL, started as its command starts it. */
+/** Tests the application in examples/shop on PostgreSQL, launched in the same way as by its start command. */
 
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -24,7 +24,10 @@ describe.skipIf(!postgresInstalled)('the shop on PostgreSQL', () => {
     await shop.printed(/Recent carts.*\n/)
   }
 
-  /** A customer with a cookie. A form makes the request a POST. */
+  /**
+   * Returns a function that sends requests as one customer, with its own cookie. Passing `form` makes the request a
+   * POST.
+   */
   function browser(): (path: string, form?: string) => Promise<string> {
     let cookie = ''
     return async (path, form) => {
@@ -70,7 +73,7 @@ describe.skipIf(!postgresInstalled)('the shop on PostgreSQL', () => {
     await expect.poll(() => visit('/products/4'), { interval: 1000 }).toContain('$43.21')
   })
 
-  it('has a cart again after it was killed, and flushes the last change when it is stopped', async () => {
+  it('recovers a cart after being killed, and flushes the last change on SIGTERM', async () => {
     const visit = browser()
     await visit('/cart', 'product=7')
     await expect.poll(carts).toEqual([{ products: [7] }])

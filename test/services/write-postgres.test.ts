@@ -1,4 +1,6 @@
-/** Writes to PostgreSQL from real processes under faults: `npm run bench -- stores` in a small size. */
+/**
+ * Tests writes to PostgreSQL from real processes under faults. This is a small version of `npm run bench -- stores`.
+ */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import {
@@ -13,7 +15,10 @@ import type { Target } from '../../scripts/harness/stores/writers.ts'
 
 const PORT = 21480
 const WRITES = 6000
-/** The key of a killed writer is blocked for so long, so the test also waits for it. */
+/**
+ * The `storeTimeout` for write-through. The key of a killed writer stays blocked for this long, and the test has to
+ * wait that out.
+ */
 const STORE_MS = 10_000
 
 describe.skipIf(!postgresInstalled)('with PostgreSQL behind a cluster', () => {
@@ -33,7 +38,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL behind a cluster', () => {
     await database?.stop()
   })
 
-  it('cache and table agree at rest after write-through from four processes with kills', async () => {
+  it('the cache and the table end up equal after write-throughs from four processes, some of which are killed', async () => {
     const [result] = await runThrough(
       targetOf('through', { flushInterval: 200, storeTimeout: STORE_MS }),
       1,
@@ -45,7 +50,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL behind a cluster', () => {
   })
 
   it('the table has every acknowledged write-behind after kills, an outage and a paused flusher', async () => {
-    // Many keys are written for the last time during each fault.
+    // Choose the keys so that many receive their final write during each fault.
     const keys = Uint32Array.from(
       { length: WRITES },
       (_, at) => Math.floor((at % (WRITES / 2)) / 3) + (at % 7) * 60,
@@ -58,7 +63,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL behind a cluster', () => {
   })
 })
 
-describe('the check of a table', () => {
+describe("the check that compares a table's row with the history of writes", () => {
   const set = (startMs: number, endMs: number): Write => ({ key: 1, isDeletion: false, startMs, endMs })
   const deletion = (startMs: number, endMs: number): Write => ({ ...set(startMs, endMs), isDeletion: true })
 

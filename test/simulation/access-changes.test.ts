@@ -1,4 +1,4 @@
-/** Operators change the access rules of a running cluster. */
+/** Tests how operators change the access rules of a running cluster. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { AccessAdmin } from '../../src/node/admin/access-admin.ts'
@@ -33,7 +33,7 @@ function change(
 }
 
 describe('access rules', () => {
-  it('are given and taken on any node, and hold on all', async () => {
+  it('can be added and removed through any node, and apply on all nodes', async () => {
     guarded = await GuardedCluster.open({ seed: 31 })
     await change('ALLOW', { pattern: 'a*', roles: ['web', 'shop'] })
     await change('ALLOW', { pattern: 'a*', roles: ['shop', 'web'], permissions: ['write'] }, { node: 1 })
@@ -59,14 +59,14 @@ describe('access rules', () => {
     })
   })
 
-  it('of several operators at the same time are all kept', async () => {
+  it('that several operators add concurrently are all kept', async () => {
     guarded = await GuardedCluster.open({ seed: 32 })
     await Promise.all([0, 1, 2].map((node) => change('ALLOW', { pattern: `k${node}` }, { node })))
     const { rules } = await run(adminOf(0).listAccess())
     expect(rules.map(({ pattern }) => pattern).sort()).toEqual(['k0', 'k1', 'k2'])
   })
 
-  it('are not removed to the last by mistake, since that opens the cluster', async () => {
+  it('cannot all be removed without --open, because a cluster without rules allows everything', async () => {
     guarded = await GuardedCluster.open({ seed: 33 })
     await change('ALLOW', { pattern: 'a*' })
     await expect(change('DENY', { pattern: 'b*' })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
@@ -78,7 +78,7 @@ describe('access rules', () => {
     await run(web.set('b', 1))
   })
 
-  it('of the configuration hold from the start, and are the first of the cluster', async () => {
+  it("from the configuration apply from the start, and become the cluster's initial rules", async () => {
     const access = [rule({ pattern: 'a*', permissions: ['read'], roles: ['web'] })]
     guarded = await GuardedCluster.open({ seed: 34, node: { access } })
     const web = await guarded.connect('web')
@@ -90,7 +90,7 @@ describe('access rules', () => {
     expect(await run(web.get('b'))).toBeUndefined()
   })
 
-  it('of a backup are set once, with more revocations than one proposal holds', async () => {
+  it('from a backup are applied only once, even with more revocations than fit into one proposal', async () => {
     guarded = await GuardedCluster.open({ seed: 38 })
     const core = guarded.cluster.nodes[0]?.core
     if (core === undefined) throw new Error('a node is down')
@@ -102,7 +102,7 @@ describe('access rules', () => {
     expect(core.admin.topology()?.security).toMatchObject({ rules, revoked: { length: revoked.length } })
   })
 
-  it('that mean nothing are refused with what to write', async () => {
+  it('that are invalid are refused with advice on how to correct them', async () => {
     guarded = await GuardedCluster.open({ seed: 35 })
     const wrong: readonly [Partial<AccessRuleMessage>, string][] = [
       [{ pattern: 'a*b' }, 'a * inside'],
@@ -118,7 +118,7 @@ describe('access rules', () => {
       })
   })
 
-  it('that change under load decide each call by the old ones or the new ones', async () => {
+  it('that change under load decide each call by either the old rules or the new rules', async () => {
     guarded = await GuardedCluster.open({ seed: 36 })
     const { cluster } = guarded
     await guarded.allow({ pattern: 'a*', permissions: ['read', 'write'], roles: ['web'] })
@@ -127,7 +127,9 @@ describe('access rules', () => {
     const wrong: string[] = []
     const counts = { allowed: 0, refused: 0 }
     let isAllowed = true
-    /** Odd while the rules change. */
+    /**
+     * A counter that is incremented before and after each rule change, so that it is odd while a change is in progress.
+     */
     let changes = 0
     const work = async (name: string): Promise<void> => {
       for (let i = 0; !isOver; i++) {
@@ -159,7 +161,7 @@ describe('access rules', () => {
 })
 
 describe('while a node runs an earlier release', () => {
-  it('there are no rules and no reserved entries, and clients are told why', async () => {
+  it('access rules and role-restricted entries are refused with UNSUPPORTED', async () => {
     const identify = (): Identity => ({ name: 'ops', roles: ['admin'], proof: 'token' })
     const cluster = await createTestCluster({
       seed: 37,
@@ -186,7 +188,7 @@ describe('while a node runs an earlier release', () => {
   })
 })
 
-it('the first rule is refused where nobody could prove a role, because it would lock everybody out', async () => {
+it('the first rule is refused on a cluster without authentication, because it would lock everybody out', async () => {
   const cluster = await createTestCluster({ nodes: 1 })
   const core = cluster.nodes[0]?.core
   if (core === undefined) throw new Error('no node')

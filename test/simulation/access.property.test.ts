@@ -1,4 +1,7 @@
-/** Random roles, rules, changes of rules, reconnects and calls: no byte of a forbidden value reaches a connection. */
+/**
+ * A property test with random roles, rules, rule changes, reconnects and calls. No byte of a forbidden value may reach
+ * a connection.
+ */
 
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
@@ -39,7 +42,7 @@ async function drain(changes: AsyncIterable<unknown>): Promise<void> {
   try {
     for await (const _ of changes);
   } catch {
-    // The rules have changed.
+    // Ignore the error with which a watch ends when the rules change.
   }
 }
 
@@ -105,7 +108,8 @@ it.runIf(isFull)('a connection receives only values that its roles may read at t
       const open = (roles: string): Promise<Cache> =>
         guarded.connect(roles, { nearCache: { mode: 'update' } })
       const admin = await open('admin')
-      // Some near cache stays connected all the time.
+      // Read through the admin's near cache, so that at least one near cache stays registered with the nodes
+      // throughout.
       await cluster.run(admin.mget(Array.from({ length: 20 }, (_, i) => `other:${i}`)))
       const clients = new Map<string, Cache>()
       for (const roles of ROLES) clients.set(roles, await open(roles))
@@ -124,7 +128,7 @@ it.runIf(isFull)('a connection receives only values that its roles may read at t
         } else if (next.kind === 'publish') {
           await cluster.run(admin.publish(next.key, `SECRET-${secrets.push(next) - 1}-`))
         } else if (next.kind === 'rules') {
-          // A change without effect is never decided.
+          // Skip unchanged rules, because a change without effect is never committed.
           if (JSON.stringify(present) === JSON.stringify(next.rules)) continue
           present = next.rules
           await allow()
@@ -146,7 +150,7 @@ it.runIf(isFull)('a connection receives only values that its roles may read at t
   expect(delivered).toBeGreaterThan(20)
 })
 
-it('a near cache is not sent what a client before it kept, or what a new rule forbids', async () => {
+it('a near cache gets no updates for keys that an earlier client cached, or that a new rule forbids', async () => {
   const guarded = await GuardedCluster.open({ nodes: 1 })
   const { cluster } = guarded
   const reads = (role: string, pattern: string): GivenRule => ({

@@ -1,4 +1,4 @@
-/** Rules of access, as clients meet them. */
+/** Tests access rules from the clients' point of view. */
 
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -34,7 +34,7 @@ describe('without rules', () => {
 })
 
 describe('with rules', () => {
-  it('a caller may do what they allow, and only that', async () => {
+  it('a caller can perform exactly the operations that the rules allow', async () => {
     guarded = await GuardedCluster.open({ seed: 2 })
     await guarded.allow(
       { pattern: 'user:*', permissions: ['read', 'write'], roles: ['web'] },
@@ -59,7 +59,7 @@ describe('with rules', () => {
     expect(await run(admin.get('user:1'))).toBe('Ada')
   })
 
-  it('errors say what is missing, and not whether the key exists', async () => {
+  it('errors name the missing role, and do not reveal whether the key exists', async () => {
     guarded = await GuardedCluster.open({ seed: 3 })
     const admin = await guarded.connect('admin')
     await run(admin.set('order:1', 1))
@@ -79,7 +79,7 @@ describe('with rules', () => {
     expect(messages[1]).toBe(messages[0])
   })
 
-  it('scans show what the caller may read', async () => {
+  it('scans return only the keys that the caller may read', async () => {
     guarded = await GuardedCluster.open({ seed: 4 })
     const admin = await guarded.connect('admin')
     for (let i = 0; i < 30; i++) await run(admin.set(`${i % 3 === 0 ? 'user' : 'order'}:${i}`, i))
@@ -91,7 +91,7 @@ describe('with rules', () => {
     expect(await codeOf((await guarded.connect('nobody')).keys('*'))).toBe(DENIED)
   })
 
-  it('a change takes effect on open streams, for subscriptions, watches and near caches, too', async () => {
+  it('a rule change takes effect on open streams, including subscriptions, watches and near caches', async () => {
     guarded = await GuardedCluster.open({ seed: 5 })
     const admin = await guarded.connect('admin')
     await run(admin.set('user:1', 'old'))
@@ -127,7 +127,7 @@ describe('with rules', () => {
     await run(watched)
   })
 
-  it('a watch that loses its permission warns once, and goes on once it is back', async () => {
+  it('a watch that loses its permission warns once, and resumes when the permission is restored', async () => {
     guarded = await GuardedCluster.open({ seed: 6 })
     const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
     onTestFinished(() => warn.mockRestore())

@@ -1,4 +1,6 @@
-/** The waits of the admin client go on while the work advances, and end with the cause when it cannot. */
+/**
+ * Tests that the admin client keeps waiting while an operation makes progress, and fails with the cause when it cannot.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { EveryNode } from '../../src/admin/every-node.ts'
@@ -18,7 +20,10 @@ const SNAPSHOTS = {
   bytesPerSecond: 50e6,
 }
 
-/** @returns the error, or undefined if the wait succeeded */
+/**
+ * Advances virtual time until `wait` settles.
+ * @returns the error, or undefined if the wait succeeded
+ */
 async function endOf(cluster: ScriptedCluster, wait: Promise<unknown>): Promise<unknown> {
   const ends: unknown[] = []
   wait.then(
@@ -31,13 +36,13 @@ async function endOf(cluster: ScriptedCluster, wait: Promise<unknown>): Promise<
 
 const timeout = (cause: string) => ({ code: 'TIMEOUT', message: expect.stringContaining(cause) })
 
-it('a wait for a cluster that is too small to be safe ends', async () => {
+it('waiting for a safe cluster times out if the cluster has too few nodes', async () => {
   const cluster = await ScriptedCluster.start({ nodes: 1 })
   const wait = adminOf(cluster).checkSafe({ wait: true })
   expect(await endOf(cluster, wait)).toMatchObject(timeout('run three or more'))
 })
 
-it('a wait for a drain ends if the rebalance stays paused', async () => {
+it('waiting for a drain times out if the rebalance stays paused', async () => {
   const cluster = await ScriptedCluster.start({ nodes: 4 })
   const admin = adminOf(cluster)
   await cluster.run(admin.pauseRebalance())
@@ -45,7 +50,7 @@ it('a wait for a drain ends if the rebalance stays paused', async () => {
   expect(await endOf(cluster, wait)).toMatchObject(timeout('the rebalance is paused'))
 })
 
-it('a wait for a decommission fails with the node', async () => {
+it('waiting for a decommission fails if the leaving node dies', async () => {
   const cluster = await ScriptedCluster.start({ nodes: 4 })
   const admin = adminOf(cluster)
   await cluster.run(admin.pauseRebalance())
@@ -55,7 +60,7 @@ it('a wait for a decommission fails with the node', async () => {
   expect(await endOf(cluster, wait)).toMatchObject({ message: expect.stringContaining('node remove node-4') })
 })
 
-/** Begins a wait for the moves off node-4, and kills other nodes once it has reported progress. */
+/** Starts waiting for partitions to move off node-4, and kills the nodes in `victims` at the first progress report. */
 async function interrupted(cluster: ScriptedCluster, work: string, victims: readonly number[]) {
   const admin = adminOf(cluster, [cluster.node(0)], true)
   const said: string[] = []
@@ -86,7 +91,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
   it.each([
     ['failed: node-3', [2]],
     ['missing: node-2, node-3', [1, 2]],
-  ])('the wait says "%s" and ends, and the work goes on after their return', async (cause, victims) => {
+  ])('the wait reports "%s" and times out, and the moves continue once the nodes return', async (cause, victims) => {
     const cluster = await ScriptedCluster.start({ nodes: 4 })
     const { said, end } = await interrupted(cluster, work, victims)
     await cluster.time.advance(5000)
@@ -100,7 +105,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
     )
   })
 
-  it('the wait outlasts a restart', async () => {
+  it('the wait succeeds if the failed node restarts in time', async () => {
     const cluster = await ScriptedCluster.start({ nodes: 4 })
     const { said, end } = await interrupted(cluster, work, [2])
     await cluster.time.advance(9000)
@@ -110,7 +115,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
     expect(end()).toBe('done')
   })
 
-  it('the wait outlasts a restarted node that loads its snapshots slowly', async () => {
+  it('the wait continues while a restarted node slowly loads its snapshots', async () => {
     const cluster = await ScriptedCluster.start({ nodes: 4, node: { snapshots: SNAPSHOTS } })
     const disk = cluster.node(2).snapshotDisk as SimulatedDisk
     const { said, end } = await interrupted(cluster, work, [2])
@@ -124,7 +129,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
     expect(end()).toBe('done')
   })
 
-  it('the wait goes on if another node can take the copies', async () => {
+  it("the wait succeeds if another node can take over the failed node's copies", async () => {
     const cluster = await ScriptedCluster.start({ nodes: 5 })
     const { said, end } = await interrupted(cluster, work, [2])
     await cluster.time.advance(10_000)
@@ -134,7 +139,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
   })
 })
 
-it('a wait outlasts a node that is away for long, and a restart of the node that it asks', async () => {
+it('waiting for a safe cluster survives a long outage of one node and a restart of the polled node', async () => {
   const cluster = await ScriptedCluster.start()
   cluster.killNode(cluster.node(2))
   await cluster.time.advance(1000)
@@ -148,10 +153,10 @@ it('a wait outlasts a node that is away for long, and a restart of the node that
   expect(await end()).toBeUndefined()
 })
 
-it('slow work is awaited for hours, and work that stands still for 15 minutes', async () => {
+it('a wait lasts for hours while slow work progresses, and times out after 15 minutes without progress', async () => {
   const time = new VirtualTime()
   const findings = [{ code: 'partitions-learning', severity: 'info', message: 'being copied' }]
-  // Patience makes no other call.
+  // This stub needs only `clusterCheck`, because the `Patience` class makes no other call.
   const nodes = { any: () => ({ clusterCheck: async () => ({ findings }) }) } as unknown as EveryNode
   const patience = new Patience({ nodes, clock: time, scheduler: time }, undefined)
   const begunMs = time.monotonicMs()
@@ -165,7 +170,7 @@ it('slow work is awaited for hours, and work that stands still for 15 minutes', 
 })
 
 it.each(['drainNode', 'decommissionNode'] as const)(
-  'a wait for %s ends if somebody undoes it',
+  'waiting for %s fails if the operation is undone',
   async (call) => {
     const cluster = await ScriptedCluster.start({ nodes: 4 })
     const admin = adminOf(cluster)

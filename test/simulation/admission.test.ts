@@ -1,4 +1,4 @@
-/** Eviction policies and the largest entry of a region, on real nodes. */
+/** Tests a region's eviction policies and its limit `maxEntryBytes` on a test cluster. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -18,7 +18,7 @@ afterEach(() => cluster.close())
 
 async function use(cache: Cache, value: unknown = 1): Promise<void> {
   await cluster.run(cache.mset(HOT.map((key) => [key, value] as const)))
-  // These push the others out of the window of w-tinylfu.
+  // Write some other entries, which push the hot keys out of the admission window of w-tinylfu.
   await scan(cache, 20, value)
   for (let round = 0; round < 4; round++) await cluster.run(cache.mget(HOT))
 }
@@ -33,7 +33,7 @@ async function kept(cache: Cache, keys: readonly string[] = HOT): Promise<number
 }
 
 describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with %s', (policy) => {
-  it('gets its policy while it is live, loses no entry by that, and keeps used ones through a scan and a takeover', async () => {
+  it('switches policy at run time without losing entries, and keeps hot entries through a scan and a takeover', async () => {
     cluster = await createTestCluster({ node: NODE, regions: [{ maxEntries: 300 }] })
     const [cache, admin] = [await cluster.connect({ timeout: '10s' }), adminOf(cluster)]
     await use(cache)
@@ -55,7 +55,7 @@ describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with %s', (policy) =>
     expect(await kept(cache)).toBe(0)
   })
 
-  it('keeps used entries through a scan when only memory.limit bounds it', async () => {
+  it('keeps hot entries through a scan when only memory.limit bounds the region', async () => {
     const node = { ...NODE, memoryLimitBytes: 16 * MIB, backlogBytes: MIB }
     cluster = await createTestCluster({ node, regions: [{ policy }] })
     const cache = await cluster.connect({ compression: false, timeout: '10s' })
@@ -93,7 +93,7 @@ describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with %s', (policy) =>
   })
 })
 
-it('a cluster below feature level 7 refuses the later policies and a largest entry', async () => {
+it('a cluster below feature level 7 refuses the newer eviction policies and maxEntryBytes', async () => {
   const node = { ...NODE, featureLevels: { min: 1, max: 6 } }
   cluster = await createTestCluster({ node, regions: [{ policy: 's3-fifo', maxEntryBytes: 5000 }] })
   const { regions } = adminOf(cluster)
@@ -140,7 +140,7 @@ describe('an entry above maxEntryBytes', () => {
   )
 
   it.each([5000, 200_000])(
-    'of %i bytes is returned by getOrSet to all who wait, and loaded again',
+    'of %i bytes is returned to all waiting getOrSet callers, and is loaded again by later calls',
     async (bytes) => {
       const caches = [await start(), await cluster.connect({ compression: false })]
       let loads = 0
@@ -165,7 +165,7 @@ describe('an entry above maxEntryBytes', () => {
     expect(await cluster.run(cache.get('k'))).toBe('old')
   })
 
-  it('stays once the limit is raised or removed, and one of just the limit stays anyway', async () => {
+  it('stays once the limit is raised or removed, while an entry exactly at the limit always stays', async () => {
     const cache = await start()
     const { regions } = adminOf(cluster)
     const stays = async (bytes: number): Promise<boolean> => {

@@ -1,4 +1,7 @@
-/** Full nodes store entries in the memory of their backlog, unless somebody needs its records (R166). */
+/**
+ * Tests that a full node lends the memory of its replication backlog to entries, unless the backlog's records are still
+ * needed (R166).
+ */
 
 import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -21,7 +24,7 @@ async function start(lendsBacklog = true): Promise<void> {
   cache = await cluster.connect({ compression: false, timeout: '10s' })
 }
 
-/** Writes about a MiB at a time. */
+/** Writes about `mebibytes` MiB of entries, in steps of one MiB with a pause after each step. */
 async function write(mebibytes: number, { pauseMs = 100, prefix = 'page' } = {}): Promise<void> {
   for (let done = 0; done < mebibytes; done++) {
     await cluster.run(cache.mset(Array.from({ length: 65 }, () => [`${prefix}-${written++}`, PAGE] as const)))
@@ -32,7 +35,7 @@ async function write(mebibytes: number, { pauseMs = 100, prefix = 'page' } = {})
 const planes = () => cluster.nodes.flatMap(({ core }) => core?.dataPlane ?? [])
 const backlogMib = () => planes().map(({ replicator }) => Math.round(replicator.backlog.ringBytes / MIB))
 
-it('a node keeps its whole backlog until it is full, and then holds more entries than one that does not lend', async () => {
+it('a node shrinks its backlog only when full, and then holds more entries than with lending disabled', async () => {
   await start(false)
   await write(35)
   const { entries } = await cluster.run(cache.stats())
@@ -45,7 +48,7 @@ it('a node keeps its whole backlog until it is full, and then holds more entries
   expect((await cluster.run(cache.stats())).entries).toBeGreaterThan(entries + 250)
 })
 
-it('a watch of one key makes all nodes keep their backlog, so it resumes after its primary has died', async () => {
+it('watching one key makes all nodes keep their backlog, so that the watch can resume after a failover', async () => {
   await start()
   await write(35)
   const watch = await cluster.run(cache.watch('watched'))
@@ -62,7 +65,7 @@ it('a watch of one key makes all nodes keep their backlog, so it resumes after i
   expect((await cluster.run(resumed[Symbol.asyncIterator]().next())).value).toMatchObject({ type: 'set' })
 })
 
-it('a primary keeps the records that a stalled follower lacks, and lends again when it has caught up', async () => {
+it('a primary keeps the records that a stalled follower lacks, and shrinks its backlog after the catch-up', async () => {
   await start()
   await write(35)
   const ends = () =>
@@ -81,7 +84,7 @@ it('a primary keeps the records that a stalled follower lacks, and lends again w
   expect(backlogMib()).toEqual([2, 2, 2])
 })
 
-it('nodes do not lend beside a node of an older release', async () => {
+it('nodes keep their whole backlog while another node runs an older release', async () => {
   await start()
   cluster.nodes[0]?.core?.control.calls.serve('backlog-needs', () =>
     Promise.reject(new CacheError('UNSUPPORTED', 'old')),

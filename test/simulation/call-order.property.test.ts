@@ -1,6 +1,6 @@
 /**
- * A burst of calls that nobody awaits gets the results of the same calls made one after the other, even if answers are lost
- * or the primary dies at any moment of it.
+ * Tests that a burst of calls that are not awaited gets the same results as if the calls had run one after the other.
+ * This must hold even if responses are lost or the primary dies at any point in the burst.
  */
 
 import fc from 'fast-check'
@@ -9,7 +9,7 @@ import type { Cache } from '../../src/client/cache.ts'
 import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
 import { isFull } from '../support/test-size.ts'
 
-/** The counters of two keys of one partition. */
+/** The expected counter values of the two keys, which share one partition. */
 type Model = Map<string, number>
 /** Makes the call, and applies it to the model. @returns the call, and the result that it must have */
 type Step = (cache: Cache, key: string, model: Model) => [Promise<unknown>, unknown]
@@ -69,7 +69,7 @@ const steps = fc.record({
   pauseMs: fc.constantFrom(0, 0, 0, 0.5, 2),
 })
 
-it('a burst of reads and writes has the results of a sequence, whatever happens to its answers', async () => {
+it('a burst of reads and writes has the results of a sequence of awaited calls, even if answers are lost', async () => {
   const property = fc.asyncProperty(
     fc.array(steps, { minLength: 10, maxLength: 60, size: 'max' }),
     fc.constantFrom(...Object.keys(FAULTS)),

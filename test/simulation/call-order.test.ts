@@ -1,4 +1,7 @@
-/** The calls of one client on one key take effect in the order in which they were made, whether or not it awaits them. */
+/**
+ * Tests that one client's calls on one key take effect in the order in which they were made, whether or not they are
+ * awaited.
+ */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomBytes } from 'node:crypto'
@@ -26,7 +29,7 @@ async function start(options: ConnectOptions = {}, partitionCount = 1) {
   const cache = await cluster.connect({ timeout: '30s', compression: false, ...options }, 'client')
   await cluster.run(cache.has('k'))
   const all = (...calls: Promise<unknown>[]) => cluster.run(Promise.all(calls))
-  /** The primary refuses its next write, as it does when it is short of something. */
+  /** Makes the primary refuse its next write with OVERLOADED, as it does when it is short of resources. */
   const refuseOnce = () => {
     const { dispatcher } = cluster.plane(cluster.replicas()[0])
     const { write } = dispatcher
@@ -35,7 +38,7 @@ async function start(options: ConnectOptions = {}, partitionCount = 1) {
       throw new CacheError('OVERLOADED', 'not now')
     }
   }
-  /** The node carries out what it gets in the next 100 ms, and its answers are lost. */
+  /** Drops all responses to the client for the next 100 ms, while the nodes still execute its requests. */
   const loseAnswers = () => {
     const release = cluster.network.hold(({ to }) => to === 'client')
     cluster.time.after(100, () => {
@@ -62,7 +65,10 @@ async function start(options: ConnectOptions = {}, partitionCount = 1) {
   }
 }
 
-/** It has not connected yet, and knows its callers, as the client of an application does. */
+/**
+ * Returns a client that has not connected yet. Like an application's client, it tracks the asynchronous context of its
+ * callers.
+ */
 function lazyClient(cluster: ScriptedCluster): Cache {
   const host = cluster.clientHost('lazy')
   const ports = {
@@ -96,14 +102,14 @@ describe.each([
     expect([has, deleted, found]).toEqual([true, true, undefined])
   })
 
-  it('is taken before a later write tests whether the key is absent', async () => {
+  it('is removed by getAndDelete before a later write tests whether the key is absent', async () => {
     const { cache, all, read } = await start()
     await all(cache.set('k', value))
     const [, added] = await all(cache.getAndDelete('k'), cache.set('k', 'later', { when: 'absent' }))
     expect([(added as { ok: boolean }).ok, await read()]).toEqual([true, 'later'])
   })
 
-  it('is read, and taken, before a later write replaces it', async () => {
+  it('is returned by get, getAndDelete and getOrSet before a later write replaces it', async () => {
     const { cache, all, read } = await start()
     for (const first of [
       () => cache.get('k'),
@@ -116,7 +122,7 @@ describe.each([
     }
   })
 
-  it('keeps its place in a batch, an mset and beside an atomic group', async () => {
+  it('is written in call order within a batch, within an mset, and relative to an atomic group', async () => {
     const { cache, all, read } = await start()
     await all(cache.batch().set('a', value).delete('a').execute())
     await all(
@@ -136,7 +142,7 @@ describe.each([
     ['invalidateTags', (cache) => cache.invalidateTags('t')],
     ['clear', (cache) => cache.clear()],
     ['a pattern', (cache) => cache.invalidate('pattern', 'k*')],
-  ])('is removed by %s', async (_, remove) => {
+  ])('is removed by a later invalidation through %s', async (_, remove) => {
     const { cache, all, read } = await start({}, 20)
     await all(cache.set('k', value, { tags: 't' }), remove(cache))
     expect(await read()).toBeUndefined()
@@ -144,7 +150,7 @@ describe.each([
 })
 
 describe('a retry', () => {
-  it('of a refused write comes before the later calls', async () => {
+  it('of a refused write takes effect before later calls on the key', async () => {
     const { cache, all, refuseOnce, read } = await start()
     refuseOnce()
     const [, found] = await all(cache.set('k', 1), cache.get('k'), cache.set('k', 2))
@@ -153,14 +159,14 @@ describe('a retry', () => {
     expect(await all(...keysOf(5).map(() => cache.increment('n')))).toEqual([1, 2, 3, 4, 5])
   })
 
-  it('of a refused write is removed by a later invalidation', async () => {
+  it('of a refused write takes effect before a later invalidation, which removes the entry', async () => {
     const { cache, all, refuseOnce, read } = await start()
     refuseOnce()
     await all(cache.set('k', 1, { tags: 't' }), cache.invalidateTags('t'))
     expect(await read()).toBeUndefined()
   })
 
-  it('of a read shows no later write', async () => {
+  it('of a read does not return the value of a later write', async () => {
     const { cache, all, loseAnswers } = await start()
     await all(cache.set('a', 'old'))
     loseAnswers()
@@ -172,7 +178,7 @@ describe('a retry', () => {
     expect([a, b, n]).toEqual(['old', { n: 1 }, 5])
   })
 
-  it('of getOrSet stores nothing over a later delete', async () => {
+  it('of getOrSet does not store its value after a later delete', async () => {
     const { cache, all, loseAnswers, read } = await start()
     loseAnswers()
     const [loaded] = await all(
@@ -194,12 +200,13 @@ describe('a retry', () => {
   })
 })
 
-describe('a write that was given up', () => {
+describe('a write that has timed out or was aborted', () => {
   it.each(['timeout', 'abort', 'invalidation'])('does not return after a later removal: %s', async (how) => {
     const { cluster, cache, all, stallBulk, read } = await start()
     await all(cache.set('opens the stream', LARGE))
     cluster.time.after(200, stallBulk())
-    // They leave no room for the next value on the stream of operations, and keep the node from refusing its operation id.
+    // These writes fill the operations stream, so that the next value must use the stalled bulk stream. While they are
+    // pending, the node also cannot reject that write's operation id as stale.
     const others = keysOf(22).map((key) => cache.set(key, MEDIUM))
     const controller = new AbortController()
     if (how === 'abort') cluster.time.after(50, () => controller.abort())
@@ -211,7 +218,7 @@ describe('a write that was given up', () => {
     expect(await read()).toBeUndefined()
   })
 
-  it('holds up no read, and no write after a failover', async () => {
+  it('never delays a read, and stops delaying writes after a failover', async () => {
     const { cluster, cache, all, stallBulk, read } = await start()
     await all(cache.set('k', LARGE), cache.set('k', 'old'))
     const release = stallBulk()
@@ -226,8 +233,8 @@ describe('a write that was given up', () => {
   })
 })
 
-describe('a call that waits for an earlier one', () => {
-  it('keeps its timeout and its signal, counts towards maxPending, and ends with the client', async () => {
+describe('a call that follows a pending call on the same key', () => {
+  it('honours its timeout and its signal, counts towards maxPending, and fails when the client closes', async () => {
     const { cache, all, stallBulk } = await start({ maxPending: 6 })
     stallBulk()
     const first = codeOf(cache.set('k', LARGE))
@@ -243,7 +250,7 @@ describe('a call that waits for an earlier one', () => {
     expect(await all(first, ...rest)).toEqual([...keysOf(6).map(() => 'CLOSED'), 'OVERLOADED'])
   })
 
-  it('holds up no other key', async () => {
+  it('does not delay calls on other keys', async () => {
     const { cache, all, stallBulk } = await start()
     stallBulk()
     for (const call of [cache.set('k', LARGE), cache.delete('k')]) void codeOf(call)
@@ -270,7 +277,7 @@ describe('a call that waits for an earlier one', () => {
     expect(loads).toBeLessThan(3)
   })
 
-  it('is not answered by the near cache with what the earlier write replaces', async () => {
+  it('is not answered from the near cache with the value that the earlier write replaces', async () => {
     const { cache, all } = await start({ nearCache: true })
     const keys = keysOf(3000)
     const last = keys.at(-1) as string
@@ -280,8 +287,8 @@ describe('a call that waits for an earlier one', () => {
   })
 })
 
-describe('a long list of keys', () => {
-  it.each([3000, 20_000])('of %d comes before later calls on its keys', async (count) => {
+describe('a call with a long list of keys', () => {
+  it.each([3000, 20_000])('takes effect before later calls on any of its %d keys', async (count) => {
     const { cache, all, read } = await start()
     const keys = keysOf(count)
     const [last, other] = [keys.at(-1), keys.at(-2)] as [string, string]
@@ -299,7 +306,7 @@ describe('a long list of keys', () => {
     ])
   })
 
-  it('holds up no other key, and is removed by a later clear', async () => {
+  it('does not delay calls on other keys, and takes effect before a later clear', async () => {
     const { cluster, cache, all } = await start()
     let isDone = false
     const writing = cache.mset(keysOf(12_000).map((key) => [key, 1] as const)).then(() => (isDone = true))
@@ -310,8 +317,8 @@ describe('a long list of keys', () => {
   })
 })
 
-describe.each(['behind', 'through'])('a region that writes %s', (name) => {
-  it('stores the last value, and reads the earlier writes', async () => {
+describe.each(['behind', 'through'])('a write-%s region', (name) => {
+  it('stores the last value written, and lets a read see the writes that were made before it', async () => {
     const { cache, all } = await start()
     const store = memoryStore()
     const rows = cache.region(name, { store })
@@ -320,7 +327,7 @@ describe.each(['behind', 'through'])('a region that writes %s', (name) => {
     expect([found, store.rows.get('k')]).toEqual(['later', 'later'])
   })
 
-  it('keeps a long list before later calls', async () => {
+  it('applies a long mset before later calls on its keys', async () => {
     const { cache, all } = await start()
     const store = memoryStore()
     const rows = cache.region(name, { store })
@@ -345,7 +352,7 @@ describe.each(['behind', 'through'])('a region that writes %s', (name) => {
 
 describe('a write-through', () => {
   it.each(['an application', 'a test cluster'])(
-    'lets the function of its store use the client of %s',
+    "lets the store's write function call the cache without a deadlock, with the client of %s",
     async (whose) => {
       const { cluster, cache: ofTest, all } = await start()
       const cache = whose === 'a test cluster' ? ofTest : lazyClient(cluster)
@@ -362,7 +369,7 @@ describe('a write-through', () => {
     },
   )
 
-  it('leaves no copy after a later invalidation', async () => {
+  it('leaves no cached copy after a later invalidation', async () => {
     const { cache, all } = await start()
     const rows = cache.region('through', { store: memoryStore() })
     await all(rows.set('k', 1, { tags: 't' }), rows.invalidateTags('t'))
@@ -378,13 +385,13 @@ describe('on a healthy cluster', () => {
     ['sets of which one succeeds', (cache, i) => cache.set('k', i, { when: 'absent' })],
     ['rate limits', (cache) => cache.rateLimit('k', { limit: 500, window: '1m' })],
     ['atomic groups', (cache) => cache.atomic().increment('k').increment('j').execute()],
-  ])('a thousand %s of one key share their frames', async (_, call) => {
+  ])('a thousand %s on one key are sent in fewer than five frames', async (_, call) => {
     const { cache, all, requests } = await start()
     await all(...keysOf(1000).map((_, i) => call(cache, i)))
     expect(requests.count).toBeLessThan(5)
   })
 
-  it('writes that are sent back are not sent again and again', async () => {
+  it('writes that the node returns unexecuted are resent only a few times', async () => {
     const { cache, all, requests } = await start()
     await all(...keysOf(600).map((_, i) => (i % 3 === 0 ? cache.set('k', i) : cache.delete('k'))))
     expect(requests.bytes).toBeLessThan(600 * 4 * 20)
@@ -392,7 +399,7 @@ describe('on a healthy cluster', () => {
 })
 
 describe('the values of pending writes', () => {
-  it('have a bound in bytes, and give their room back on every path', async () => {
+  it('are limited in total bytes, and release their bytes however the write ends', async () => {
     const { cluster, cache, all, stallBulk } = await start()
     const { pending } = (cache as unknown as { core: { pending: { bytes: number } } }).core
     stallBulk()
@@ -408,15 +415,15 @@ describe('the values of pending writes', () => {
 })
 
 describe('an integration that clears its prefix', () => {
-  it('removes an earlier large value', async () => {
+  it('also removes a large value whose write is still pending', async () => {
     const { cache, all, read } = await start()
     await all(cache.set('app:k', LARGE), clearUnder(cache, 'app:'))
     expect(await read('app:k')).toBeUndefined()
   })
 })
 
-describe('the tags of a loader', () => {
-  it.each(['of the call', 'first', 'second'])('add up: %s', async (tag) => {
+describe('the tags that a loader sets', () => {
+  it.each(['of the call', 'first', 'second'])('add to the call\'s tags, so that invalidating the tag "%s" removes the entry', async (tag) => {
     const { cache, all, read } = await start()
     const options = { tags: 'of the call' }
     await all(
