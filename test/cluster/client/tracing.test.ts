@@ -1,4 +1,7 @@
-/** Diagnostics channels and OpenTelemetry spans, with the SDK's exporter to memory. On real nodes. */
+/**
+ * Tests diagnostics channels and OpenTelemetry spans with the SDK's in-memory exporter, against a simulated cluster
+ * that runs the real node code.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
@@ -29,7 +32,10 @@ beforeAll(async () => {
 })
 afterAll(() => cluster.close())
 
-/** Sets up OpenTelemetry as an application does. @returns the finished spans */
+/**
+ * Sets up OpenTelemetry as an application does.
+ * @returns a function that returns the spans finished so far
+ */
 async function traced(options?: TracingOptions): Promise<() => ReadableSpan[]> {
   const exporter = new InMemorySpanExporter()
   new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register()
@@ -45,7 +51,7 @@ function inSpan<T>(name: string, work: () => Promise<T>): Promise<T> {
   return trace.getTracer('test').startActiveSpan(name, (span) => work().finally(() => span.end()))
 }
 
-/** Each span as the names from its root down, sorted. */
+/** Returns the path of each span, such as `request > get default`, in sorted order. */
 function paths(spans: readonly ReadableSpan[]): string[] {
   const pathOf = (span: ReadableSpan): string => {
     const parent = spans.find((one) => one.spanContext().spanId === span.parentSpanContext?.spanId)
@@ -54,7 +60,7 @@ function paths(spans: readonly ReadableSpan[]): string[] {
   return spans.map(pathOf).sort()
 }
 
-/** A store whose queries make spans, as an instrumented driver does. */
+/** Returns a store whose queries create spans, as an instrumented database driver does. */
 function instrumentedStore(): DataStore<unknown> {
   const store = memoryStore()
   return {
@@ -64,7 +70,7 @@ function instrumentedStore(): DataStore<unknown> {
 }
 
 describe('the diagnostics channel', () => {
-  it('shows calls to a subscriber that comes after connect, until it leaves', async () => {
+  it('publishes calls to a subscriber that is added after connect, until it unsubscribes', async () => {
     await using cache = await connect({ ...PATIENT, embedded: true })
     await cache.set('k', 1)
     const seen: unknown[] = []
@@ -85,7 +91,7 @@ describe('the diagnostics channel', () => {
 })
 
 describe('spans', () => {
-  it('lead from each of two concurrent requests over getOrSet to its nodes and its loader', async () => {
+  it('of getOrSet, its node requests and its loader are nested under the right one of two concurrent requests', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced()
     const request = (name: string): Promise<unknown> =>
@@ -103,7 +109,7 @@ describe('spans', () => {
     )
   })
 
-  it('tell how long a node waited for its replicas, and for the load of another caller', async () => {
+  it('record how long a node waited for its replicas, and for the load of another caller', async () => {
     const [cache, other] = [await openObserved(cluster), await openObserved(cluster)]
     const slow = other.getOrSet('slow', () => sleep(cluster.time, 300).then(() => 1))
     await cluster.time.advance(100)
@@ -117,7 +123,7 @@ describe('spans', () => {
     expect(cluster.nodes.map(({ nodeId }) => nodeId)).toContain(wrote?.attributes['ringcache.node'])
   })
 
-  it('join the trace of a W3C header, pass it on in the loader, and follow its sampling', async () => {
+  it('join the trace of a W3C traceparent header, propagate it to the loader, and respect its sampling flag', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced()
     const outgoing: Record<string, string> = {}
@@ -138,7 +144,7 @@ describe('spans', () => {
     expect(outgoing['traceparent']).toBe(`00-${TRACE_ID}-${loader?.spanContext().spanId}-01`)
   })
 
-  it('show loads and writes of a store below their calls, and flushes as traces of their own', async () => {
+  it('of store loads and writes are children of their calls, while flushes are separate traces', async () => {
     const cache = await openObserved(cluster)
     const through = cache.region('through', { store: instrumentedStore() })
     const behind = cache.region('behind', { store: instrumentedStore() })
@@ -171,7 +177,7 @@ describe('spans', () => {
     },
   )
 
-  it('stay few for calls of many keys, and cover large values', async () => {
+  it('are limited in number for multi-key calls, and are also created for large values', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced()
     const keys = Array.from({ length: 100 }, (_, i) => `many${i}`)
@@ -184,11 +190,11 @@ describe('spans', () => {
     expect(count('getOrSetMany default > node')).toBe(32)
     expect(count('mget default > node read')).toBe(cluster.nodes.length)
     expect(count('set default > node write')).toBe(1)
-    // The first answer says that the value is large.
+    // A large value takes two requests, because the first answer only says that the value is large.
     expect(count('get default > node read')).toBe(2)
   })
 
-  it('hold no key and no value, also when the call fails', async () => {
+  it('contain no keys or values by default, even when the call fails', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced()
     const fail = (): never => {
@@ -217,14 +223,14 @@ describe('spans', () => {
     ])
   })
 
-  it('hold keys on request', async () => {
+  it('contain the key if recordKeys is set', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced({ recordKeys: true })
     await cluster.run(cache.get('user:1'))
     expect(spans().at(-1)?.attributes['ringcache.key']).toBe('user:1')
   })
 
-  it('leave the other operations of a frame intact if a traced one is aborted before it is sent', async () => {
+  it('do not corrupt the other operations of a frame if a traced call is aborted before it is sent', async () => {
     const cache = await openObserved(cluster)
     await traced()
     const abort = new AbortController()
@@ -244,7 +250,7 @@ describe('startTracing', () => {
     [{ endpoint: 'localhost:4318', serviceName: 'shop' }, /must be a URL/],
     [{ endpoint, serviceName: 'shop', samplingRate: 10 }, /from 0 to 1/],
     [{ recordKey: true }, /no option "recordKey"/],
-  ])('refuses %j', async (options, message) => {
+  ])('rejects the invalid options %j', async (options, message) => {
     await expect(startTracing(options as TracingOptions)).rejects.toThrow(message)
   })
 

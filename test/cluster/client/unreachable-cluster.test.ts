@@ -1,11 +1,14 @@
-/** Calls to real nodes that do not answer. The files on retries, deadlines and outages have the details, on a fake node. */
+/**
+ * Tests calls to simulated nodes whose answers do not arrive. The test files on retries, deadlines and outages cover
+ * the details with a fake node.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { type ClientOnCluster, shareCluster } from '../../support/client-on-cluster.ts'
 
 const open = shareCluster()
 
-/** The requests of the client still arrive, but no answer does. */
+/** Cuts the network from all nodes to the client. The client's requests still arrive, but the answers do not. */
 function cutAnswers({ cluster }: ClientOnCluster): void {
   for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
 }
@@ -33,7 +36,7 @@ describe('a fallback', () => {
   })
 })
 
-describe('while no answer arrives', () => {
+describe('while no answer from the nodes arrives', () => {
   it('a read ends with TIMEOUT after its timeout', async () => {
     const opened = await open()
     const { cache, failure, time } = opened
@@ -69,7 +72,7 @@ describe('while no answer arrives', () => {
     expect(await run(cache.get('n'))).toBe(5)
   })
 
-  it('calls fail at once after a whole timeout, and succeed again when the nodes answer', async () => {
+  it('calls fail immediately once the outage has lasted a full timeout, and succeed again when the nodes answer', async () => {
     const opened = await open({ timeout: 500 })
     const { cache, run, failure, cluster, time } = opened
     await run(cache.set('k', 1))

@@ -1,4 +1,7 @@
-/** What the client promises of watches, on virtual time. Failing nodes are in test/simulation/watch.test.ts. */
+/**
+ * Tests the client's guarantees for watches, on virtual time. Node failures are tested in
+ * test/simulation/watch.test.ts.
+ */
 
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -14,13 +17,13 @@ beforeEach(async () => {
 })
 afterEach(() => cluster.close())
 
-/** Bytes that can't be compressed. */
+/** Returns random bytes, which cannot be compressed. */
 function noise(bytes: number): Buffer {
   const random = new SeededRandom(1)
   return Buffer.from(Array.from({ length: bytes }, () => random.uint32()))
 }
 
-/** The next `count` changes. */
+/** Reads and returns the next `count` changes. */
 async function read(changes: AsyncIterable<Change>, count: number): Promise<Change[]> {
   const iterator = changes[Symbol.asyncIterator]()
   const found: Change[] = []
@@ -30,7 +33,7 @@ async function read(changes: AsyncIterable<Change>, count: number): Promise<Chan
 
 const plain = (changes: Change[]): object[] => changes.map(({ cursor: _, ...rest }) => rest)
 
-it('tells what changes in an entry, in order, and nothing of others', async () => {
+it('a watch on a key reports its changes in order, and no changes of other keys or regions', async () => {
   await cluster.run(cache.set('a', 'before'))
   const watch = await cluster.run(cache.watch('a'))
   await cluster.run(cache.set('b', 1))
@@ -51,7 +54,7 @@ it('tells what changes in an entry, in order, and nothing of others', async () =
   ])
 })
 
-it('tells of all keys that match a pattern, with their names in this client', async () => {
+it('a watch on a pattern reports all matching keys, without the keyPrefix of the client', async () => {
   const own = await cluster.connect({ keyPrefix: 'app:' })
   const watch = await cluster.run(own.watch({ pattern: 'user:*' }))
   await cluster.run(cache.set('user:0', 'of others'))
@@ -66,7 +69,7 @@ it('tells of all keys that match a pattern, with their names in this client', as
   expect(plain(await read(watch, 1))).toEqual([{ type: 'missed' }])
 })
 
-it('goes on from the cursor of a change, or of the watch', async () => {
+it('a watch resumes from the cursor of a change or of an earlier watch', async () => {
   const first = await cluster.run(cache.watch({ pattern: '*' }))
   const { cursor: start } = first
   for (let n = 0; n < 50; n++) await cluster.run(cache.set(`key-${n % 7}`, n))
@@ -76,7 +79,7 @@ it('goes on from the cursor of a change, or of the watch', async () => {
   )
   await cluster.run(first.close())
   await cluster.run(cache.set('key-0', 'later'))
-  // What arrives after its end is not read.
+  // Let the change reach the closed watch, which must not consume the change or advance its cursor.
   await cluster.time.advance(2000)
   const values = async (from: string, count: number): Promise<unknown[]> => {
     const again = await cluster.run(cache.watch({ pattern: '*' }, { from }))
@@ -91,7 +94,7 @@ it('goes on from the cursor of a change, or of the watch', async () => {
   expect(await values(start, 51)).toHaveLength(51)
 })
 
-it('refuses what is no cursor, and says so when the changes after one are gone', async () => {
+it('a watch rejects a malformed cursor, and reports missed if the changes after a cursor are unavailable', async () => {
   const code = (promise: Promise<unknown>): Promise<string> =>
     cluster.run(
       promise.then(
@@ -108,7 +111,7 @@ it('refuses what is no cursor, and says so when the changes after one are gone',
   expect(plain(await read(watch, 1))).toEqual([{ type: 'set', key: 'a', value: 1 }])
 })
 
-it('ends with its loop, its signal and its client', async () => {
+it('a watch ends when its for await loop exits, its signal is aborted, or its client closes', async () => {
   const controller = new AbortController()
   const [one, two, three] = await cluster.run(
     Promise.all([cache.watch('a'), cache.watch('a', { signal: controller.signal }), cache.watch('a')]),
@@ -128,7 +131,7 @@ it('ends with its loop, its signal and its client', async () => {
   expect([three?.closed, (await cluster.run(last)).done]).toEqual([true, true])
 })
 
-it('begins anew from a cursor of another region', async () => {
+it('a watch with a cursor of another region reports missed, and then continues with new changes', async () => {
   const other = cache.region('other')
   const watch = await cluster.run(other.watch({ pattern: '*' }))
   await cluster.run(other.set('a', 1))
@@ -137,7 +140,7 @@ it('begins anew from a cursor of another region', async () => {
   const again = await cluster.run(cache.watch({ pattern: '*' }, { from: cursor }))
   expect(plain(await read(again, 1))).toEqual([{ type: 'missed' }])
   await cluster.run(cache.set('b', 2))
-  // Each partition says so for itself.
+  // Skip further `missed` events, because each partition reports its own.
   for (;;) {
     const [change] = plain(await read(again, 1))
     if ((change as Change).type === 'missed') continue

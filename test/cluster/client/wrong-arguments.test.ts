@@ -1,6 +1,6 @@
 /**
- * Calls every method of the client with generated mistakes. Each call must be refused with INVALID_ARGUMENT and change
- * nothing, or have the same result and effect as the call that was meant.
+ * Calls every method of the client with generated argument mistakes. Each call must either be refused with
+ * INVALID_ARGUMENT and change nothing, or have the same result and effect as the call that the user intended.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -21,13 +21,19 @@ import {
 import { openStored } from './stores/stored-cluster.ts'
 
 const [KEY, OTHER, COUNTER, ABSENT] = ['{k}a', '{k}b', '{k}n', '{k}x']
-/** Stands where any value is right, so that only a forgotten `await` is a mistake. */
+/**
+ * The placeholder for arguments that accept any value. The only possible mistake there is a promise from a forgotten
+ * `await`.
+ */
 const VALUE = 'new'
 const TTL = { ttl: '5h' }
 const LIMIT = { limit: 3, window: '5h' }
 const load = (): string => VALUE
 
-/** The correct arguments of each method. A method of a batch or an atomic group uses the row of the same name. */
+/**
+ * The correct arguments of each method. A method of a batch or an atomic group uses the entry of the client method with
+ * the same name.
+ */
 const ROWS: Record<string, readonly unknown[]> = {
   get: [KEY, {}],
   getEntry: [KEY, {}],
@@ -88,10 +94,10 @@ const ROWS: Record<string, readonly unknown[]> = {
   'lock.extend': [{ timeout: '1s', signal: new AbortController().signal }],
   'lock.release': [{ timeout: '1s', signal: new AbortController().signal }],
 }
-/** These methods belong to the classes, but not to their public interfaces. */
+/** Methods that are not tested, because they exist on the classes but not in the public interfaces. */
 const INTERNAL_METHODS = ['inspect', 'lock.lose']
 
-/** A correct value of each option. An option that takes any value has `undefined`. */
+/** A valid value for each option. Options that accept any value are listed as `undefined`. */
 const OPTIONS: Record<string, unknown> = {
   ...TTL,
   ...LIMIT,
@@ -139,7 +145,10 @@ const OPTIONS: Record<string, unknown> = {
   onProgress: load,
 }
 
-/** Other clients take several keys or patterns as separate arguments. None of these methods may ignore the last one. */
+/**
+ * Calls in the style of other cache libraries, which take several keys or patterns as separate arguments. None of these
+ * methods may silently ignore the last argument.
+ */
 const SURPLUS_ARGUMENTS: Record<string, readonly (readonly unknown[])[]> = {
   delete: [
     [KEY, OTHER],
@@ -167,14 +176,14 @@ const SETUPS = [false, true]
   )
   .filter((_, index) => isFull || index === 4 || index === 3)
 
-/** The members of results that differ between two equal calls. */
+/** Matches the result properties that differ between two identical calls, and are therefore not compared. */
 const VARYING = /^(version|valueVersion|sequence|createdAt|expiresAt|reset.*|remainingMs)$/
 
 function comparable(result: unknown): string | undefined {
   return JSON.stringify(result, (name, value) => {
     if (value instanceof Error) throw value
     if (VARYING.test(name)) return undefined
-    // Times are compared in hours.
+    // Round times to whole hours, so that small differences do not matter.
     if (typeof value === 'number' && value > 1000) return Math.round(value / 3_600_000)
     return value instanceof Map ? [...value] : value
   })
@@ -194,7 +203,7 @@ function* mistakesOf(path: string, args: readonly unknown[]): Generator<Mistake>
   for (const surplus of SURPLUS_ARGUMENTS[method] ?? [])
     yield { title: JSON.stringify(surplus), args: surplus, position: -1, wrong: surplus, meanings: [] }
   const last = args.at(-1)
-  // The options of a batch's operations reach the methods of the client, whose rows cover them.
+  // Skip the options of batch operations. A batch passes them to the client's methods, which are tested separately.
   if (!isRecord(last) || path.startsWith('batch.')) return
   const options = { ...last }
   for (const name of Reflect.get(OPTIONS_BY_METHOD, path) ?? []) {
@@ -224,7 +233,7 @@ async function openSubject({ nearCache, hasStore, keyPrefix }: (typeof SETUPS)[n
     .concat(hasStore ? [] : Object.keys(partitioned).map((method) => `partitioner.${method}`))
     .filter((path) => !INTERNAL_METHODS.includes(path))
 
-  /** Makes the call, and uses what it returns, because some mistakes show only then. */
+  /** Makes the call and then uses its result, because some mistakes surface only when the result is used. */
   const perform = async (
     path: string,
     args: readonly unknown[],
@@ -252,7 +261,7 @@ async function openSubject({ nearCache, hasStore, keyPrefix }: (typeof SETUPS)[n
   }
   const readState = async (): Promise<string | undefined> => {
     const keys = (await copies.keys()).sort()
-    // A rate limit holds a time, and may be unreadable.
+    // Rate-limit entries are left out of the comparison, because they contain a timestamp and reading them may fail.
     const entries = await Promise.all(
       keys.map((key) => copies.getEntry(key, { read: 'primary' }).catch(() => undefined)),
     )
@@ -295,7 +304,7 @@ async function openSubject({ nearCache, hasStore, keyPrefix }: (typeof SETUPS)[n
 }
 
 describe.each(SETUPS)('with near cache $nearCache, store $hasStore and key prefix $keyPrefix', (setup) => {
-  it('every method refuses a wrong argument, or does what its caller meant', async () => {
+  it('every method either rejects a mistaken argument or behaves like the intended call', async () => {
     const warn = vi.spyOn(IgnoredArguments.prototype, 'warn').mockImplementation(() => {})
     onTestFinished(() => warn.mockRestore())
     const { paths, attempt } = await openSubject(setup)
@@ -307,7 +316,8 @@ describe.each(SETUPS)('with near cache $nearCache, store $hasStore and key prefi
         continue
       }
       const { error, result } = await attempt(path, args)
-      // A region that writes to a store refuses some methods whatever their arguments.
+      // The call with correct arguments must succeed, except that a region with write-through refuses some methods
+      // altogether.
       if (error !== undefined && !result?.includes('copies of rows'))
         faults.push(`${path}: the row fails: ${result}`)
       for (const { title, position, wrong, meanings, args: wrongArgs } of mistakesOf(path, args)) {

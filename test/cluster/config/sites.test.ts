@@ -1,4 +1,4 @@
-/** `sites` of a region in cluster.yaml. */
+/** Tests the `sites` option of a region in cluster.yaml. */
 
 import { expect, it, onTestFinished } from 'vitest'
 import { differences } from '../../../src/config/differences.ts'
@@ -12,7 +12,7 @@ const configWith = (region: string) =>
     'cluster.yaml',
   )
 
-it('a region with sites that is not linked yet gets the command that links it', async () => {
+it('the configuration check suggests the site add command for a region with sites that is not linked yet', async () => {
   const config = configWith('{ sites: { source: eu } }')
   expect(config.regions[1]?.sites).toEqual({ mode: 'copy', source: 'eu', onGap: 'clear' })
   const cluster = await createTestCluster({ nodes: 1, regions: config.regions })

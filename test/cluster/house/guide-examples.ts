@@ -1,8 +1,9 @@
 /**
  * Extracts the examples of docs/guide and runs them as they are written.
  *
- * An example sees an empty embedded `cache` and the stand-ins that the test gives it. Its `connect` also opens an embedded
- * cache, with the example's other options. A line `expression // => value` asserts that value.
+ * Each example can use an empty embedded `cache` and the stubs that the test provides. In an example, `connect` also
+ * opens an embedded cache, with the example's other options. A line `expression // => value` asserts that the
+ * expression equals the value.
  */
 
 import { readdirSync, readFileSync } from 'node:fs'
@@ -26,7 +27,7 @@ export const GUIDE: string = join(import.meta.dirname, '../../../docs/guide')
 
 const REGIONS = [{ name: 'sessions', ttl: '30m' }, { name: 'users' }]
 
-/** The code blocks of all chapters in this language. */
+/** Returns the code blocks in the given language from all chapters of the guide. */
 export function examples(language: string): Example[] {
   return readdirSync(GUIDE).flatMap((file) => {
     const found: Example[] = []
@@ -46,7 +47,8 @@ export function examples(language: string): Example[] {
 export async function openCache(
   options: Parameters<typeof ringcache.connect>[0] = {},
 ): Promise<ringcache.Cache> {
-  // An embedded cache has no network; test/integration covers these options on real nodes.
+  // Drop the network options, because an embedded cache has no network. test/integration covers these options on real
+  // nodes.
   const { nodes, tls, auth, embedded, ...others } = options
   const isStandalone = typeof embedded === 'object' && embedded.join === undefined
   const cache = await ringcache.connect({
@@ -61,7 +63,7 @@ export async function openCache(
 /** Runs an example and returns its top-level variables and functions, and its `cache`. */
 export async function run<Variables>({ code }: Example, standIns: object): Promise<Variables> {
   const asserting = code.replace(/^(.+?) \/\/ => (.+)$/gm, 'expect($1).toEqual($2)')
-  // Older runtimes have no `await using`.
+  // Compile to ES2022, because older Node.js versions do not support `await using`.
   const { code: outputText } = await transform(asserting.replace(/^import .*$/gm, ''), {
     loader: 'ts',
     target: 'es2022',

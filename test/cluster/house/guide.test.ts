@@ -1,4 +1,4 @@
-/** The examples of the guide run, have correct types, and do what the text around them says. */
+/** Tests that the examples in the guide run, pass the type check, and do what the surrounding text says. */
 
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
@@ -26,13 +26,16 @@ interface Account {
   write(token: bigint, cents: number): void
 }
 
-/** test/packages runs the examples of the integrations, with the libraries that they need; test/cluster/warming its own. */
+/**
+ * The TypeScript examples that this file runs. The integration examples run in test/packages, with the libraries that
+ * they need, and the warming examples run in test/cluster/warming.
+ */
 const EXAMPLES = examples('ts').filter(
   ({ name, code }) =>
     !/(from|driver:) 'ringcache\/(?!testing|avro)/.test(code) && !name.startsWith('warming: '),
 )
 
-/** What the examples use without declaring it. */
+/** Type declarations for the names that the examples use without declaring them. */
 const DECLARATIONS = `
   interface User { id: number; name: string }
   declare const connect: typeof import('ringcache').connect
@@ -83,8 +86,9 @@ async function isFree(cache: Cache, key: string): Promise<boolean> {
 
 afterEach(() => void vi.unstubAllEnvs())
 
-describe('every example', () => {
-  // Reserved entries need a cluster with credentials: test/integration/access.test.ts.
+describe('every example in the guide', () => {
+  // Examples with `accessControl` are skipped, because they need a cluster with credentials.
+  // test/integration/access.test.ts covers that feature.
   it.for(EXAMPLES.filter(({ code }) => !code.includes('accessControl')))('runs: $name', async (example) => {
     vi.stubEnv('RINGCACHE_ENCRYPTION_KEYS', `2026-01:${randomBytes(32).toString('base64')}`)
     const given = standIns()
@@ -119,8 +123,8 @@ describe('every example', () => {
   })
 })
 
-describe('loading', () => {
-  it('queries once, and again after a change', async () => {
+describe('a loading example in the guide', () => {
+  it('queries the database once, and again after the user is renamed', async () => {
     const given = standIns()
     const app = await run<Application>(named('Loading and invalidating 1'), given)
     expect([await app.findUser(1), await app.findUser(1)]).toEqual(Array(2).fill({ id: 1, name: 'Ada' }))
@@ -138,7 +142,7 @@ describe('loading', () => {
     expect(await cache.getEntry('price:7')).toMatchObject({ value: 5, tags: ['shop:3'] })
   })
 
-  it('loads many keys with one query, and a wrapped function finds them', async () => {
+  it('loads many keys with one query, after which a wrapped function gets cache hits', async () => {
     const given = { ...standIns(), cache: await openCache() }
     const { users } = await run<{ users: User[] }>(named('Loading many keys and wrapping functions 1'), given)
     expect(users.map(({ name }) => name)).toEqual(['Ada', 'Grace'])
@@ -153,7 +157,7 @@ describe('loading', () => {
     expect(regions).toContainEqual(expect.objectContaining({ name: 'accounts', coherent: true }))
   })
 
-  it('goes on while the cluster is down', async () => {
+  it('keeps working while the cluster is down', async () => {
     const cluster = await createTestCluster({ nodes: 1 })
     const given = { ...standIns(), connect: () => cluster.run(cluster.connect()) }
     const app = await run<Application>(named('Running without the cache 1'), given)
@@ -172,7 +176,7 @@ describe('loading', () => {
   })
 })
 
-describe('locks', () => {
+describe('the locks in the examples of the guide', () => {
   it('are held during the work and released afterwards', async () => {
     const cache = await openCache()
     const buildReport = () => isFree(cache, 'report:today')
@@ -185,7 +189,7 @@ describe('locks', () => {
     for (const key of ['report:today', 'import', 'cleanup']) expect(await isFree(cache, key)).toBe(true)
   })
 
-  it('shut out a former holder with the first read of the next one', async () => {
+  it('use fencing tokens to reject the write of a former holder once the next holder has read', async () => {
     const { cache, account } = await run<{ cache: Cache; account: Account }>(named('Fencing tokens 1'), {})
     expect(await isFree(cache, 'account:7')).toBe(true)
     const former = await cache.lock('account:7')
@@ -199,8 +203,8 @@ describe('locks', () => {
   })
 })
 
-describe('messages', () => {
-  it('reach a handler, a loop and a watch', async () => {
+describe('the messages in the examples of the guide', () => {
+  it('are received by a handler, a for await loop and a watch', async () => {
     const given = { ...standIns(), cache: await openCache() }
     const { orders } = await run<{ orders: Subscription }>(named('Messages 1'), given)
     const { news } = await run<{ news: Subscription }>(named('Messages 2'), given)

@@ -1,4 +1,4 @@
-/** `ringcache/avro`, with the real avsc. */
+/** Tests `ringcache/avro` with the real avsc library. */
 
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
@@ -16,12 +16,12 @@ const NEW = user(
   { name: 'email', type: ['null', 'string'], default: null },
 )
 
-it('writes the single-object encoding, with the fingerprint of the canonical schema', () => {
+it('writes the Avro single-object encoding, with the fingerprint of the canonical schema', () => {
   const bytes = Buffer.from(avro({ type: 'int', doc: 'ignored' }).encode(1))
   expect(bytes.toString('hex')).toBe('c3018f5c393f1ad5757202')
 })
 
-it('reads older and newer values during a rolling deploy', async () => {
+it('reads values written with an older or a newer schema, as in a rolling deploy', async () => {
   const { cache, run, connect } = await open({ nearCache: true })
   const present = cache.region('default', { serializer: avro(NEW, { alsoReads: [OLD] }) })
   const old = await connect({ serializer: avro(OLD, { alsoReads: [NEW] }) })
@@ -36,7 +36,7 @@ it('reads older and newer values during a rolling deploy', async () => {
 it.for([
   ['unknown', avro(user(NAME)), 'add it to alsoReads'],
   ['unresolvable', avro(user(NAME, { name: 'id', type: 'int' }), { alsoReads: [OLD] }), 'User.id'],
-] as const)('takes a value of an %s schema for a counted miss', async ([, serializer, reason]) => {
+] as const)('treats a value with an %s schema as a miss, and counts a mismatch', async ([, serializer, reason]) => {
   const { cache, run } = await open({ serializer })
   const reasons: string[] = []
   cache.on('mismatch', ({ error }) => reasons.push(error.message))
@@ -67,14 +67,14 @@ it.for<[string, AvroSchema, AvroSchema, unknown, unknown]>([
     { n: 1, next: { n: 2, next: null } },
     { n: 1, next: { n: null, next: null } },
   ],
-])('misses only the values that use a %s which the reader lacks', ([, writer, reader, hit, miss]) => {
+])('fails to decode only the values that use a %s which the reader schema lacks', ([, writer, reader, hit, miss]) => {
   const { encode } = avro(writer)
   const { decode } = avro(reader, { alsoReads: [writer] })
   expect(decode(encode(hit))).toStrictEqual(hit)
   expect(() => decode(encode(miss))).toThrow(ValueMismatch)
 })
 
-it('applies aliases, defaults and promotions to such a value, and compares names without their namespace', () => {
+it('applies aliases, defaults and promotions between partly compatible schemas, and ignores namespaces', () => {
   const id = { name: 'id', type: { type: 'fixed', name: 'Id', size: 1 } }
   const writer = user(
     NAME,
@@ -111,7 +111,7 @@ it('applies aliases, defaults and promotions to such a value, and compares names
   })
 })
 
-it('refuses a value that does not fit, and names the path', async () => {
+it('rejects a value that does not match the schema, with the path of the invalid field', async () => {
   const { cache, failure } = await open()
   const users = cache.region('default', { serializer: avro({ type: 'array', items: OLD }) })
   expect(await failure(users.set('a', [{ name: 'Ada', age: '36' }]))).toMatchObject({
@@ -121,7 +121,7 @@ it('refuses a value that does not fit, and names the path', async () => {
   expect(() => avro({ type: 'map', values: 'int' }).encode(new Map([['a', 1]]))).toThrow('not a Map')
 })
 
-it('keeps every long exactly, also in a union, and takes a Uint8Array for bytes', () => {
+it('preserves every long exactly, even in a union, and accepts a Uint8Array for bytes', () => {
   const { encode, decode } = avro(user({ name: 'n', type: ['null', 'long'] }, { name: 'b', type: 'bytes' }))
   const long = fc.oneof(fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n), fc.maxSafeInteger(), fc.constant(null))
   fc.assert(
@@ -145,12 +145,12 @@ it('promotes an int to a long, and fills in a default long', () => {
   expect(avro(wider, { alsoReads: [OLD] }).decode(bytes)).toEqual({ name: 'Ada', age: 36, visits: 5 })
 })
 
-it('keeps a long exactly however the schema spells it', () => {
+it('preserves a long exactly when its type is written as an object with a logicalType', () => {
   const { encode, decode } = avro({ type: 'array', items: { type: 'long', logicalType: 'timestamp-micros' } })
   expect(decode(encode([-(2 ** 52) - 3, 2n ** 62n]))).toEqual([-(2 ** 52) - 3, 2n ** 62n])
 })
 
-it('refuses wrong schemas and options', () => {
+it('rejects invalid schemas and unknown options', () => {
   expect(() => avro({ type: 'rekord' })).toThrow('the schema is no valid Avro schema')
   expect(() => avro(OLD, { alsoReads: ['integer'] })).toThrow('alsoReads[0] is no valid Avro schema')
   expect(() => avro(OLD, { previous: [] } as never)).toThrow('there are: alsoReads')

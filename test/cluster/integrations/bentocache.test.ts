@@ -26,20 +26,20 @@ beforeAll(async () => {
 afterAll(() => cache.close())
 
 describe('ringcacheDriver', () => {
-  it('says where the cache belongs', () => {
+  it('throws an error that names the cache option if that option is missing', () => {
     for (const wrong of [undefined, cache, { nodes: ['127.0.0.1:7401'] }])
       expect(() => ringcacheDriver(wrong as unknown as RingcacheDriverOptions)).toThrow(
         /needs the option cache/,
       )
   })
 
-  it('gives a value to one of several concurrent pulls', async () => {
+  it('returns a value to only one of several concurrent pulls', async () => {
     await driver.set('k', 'value')
     const pulled = await Promise.all(Array.from({ length: 20 }, () => driver.pull('k')))
     expect(pulled.filter((value) => value !== undefined)).toEqual(['value'])
   })
 
-  it('pulls the value of the last write, never an older one', async () => {
+  it('pulls atomically, so a concurrent write is either returned or left in the cache', async () => {
     for (let round = 0; round < 20; round++) {
       await driver.set('k', 'old')
       const [pulled] = await Promise.all([driver.pull('k'), driver.set('k', 'new')])
@@ -49,7 +49,7 @@ describe('ringcacheDriver', () => {
     }
   })
 
-  it('stores an entry without a time to live for ever, whatever the default of the region', async () => {
+  it('stores an entry without a time to live permanently, even if the region has a default ttl', async () => {
     await driver.set('for-ever', 'value')
     expect((await cache.getEntry('p:for-ever'))?.expiresAt).toBeUndefined()
     await driver.set('brief', 'value', 5000)
@@ -91,14 +91,14 @@ describe('ringcacheBus', () => {
       }) as unknown as BentoCache<never>
     }
     const both: [BentoCache<never>, BentoCache<never>] = [make(), make()]
-    // A store connects to its bus on first use.
+    // Make a first call, because a BentoCache store connects to its bus only on first use.
     for (const one of both) await one.get({ key: 'none' })
     const nothing = { busId: '', payload: { type: 'none', keys: [] } }
     await expect.poll(() => cache.publish(CHANNEL, nothing)).toBe(2)
     return both
   }
 
-  it('tells the memory layer of another process what has changed', async () => {
+  it('invalidates changed and deleted keys in the memory layer of another process', async () => {
     const [one, other] = await twoProcesses()
     const many = Array.from({ length: 3000 }, (_, i) => `a-long-name-of-a-key-${i}`)
     await one.set({ key: 'k', value: 'old' })
@@ -110,7 +110,7 @@ describe('ringcacheBus', () => {
 
     await other.set({ key: many[2999] as string, value: 1 })
     expect(await one.get({ key: many[2999] as string })).toBe(1)
-    // More than one message holds.
+    // This list of keys is too large for a single bus message.
     await other.deleteMany({ keys: many })
     await expect.poll(() => one.get({ key: many[2999] as string })).toBeUndefined()
     await Promise.all([one.disconnect(), other.disconnect()])

@@ -31,7 +31,7 @@ describe('CacheSource', () => {
     await expect(source.cache()).rejects.toMatchObject({ code: 'CLOSED' })
   })
 
-  it('tries again after a failure', async () => {
+  it('connects again on the next call after a failed connect', async () => {
     const options = { embedded: { memory: '16mb' }, region: 'none' }
     const source = new CacheSource(options, 'test')
     await expect(source.cache()).rejects.toMatchObject({ code: 'UNKNOWN_REGION' })
@@ -40,7 +40,7 @@ describe('CacheSource', () => {
     await source.close()
   })
 
-  it('opens a cache also while no node answers', async () => {
+  it('returns a cache even while no node answers', async () => {
     const silent = createServer((socket) => void socket.destroy()).listen(0, '127.0.0.1')
     await once(silent, 'listening')
     const { port } = silent.address() as AddressInfo
@@ -52,7 +52,7 @@ describe('CacheSource', () => {
     silent.close()
   })
 
-  it('says what it needs', () => {
+  it('rejects anything but a cache or connect options, and points out a missing await', () => {
     for (const wrong of [undefined, null, '127.0.0.1:7401'])
       expect(() => new CacheSource(wrong as unknown as CacheOrOptions, 'KeyvRingcache')).toThrow(
         /KeyvRingcache needs a cache, or the options of connect/,

@@ -14,7 +14,7 @@ function storeOn(cache: Cache | { embedded: true }, prefix = 'limit:'): Ringcach
 }
 
 describe('RingcacheRateLimitStore', () => {
-  it('gives each of the concurrent hits of two clients a total of its own', async () => {
+  it('returns a distinct total for each concurrent hit from two clients', async () => {
     const { cache, connect, run } = await open()
     const stores = [storeOn(cache), storeOn(await connect())]
     const hits = stores.flatMap((store) => Array.from({ length: 20 }, () => store.increment('ada')))
@@ -22,7 +22,7 @@ describe('RingcacheRateLimitStore', () => {
     expect(totals.sort((a, b) => a - b)).toEqual(Array.from({ length: 40 }, (_, index) => index + 1))
   })
 
-  it('ends a window at the time that its first hit set, and reports that time', async () => {
+  it('ends a window windowMs after its first hit, and reports that time as resetTime', async () => {
     const { cache, run, time } = await open()
     const store = storeOn(cache)
     await run(store.increment('ada'))
@@ -39,7 +39,7 @@ describe('RingcacheRateLimitStore', () => {
     expect((await run(store.increment('ada'))).totalHits).toBe(1)
   })
 
-  it('takes hits back down to 0, and creates no counter by that', async () => {
+  it('does not decrement below 0, and does not create a counter when decrementing', async () => {
     const { cache, run } = await open()
     const store = storeOn(cache)
     await run(store.decrement('ada'))
@@ -49,7 +49,7 @@ describe('RingcacheRateLimitStore', () => {
     expect((await run(store.increment('ada'))).totalHits).toBe(1)
   })
 
-  it('resets one client or all, and leaves other limiters alone', async () => {
+  it('resets one key or all its keys, without affecting limiters with another prefix', async () => {
     const { cache, run } = await open()
     const [store, other] = [storeOn(cache, 'a*:'), storeOn(cache, 'ab:')]
     await run(Promise.all([store.increment('ada'), store.increment('bob'), other.increment('ada')]))
@@ -60,7 +60,7 @@ describe('RingcacheRateLimitStore', () => {
     expect(await run(cache.keys())).toEqual(['ab:ada'])
   })
 
-  it('counts long keys apart on a cache of its own', async () => {
+  it('counts very long keys separately when it opens its own cache', async () => {
     const store = storeOn({ ...PATIENT, embedded: true })
     const long = 'k'.repeat(5000)
     const totals = []
@@ -69,14 +69,14 @@ describe('RingcacheRateLimitStore', () => {
     await store.shutdown()
   })
 
-  it('rejects a hit that it cannot count, but not one that it cannot take back', async () => {
+  it('rejects increment when the cache is closed, but ignores the failure of decrement', async () => {
     const store = storeOn({ ...PATIENT, embedded: true })
     await store.shutdown()
     await expect(store.increment('ada')).rejects.toMatchObject({ code: 'CLOSED' })
     await expect(store.decrement('ada')).resolves.toBeUndefined()
   })
 
-  it('says what is wrong with its options', async () => {
+  it('rejects missing or invalid options with errors that explain the problem', async () => {
     const cache = { embedded: true }
     const create = (options: object) => () => new RingcacheRateLimitStore(options as never)
     expect(create({ prefix: 'a:' })).toThrow('needs the option cache')

@@ -13,14 +13,14 @@ import { ADA, openTable, type StoredTable } from './stored-table.ts'
 const GUEST = { name: null, city: null, role: 'guest' }
 const encryption = { keys: [{ id: 'k1', key: randomBytes(32) }] }
 
-/** Flushes, and expects the row and a read to be the same. */
+/** Flushes the region, and expects both the table and a cache read to return `row`. */
 async function expectRow({ users, table, run }: StoredTable, row: Row, key = 'a'): Promise<void> {
   await run(users.flush())
   expect([table.rows.get(key), await run(users.get(key))]).toEqual([row, row])
 }
 
 describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) => {
-  it('adds up the writes of two processes, and shows their sum at once', async () => {
+  it('merges the partial writes of two processes, and reads return the merged row at once', async () => {
     const own = await openTable(mode)
     const { users, run } = own
     const other = await own.other()
@@ -57,7 +57,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     expect(outcomes.get('a')).toMatchObject({ code: 'INVALID_ARGUMENT' })
   })
 
-  it('shows defaults and the work of a trigger, also in near caches', async () => {
+  it('returns column defaults and the changes made by a trigger, also through near caches', async () => {
     const own = await openTable(mode, { connect: { nearCache: true } })
     const { users, table, run, time } = own
     const reader = await own.other()
@@ -75,7 +75,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     expect(table.loads.flat().length).toBe(mode === 'through' ? 0 : 2)
   })
 
-  it('keeps the copy of a row that was stored as written, and drops one that it cannot check', async () => {
+  it('keeps the cached copy of a row that was stored unchanged, and drops it if the row cannot be read back', async () => {
     const { users, copies, table, run } = await openTable(mode)
     await run(users.set('a', ADA).then(() => users.flush()))
     expect(await run(copies.get('a'))).toEqual(ADA)
@@ -84,7 +84,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     expect(await run(copies.get('a'))).toBeUndefined()
   })
 
-  it('adds up large values', async () => {
+  it('merges partial writes with large values', async () => {
     const own = await openTable(mode)
     const [name, city] = [100_000, 200_000].map((bytes) => randomBytes(bytes).toString('base64'))
     await own.run(own.users.delete('a'))
@@ -92,7 +92,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     await expectRow(own, { name: 'Eve', city, role: 'guest' })
   })
 
-  it('keeps sums and stored rows encrypted', async () => {
+  it('keeps the cached copy encrypted after partial writes are merged', async () => {
     const own = await openTable(mode, { connect: { encryption } })
     const { users, run } = own
     await run(users.set('a', { name: 'secret' }))
@@ -103,7 +103,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     await expectRow(own, { name: 'secret', city: 'Rome', role: 'admin' })
   })
 
-  it('adds up the writes of two key versions', async () => {
+  it('merges the partial writes of clients with different value versions', async () => {
     const own = await openTable(mode, { options: { version: 'v2' } })
     const older = await own.other({ version: 'v1' })
     await own.run(own.users.set('a', { name: 'Eve' }))
@@ -113,7 +113,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     await expectRow(own, sum)
   })
 
-  it('compares versions, and shows the whole row if a condition fails', async () => {
+  it('supports version conditions, and returns the whole row if a condition fails', async () => {
     const own = await openTable(mode)
     const { users, run } = own
     await run(users.set('a', { name: 'Eve' }))
@@ -128,7 +128,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     await expectRow(own, value)
   })
 
-  it('has one copy for all spellings of a key, and refuses a key that no row can have', async () => {
+  it('caches one copy for all spellings of a key, and rejects a key that is invalid for the table', async () => {
     const own = await openTable(mode)
     const { users, run, failure } = own
     await run(users.get('a'))
@@ -137,7 +137,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     await expectRow(own, { ...ADA, name: 'Eve' })
   })
 
-  it('lets close wait for a write that waits for the layout', async () => {
+  it('makes close wait for writes that are still waiting for the column layout', async () => {
     const { users, cache, table, run, time } = await openTable(mode)
     table.beforeDescribe = () => sleep(time, 500)
     await run(
@@ -150,7 +150,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     expect(table.rows.get('a')).toEqual({ name: 'Eve', city: 'Rome', role: 'admin' })
   })
 
-  it('works with nodes of protocol version 7, where a write replaces the pending one', async () => {
+  it('works with nodes of protocol version 7, which replace a pending write instead of merging it', async () => {
     const { cluster, table, run } = await openTable(mode)
     const host = cluster.clientHost('new')
     const { dialer } = new Ear(cluster.network.dialer(host), 7)
@@ -167,7 +167,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     expect(table.rows.get('a')).toEqual(row)
   })
 
-  it('shows a local Date as the same day in another time zone', async () => {
+  it('returns a local Date as the same calendar day in another time zone', async () => {
     const own = await openTable(mode)
     onTestFinished(() => void vi.unstubAllEnvs())
     own.table.local = ['name']
@@ -177,7 +177,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     expect(await own.run(own.users.get('a'))).toStrictEqual({ ...ADA, name: new Date(1990, 4, 17) })
   })
 
-  it('fails only the key of a row that cannot be read', async () => {
+  it('fails only the read of an unreadable row, and not concurrent reads of other rows', async () => {
     const { users, table, run } = await openTable(mode)
     table.unreadable.add('bad')
     const ends = await run(Promise.allSettled(['a', 'bad', 'none'].map((key) => users.get(key))))
@@ -186,7 +186,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
 })
 
 describe('a pending write to a table', () => {
-  it('is replaced in one request by a write of the same members', async () => {
+  it('is replaced in a single request by a write of the same fields', async () => {
     const { users, run, requests } = await openTable('behind')
     await run(users.set('a', { name: 1, city: 1 }))
     requests.length = 0
@@ -194,7 +194,7 @@ describe('a pending write to a table', () => {
     expect(requests.length).toBe(1)
   })
 
-  it('is seen by a read that its process begins after it', async () => {
+  it('is visible to a later read in the same process', async () => {
     const { users, run } = await openTable('behind')
     const results = await run(
       users.batch().set('a', { name: 'Eve' }).set('a', { city: 'Rome' }).get('a').execute(),
@@ -202,7 +202,7 @@ describe('a pending write to a table', () => {
     expect(results[2]).toEqual({ ok: true, value: { name: 'Eve', city: 'Rome', role: 'admin' } })
   })
 
-  it('is flushed by close, also if it still waits for an earlier one', async () => {
+  it('is flushed by close, even if it is still waiting for an earlier write', async () => {
     const { users, cache, table, run, time } = await openTable('behind')
     table.createsRows = false
     await run(users.has('b'))
@@ -212,7 +212,7 @@ describe('a pending write to a table', () => {
     expect(table.rows.get('a')).toEqual({ name: 'Eve', city: 'Rome', role: 'admin' })
   })
 
-  it('does not pass for the whole row in a near cache', async () => {
+  it('of some fields is not mistaken for the whole row by a near cache', async () => {
     const { users, run, time } = await openTable('behind', { connect: { nearCache: true } })
     await run(users.get('a').then(() => users.get('a')))
     expect(users.peek('a')).toEqual(ADA)
@@ -223,7 +223,7 @@ describe('a pending write to a table', () => {
     expect(users.peek('a')).not.toEqual({ name: 'Eve' })
   })
 
-  it('is not completed with the defaults of a schema, also while the database is down', async () => {
+  it('is not filled in with the defaults of a schema, even while the database is down', async () => {
     const schema = z.object({
       name: z.string(),
       city: z.string().default(''),
@@ -238,7 +238,7 @@ describe('a pending write to a table', () => {
     expect(await run(users.get('a'))).toEqual({ name: 'Eve' })
   })
 
-  it('adds up while the database is down from the start', async () => {
+  it('is merged with later writes even if the database has been down from the start', async () => {
     const own = await openTable('behind')
     const { users, table, run, time } = own
     table.isDown = true
@@ -249,7 +249,7 @@ describe('a pending write to a table', () => {
     await expectRow(own, { name: 'Eve', city: 'Rome', role: 2 })
   })
 
-  it('keeps its deletion through a slow flush of an earlier write', async () => {
+  it('that follows a delete still replaces the whole row when an earlier flush finishes late', async () => {
     const own = await openTable('behind')
     const { users, table, run, time } = own
     const other = await own.other()
@@ -263,7 +263,7 @@ describe('a pending write to a table', () => {
     await expectRow(own, { name: 'Eve', city: 'Rome', role: 'guest' })
   })
 
-  it('does not delete the row if its migration gives nothing', async () => {
+  it('does not delete the row if its migration returns undefined', async () => {
     const own = await openTable('behind', { options: { version: 'v2', migrate: { v1: () => undefined } } })
     const older = await own.other({ version: 'v1', migrate: {} })
     await own.run(older.set('a', { name: 'Eve' }))
@@ -272,7 +272,7 @@ describe('a pending write to a table', () => {
     expect(own.table.rows.get('a')).toEqual({ ...ADA, name: 'Eve' })
   })
 
-  it('is refused at once for a new key that only the database can give out', async () => {
+  it('is rejected at once for a new key if only the database may create keys', async () => {
     const own = await openTable('behind')
     own.table.createsRows = false
     expect(await own.failure(own.users.set('b', ADA))).toMatchObject({ code: 'INVALID_ARGUMENT' })
@@ -280,7 +280,7 @@ describe('a pending write to a table', () => {
     await expectRow(own, { ...ADA, name: 'Eve' })
   })
 
-  it.each(['after', 'during'])('is replaced by a write %s a loss of memory', async (when) => {
+  it.each(['after', 'during'])('is replaced, not merged, by a write %s a restart of all nodes from snapshots', async (when) => {
     const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
     const node = { snapshots, onMajorityLoss: 'serve', partitionCount: 1 } as const
     const own = await openTable('behind', { options: { flushInterval: '1h' }, cluster: { nodes: 3, node } })
@@ -288,7 +288,8 @@ describe('a pending write to a table', () => {
     await run(users.set('a', { name: 'in the snapshot' }))
     await time.advance(4000)
     const write = () => users.set('a', { city: 'Rome' }, { timeout: '30s' })
-    // The writer has met the record, and reads it only after the loss.
+    // Suspend the writer after it has found the pending record, so that it reads the record only after all nodes have
+    // restarted.
     const read = vi.spyOn(PendingRecords.prototype, 'read')
     onTestFinished(() => read.mockRestore())
     let resume = () => {}

@@ -40,7 +40,7 @@ describe('write-behind', () => {
     expect(store.loads).toEqual([])
   })
 
-  it('shows and stores a write above maxEntryBytes, and then keeps no copy', async () => {
+  it('returns and stores a value above maxEntryBytes, but does not cache it after the flush', async () => {
     const { users, copies, store, run } = await open({ region: { maxEntryBytes: 4096 } })
     const large = randomBytes(6000).toString('base64')
     await run(users.set('k', large))
@@ -62,7 +62,7 @@ describe('write-behind', () => {
     expect(batches.map((batch) => batch.deref())).toEqual([undefined])
   })
 
-  it('answers reads from an unflushed write whose copy is gone', async () => {
+  it('answers reads from an unflushed write even after its cached copy was removed', async () => {
     const { users, copies, store, run } = await open({ rows: { a: 'old', b: 'old' } })
     await run(users.set('a', 'new', { tags: ['t'] }))
     await run(users.delete('b'))
@@ -77,7 +77,7 @@ describe('write-behind', () => {
     expect(store.rows).toEqual(new Map([['a', 'new']]))
   })
 
-  it('is flushed by another process after the death of its writer and of a node', async () => {
+  it('is flushed by another process after both the writing process and a node have died', async () => {
     const { users, store, run, cluster, time } = await open({ cluster: { nodes: 3 } })
     const writer = await cluster.connect({}, 'writer')
     await run(writer.region('users', { store }).mset(entries(50)))
@@ -139,7 +139,7 @@ describe('write-behind', () => {
     expect(store.rows.size).toBe(400)
   })
 
-  it('accepts writes up to its limit while the store is down, and stores them afterwards', async () => {
+  it('accepts writes up to maxPendingBytes while the store is down, and stores them afterwards', async () => {
     const { users, store, run, time, errors, failure } = await open({
       region: { maxPendingBytes: 64 * 1024 },
     })
@@ -159,7 +159,7 @@ describe('write-behind', () => {
     expect([...store.rows.keys()].sort()).toEqual(accepted.sort())
   })
 
-  it('flushes early when it nears its limit', async () => {
+  it('flushes early when the pending writes approach maxPendingBytes', async () => {
     const { users, run } = await open({
       region: { maxPendingBytes: 64 * 1024 },
       options: { flushInterval: '1h' },
@@ -169,7 +169,7 @@ describe('write-behind', () => {
   })
 
   it.for(['own', 'other'])(
-    'flushes early if it reaches its limit during a pass of the %s process',
+    'flushes again early if maxPendingBytes is reached during a flush by the %s process',
     async (whose) => {
       const { users, store, run, time, connect } = await open({
         region: { maxPendingBytes: 64 * 1024 },
@@ -192,7 +192,7 @@ describe('write-behind', () => {
     },
   )
 
-  it('sets refused rows aside, and stores the others', async () => {
+  it('marks refused rows as failed, and stores the other rows', async () => {
     const { users, copies, store, run, errors, failure } = await open({ rows: { k3: 'old' } })
     store.refuses = ({ value }) => value === 3 || value === 17
     await run(users.mset(entries(40)))
@@ -210,13 +210,14 @@ describe('write-behind', () => {
     expect(await run(users.mget(['k3', 'k17']))).toEqual(['old', 'mended'])
   })
 
-  it('does not end a flush without the row when a write replaces a refused one meanwhile', async () => {
+  it('makes a running flush store a new write that replaces a refused row', async () => {
     const { users, store, run, failure, cluster, time } = await open()
     const other = (await cluster.connect({}, 'other')).region('users', { store })
     store.refuses = ({ value }) => value === 'refused'
     await run(users.set('k', 'refused'))
     expect(await failure(users.flush())).toMatchObject({ key: 'k' })
-    // The nodes have answered the flush's first question, but the answers are late.
+    // Hold back the answers of the nodes to the first request of the flush, so that those answers are outdated when
+    // they arrive.
     const release = cluster.network.hold(({ to }) => to === 'app')
     const flushed = users.flush()
     await time.advance(50)
@@ -227,7 +228,7 @@ describe('write-behind', () => {
     expect(store.rows.size).toBe(1)
   })
 
-  it('loses no write on full nodes', async () => {
+  it('loses no pending write when the memory of the nodes is full', async () => {
     const { users, cache, store, run } = await open({
       options: { flushInterval: '1h' },
       cluster: { node: { memoryLimitBytes: 16 * MIB, backlogBytes: MIB } },
@@ -243,7 +244,7 @@ describe('write-behind', () => {
     for (const [key, value] of written) expect(store.rows.get(key)).toEqual(value)
   })
 
-  it('compares versions, and refuses what says nothing about the row', async () => {
+  it('supports version conditions, and rejects operations that have no meaning for the database row', async () => {
     const { users, copies, run, failure } = await open({ rows: { a: 1 } })
     const { version } = (await run(users.getEntry('a'))) ?? expect.fail()
     const first = await run(users.set('a', 2, { when: { version } }))
@@ -270,7 +271,7 @@ describe('write-behind', () => {
       expect(await failure(refused()), String(refused)).toMatchObject({ code: 'INVALID_ARGUMENT' })
   })
 
-  it('gives every copy an expiry', async () => {
+  it('gives every cached copy an expiry, even if its ttl is never', async () => {
     const { users, copies, run } = await open()
     await run(users.set('a', 1, { ttl: 'never' }))
     await run(copies.getOrSet('b', () => 1, { ttl: 'never' }))
@@ -297,7 +298,7 @@ describe('write-behind', () => {
     expect(store.rows).toEqual(new Map([['a', 'second secret']]))
   })
 
-  it('reports an unflushed value that does not fit the schema, and flushes it', async () => {
+  it('fails the read of an unflushed value that does not match the schema, but still flushes the value', async () => {
     const { cache, users, store, run, failure } = await open({ rows: { a: 1 } })
     const typed = cache.region('users', { store, schema: z.number() })
     await run(users.set('a', 'one'))
@@ -323,13 +324,13 @@ describe('write-behind', () => {
     }
   })
 
-  it('refuses a second object of the region whose writes it could not flush', async () => {
+  it('rejects a second handle for the region with a different version or serializer', async () => {
     const { cache, store } = await open()
     for (const options of [{ version: 'v2' }, { serializer: 'json' }] as const)
       expect(() => cache.region('users', { store, ...options })).toThrow('another version or serializer')
   })
 
-  it('keeps a write that this process cannot decrypt for one that can', async () => {
+  it('leaves a write that this process cannot decrypt pending for a process that has the key', async () => {
     const { users, store, run, failure, connect } = await open()
     const other = await connect({ encryption: { keys: [{ id: 'k1', key: randomBytes(32) }] } })
     const encrypted = other.region('users', { store })
@@ -341,7 +342,7 @@ describe('write-behind', () => {
     expect(store.rows.get('a')).toBe(1)
   })
 
-  it('sets writes from a snapshot aside if the store cannot tell their age', async () => {
+  it('does not flush writes restored from a snapshot if the store has no stamps to detect that they are outdated', async () => {
     const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
     const { cache, store, run, cluster, time, failure } = await open({
       region: { name: 'carts' },

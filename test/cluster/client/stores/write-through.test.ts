@@ -6,7 +6,7 @@ const open = (setup: Parameters<typeof openStored>[0] = {}) =>
   openStored({ ...setup, region: { write: 'through' } })
 
 describe('write-through', () => {
-  it('has the row and the copy when it resolves', async () => {
+  it('has updated both the database row and the cached copy when a call resolves', async () => {
     const { users, copies, store, run } = await open({ rows: { gone: 1 } })
     const value = { name: 'Ada' }
     const writing = users.set('a', value, { ttl: '1m', tags: ['t'] })
@@ -21,7 +21,7 @@ describe('write-through', () => {
     expect(store.rows.get('a')).toBe(2)
   })
 
-  it('shows no value before the store has it', async () => {
+  it('returns a new value to no reader before the store has it', async () => {
     const { users, store, run, time, connect } = await open({ rows: { a: 'old' } })
     const others = (await connect()).region('users', { store })
     const release = store.hold('beforeWrite')
@@ -34,7 +34,7 @@ describe('write-through', () => {
     expect([await run(own), await run(others.get('a'))]).toEqual(['new', 'new'])
   })
 
-  it('shares queries among writers of different keys, and lets those of one key run one at a time', async () => {
+  it('batches the writes of different keys into shared queries, and serializes the writes of one key', async () => {
     const { users, store, run } = await open()
     await run(Promise.all(Array.from({ length: 200 }, (_, i) => users.set(`k${i}`, i))))
     expect(store.writes.length).toBeLessThan(20)
@@ -43,7 +43,7 @@ describe('write-through', () => {
     expect(store.loads).toEqual([])
   })
 
-  it('keeps the order of the writes of a key, also if one gives up', async () => {
+  it('keeps the order of the writes to a key, even if one write is aborted', async () => {
     const { users, store, run, time, failure } = await open()
     const release = store.hold('beforeWrite')
     const caller = new AbortController()
@@ -82,7 +82,7 @@ describe('write-through', () => {
     expect(await run(users.mget(['a', 'b']))).toEqual(['old', 'good'])
   })
 
-  it('is finished later if the store is down', async () => {
+  it('completes a write later if the store is down', async () => {
     const { users, store, run, failure, time } = await open()
     await run(users.set('a', 1))
     store.isDown = true
@@ -98,7 +98,7 @@ describe('write-through', () => {
     expect(await run(users.get('a'))).toBe(2)
   })
 
-  it('is finished by the next writer if its own has died', async () => {
+  it('lets the next writer of a key complete the write of a crashed process', async () => {
     const { users, store, run, cluster, time } = await open({
       options: { flushInterval: '1h' },
       cluster: { nodes: 3 },
@@ -111,7 +111,7 @@ describe('write-through', () => {
     expect(store.writes.flat().map(({ value }) => value)).toEqual(['first', 'first', 'second'])
   })
 
-  it('reads from the store while the cluster is away, and writes nothing', async () => {
+  it('reads from the store while the cluster is down, and fails writes without touching the store', async () => {
     const { users, store, run, failure, cluster } = await open({ rows: { a: 1 } })
     for (const node of cluster.nodes) cluster.killNode(node)
     expect(await run(users.get('a'))).toBe(1)
