@@ -1,26 +1,28 @@
 /**
- * A session as the JSON texts of its members, and how the changes of several requests come together.
+ * Represents a session as the JSON text of each of its properties (members), and merges the changes of concurrent
+ * requests.
  *
- * Each request works on the copy that it loaded. What it changed is the difference between that copy and the session at the
- * end of the request, member by member. Only the difference is applied to what is stored by then, so requests that change
- * different members do not undo each other; of two that change the same member, the later one wins.
+ * Each request works on the copy that it loaded. The request's changes are the members that differ between that copy
+ * and the session at the end of the request. Only these changes are applied to the currently stored session, so
+ * requests that change different members do not undo each other. If two requests change the same member, the later save
+ * wins.
  *
- * The cookie is a member of its own kind, because every request renews its expiry. It counts as changed only if something else
- * in it has changed.
+ * The cookie is a special member, because every request renews its expiry. It counts as changed only if something other
+ * than the expiry has changed.
  */
 
-/** Members in their order; the text of a member that JSON leaves out is missing. */
+/** Maps each property of a session to its JSON text, in property order. Properties that JSON omits are absent. */
 export type Members = ReadonlyMap<string, string>
 
 export const NO_MEMBERS: Members = new Map()
 
 /**
- * Time in milliseconds by which the lifetime in a cookie may differ without having been changed: express-session computes it
- * anew with each request, from two readings of the clock.
+ * The difference in milliseconds up to which two cookie lifetimes count as equal. express-session recomputes the
+ * lifetime for each request from two clock readings, so it varies slightly.
  */
 const LIFETIME_TOLERANCE_MS = 1000
 
-/** The stored form of a cookie, as far as it matters here. */
+/** The fields of a stored cookie that this module uses. */
 interface StoredCookie {
   readonly originalMaxAge?: number | null
   readonly expires?: string | null
@@ -40,7 +42,7 @@ export function textOf(members: Members): string {
   return `{${[...members].map(([name, text]) => `${JSON.stringify(name)}:${text}`).join(',')}}`
 }
 
-/** Returns the stored members after the changes between `loaded` and `now`. */
+/** Applies a request's changes, which are the differences between `loaded` and `now`, to a copy of `stored`. */
 export function mergeMembers(stored: Members, loaded: Members, now: Members, wallMs: number): Members {
   const merged = new Map(stored)
   for (const name of loaded.keys()) {
@@ -64,7 +66,9 @@ export function cookieChanged(before: Members, after: Members): boolean {
   return !sameLifetime || JSON.stringify(one) !== JSON.stringify(other)
 }
 
-/** Returns when the cookie expires, in milliseconds since 1970, or undefined if it lasts as long as the browser runs. */
+/**
+ * Returns when the cookie expires, in milliseconds since 1970, or undefined if it lasts as long as the browser runs.
+ */
 export function expiryOf(members: Members): number | undefined {
   const { expires } = cookieOf(members)
   const ms = typeof expires === 'string' ? Date.parse(expires) : Number.NaN

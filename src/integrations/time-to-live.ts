@@ -1,6 +1,6 @@
-/** Times to live as other libraries write them: milliseconds, where nothing and 0 mean that an entry does not expire. */
+/** Converts the time to live of other libraries, which is in milliseconds. An omitted value or 0 means no expiry. */
 
-/** ringcache's longest time to live. An entry that should live longer does not expire. */
+/** ringcache's longest time to live. A longer time is converted to "never expires". */
 const CENTURY_MS = 100 * 365 * 24 * 3_600_000
 
 /** Returns ringcache's `ttl`, or `'passed'` for a time in the past. */

@@ -1,14 +1,16 @@
 /**
- * A driver for unstorage, and through it for the caches of Nitro and Nuxt. What Nitro does decides its shape:
+ * A driver for unstorage, which also serves the caches of Nitro and Nuxt. Nitro's behaviour determines the design:
  *
- * - It imports the default export by the name in its configuration, and writes the options into the build as JSON, with
- *   `driver` among them.
- * - It passes a `ttl` only where stale-while-revalidate is off. Without a default, cached routes would never expire.
- * - It creates the driver during the build, so the cache is opened by the first call.
- * - It never disposes of the storage of its prerenderer, and an open client keeps a process alive. So the driver closes its own
- *   client when that is idle, and the next call opens another.
+ * - Nitro imports the default export of the module that its configuration names. It writes the options into the build
+ *   as JSON, including the option `driver`.
+ * - Nitro passes a `ttl` only if stale-while-revalidate is off. Without a default `ttl`, cached routes would never
+ *   expire.
+ * - Nitro creates the driver during the build, so the driver opens the cache only on the first call.
+ * - Nitro never disposes of its prerenderer's storage, and an open client keeps a process alive. The driver therefore
+ *   closes its own client when idle, and the next call opens a new client.
  *
- * unstorage calls the methods without `this`. It also splits `getItems` and `setItems` into single calls, which the client batches.
+ * unstorage calls the methods without `this`. It also splits `getItems` and `setItems` into single calls, which the
+ * client batches.
  */
 
 import { backgroundScheduler } from '../adapters/system/scheduler.ts'
@@ -26,22 +28,31 @@ const NAME = 'ringcache/unstorage'
 const IDLE_MS = 5_000
 
 export interface UnstorageDriverOptions {
-  /** An open cache, which stays open after `dispose`, or the options of `connect`, where `longKeys` defaults to `'hash'`. */
+  /**
+   * An open cache, which stays open after `dispose`, or the options of `connect`, where `longKeys` defaults to
+   * `'hash'`.
+   */
   readonly cache: CacheOrOptions
-  /** Stands before every key, followed by a colon. Default `unstorage`. With `''`, `clear` deletes the whole region. */
+  /**
+   * The prefix of every key, to which a colon is added. Default: `unstorage`. With `''`, `clear` deletes the whole
+   * region.
+   */
   readonly base?: string
   /**
-   * Time to live of items that are written without one: seconds, as everywhere in unstorage, or a string with a unit. 0 and
-   * `'never'` mean no expiry. Default `1d`.
+   * The time to live of items written without a `ttl`, in seconds (as everywhere in unstorage) or as a string with a
+   * unit. 0 and `'never'` mean no expiry. Default: `1d`.
    */
   readonly ttl?: number | string
-  /** Passed on by Nitro, and ignored. */
+  /** The driver's module name, which Nitro includes in the options. The driver ignores it. */
   readonly driver?: string
 }
 
 const OPTIONS: readonly (keyof UnstorageDriverOptions)[] = ['cache', 'base', 'ttl', 'driver']
 
-/** The part of unstorage's `Driver` that is implemented. A `ttl` is given like that of the driver, and returned in seconds. */
+/**
+ * The implemented part of unstorage's `Driver`. A `ttl` argument has the same format as the driver's `ttl` option, and
+ * a returned `ttl` is in seconds.
+ */
 export interface UnstorageDriver {
   readonly name: string
   readonly flags: { readonly ttl: boolean }
@@ -109,7 +120,10 @@ export function unstorageDriver(options: UnstorageDriverOptions): UnstorageDrive
 // biome-ignore lint/style/noDefaultExport: Nitro imports a driver as the default export of its module.
 export default unstorageDriver
 
-/** Lends the cache to calls. A client of a remote cluster that it has opened is closed after IDLE_MS without one. */
+/**
+ * Provides the cache to calls. If this source opened a client to a remote cluster, it closes the client after IDLE_MS
+ * without a call.
+ */
 class IdleClosingSource {
   readonly #from: CacheOrOptions
   #source: CacheSource
@@ -120,7 +134,7 @@ class IdleClosingSource {
   constructor(from: CacheOrOptions) {
     this.#from = from
     this.#source = new CacheSource(from, NAME)
-    // An embedded node would lose its data.
+    // Never close an embedded node for being idle, because it would lose its data.
     this.#closesWhenIdle = !isCache(from) && !from.embedded
   }
 
@@ -149,12 +163,12 @@ class IdleClosingSource {
 
 function ttlOf(ttl: number | string): ReturnType<typeof timeToLive> {
   if (typeof ttl === 'number' && !Number.isNaN(ttl)) return timeToLive(ttl * 1000)
-  // Digits, as from an environment variable, are seconds too.
+  // A string of digits, such as an environment variable, also means seconds.
   if (/^\d+$/.test(String(ttl))) return ttlOf(Number(ttl))
   try {
     return timeToLive(parseTtlMs(ttl))
   } catch {
-    // The client's own message asks for milliseconds.
+    // Replace the client's error, whose message asks for milliseconds instead of seconds.
     throw wrongTtl(ttl)
   }
 }
@@ -167,7 +181,10 @@ function withColon(base: string): string {
   return base === '' || base.endsWith(':') ? base : `${base}:`
 }
 
-/** What `getItem` makes of an item that may have been written raw. unstorage parses the text. */
+/**
+ * Converts an item, which may have been written with `setItemRaw`, to the text that `getItem` returns for unstorage to
+ * parse.
+ */
 function textOf(stored: unknown): string | null {
   if (stored === null || typeof stored === 'string') return stored
   return stored instanceof Uint8Array ? new TextDecoder().decode(stored) : JSON.stringify(stored)

@@ -1,7 +1,7 @@
 /**
- * Decides which scheduled time of a job to run: the newest one that is due, unless it is too late for it. Earlier times
- * are missed, and so are those that passed during the last run. A job never runs twice at once, and missed runs are not
- * made up.
+ * Decides which scheduled time of a job to run: the latest due time, unless its start deadline has passed. Earlier
+ * times count as missed, and so do times that passed during the previous run. A job never runs twice concurrently, and
+ * missed runs are not made up.
  */
 
 import type { JobRecord } from '../topology/jobs.ts'
@@ -14,18 +14,21 @@ export type Due =
       readonly kind: 'missed'
       readonly fromMs: number
       readonly toMs: number
-      /** Capped at `COUNT_MAX`. */
+      /** The number of missed runs, capped at `COUNT_MAX`. */
       readonly count: number
       readonly reason: string
     }
 
-/** Times are counted one by one, at about ten microseconds each. */
+/** The limit for counting missed runs, which are enumerated one by one at about ten microseconds each. */
 export const COUNT_MAX: number = 60
 
 export const STILL_RUNNING: string = 'the previous run was still in progress'
 export const NOBODY_UP: string = 'no node was available to run it in time'
 
-/** @param job a job without an open run */
+/**
+ * Returns whether the job should wait, run now, or record missed runs.
+ * @param job a job that has no run in progress
+ */
 export function nextDue(job: JobRecord, schedule: Schedule, nowMs: number): Due {
   const { accountedMs, busyUntilMs, startWithinMs } = job
   const first = schedule.next(accountedMs)

@@ -1,27 +1,27 @@
 /**
- * Kinds of jobs. A component registers the kinds it implements with the node (src/node/jobs); the topology decides
- * which node runs them.
+ * The interface for kinds of jobs. A component registers the kinds that it implements with the node (src/node/jobs),
+ * and the topology determines which node runs a job.
  *
- * A run may have had an earlier owner that died during it. It continues from what is already done, or repeats the work
- * harmlessly.
+ * A run may be taken over from an earlier owner that died. A job must therefore either resume from the work already
+ * done, or be safe to repeat.
  */
 
 import type { RunName } from '../topology/jobs.ts'
 
 export interface JobRun extends RunName {
   readonly kind: string
-  /** From 1. Above 1, an earlier owner did not finish. */
+  /** The attempt number, starting at 1. A higher number means that an earlier owner did not finish the run. */
   readonly attempt: number
 }
 
 export interface RunProgress {
   readonly done: number
-  /** 0: unknown. */
+  /** The total amount of work, or 0 if it is unknown. */
   readonly total: number
   readonly text: string
 }
 
-/** Settings of one job, as its kind reads them. */
+/** The settings of one job, whose meaning depends on the job's kind. */
 export type JobSpec = Readonly<Record<string, unknown>>
 
 export interface JobContext {
@@ -29,10 +29,10 @@ export interface JobContext {
   readonly spec: JobSpec
   /** Whether to change nothing and only report what would change. */
   readonly isDryRun: boolean
-  /** Fires when the run is cancelled, takes too long or has another owner, and when the node stops. */
+  /** Aborts when the run is cancelled, times out or is taken over by another node, and when this node stops. */
   readonly signal: AbortSignal
   /**
-   * Must be called before each effect that two owners must not both have.
+   * Verifies that this process still owns the run. Call it before each side effect that must not happen on two nodes.
    * @throws CacheError ABORTED unless this process certainly still owns the run
    */
   check(): void
@@ -42,8 +42,9 @@ export interface JobContext {
 export interface JobKind {
   readonly kind: string
   /**
-   * @returns one line that says what was done
-   * @throws CacheError whose message says what to do about it
+   * Executes one run of a job.
+   * @returns a one-line summary of what was done
+   * @throws CacheError with a message that says how to fix the problem
    */
   run(context: JobContext): Promise<string>
 }

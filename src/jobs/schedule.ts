@@ -12,10 +12,11 @@ import { type CacheError, invalidArgument } from '../kernel/errors.ts'
 
 export interface Schedule {
   /**
-   * The first time after `afterMs`, in milliseconds since the Unix epoch; undefined if there is none within nine years.
+   * Returns the first scheduled time after `afterMs`, in milliseconds since the Unix epoch, or undefined if there is
+   * none within nine years.
    */
   next(afterMs: number): number | undefined
-  /** The last time up to `untilMs`. */
+  /** Returns the last scheduled time at or before `untilMs`. */
   latest(untilMs: number): number | undefined
 }
 
@@ -24,7 +25,10 @@ export const SCHEDULE_ALLOWED: string =
 export const TIME_ZONE_ALLOWED: string = 'UTC, or a name of the IANA database such as Europe/Berlin'
 
 const EXPRESSION_LENGTH_MAX = 200
-/** Leap days are at most eight years apart. Without a limit, the search for a date that never occurs takes seconds. */
+/**
+ * How far ahead to search for the next scheduled time. Nine years suffice, because leap days are at most eight years
+ * apart. Without a limit, the search for a date that never occurs takes seconds.
+ */
 const HORIZON_MS = 9 * 366 * 86_400_000
 const NICKNAMES = /^@(yearly|annually|monthly|weekly|daily|midnight|hourly)$/i
 
@@ -36,7 +40,7 @@ export function parseSchedule(expression: string, timeZone = 'UTC'): Schedule {
   if (!isTimeZone(timeZone))
     throw invalidArgument(`"${timeZone}" is not a time zone; use ${TIME_ZONE_ALLOWED}`)
   if (text.length > EXPRESSION_LENGTH_MAX) throw wrong(text, 'it is too long')
-  // croner would also accept a date, a year, and "?" for the current moment.
+  // Reject the extra syntax that croner accepts: a date, a year field, and "?" for the current moment.
   if (!NICKNAMES.test(text) && ![5, 6].includes(text.split(/\s+/).length))
     throw wrong(text, 'it must have five or six fields')
   if (text.includes('?')) throw wrong(text, '"?" is not supported')
@@ -45,7 +49,7 @@ export function parseSchedule(expression: string, timeZone = 'UTC'): Schedule {
     new Cron(text, { ...options, stopAt: new Date(afterMs + HORIZON_MS) })
       .nextRun(new Date(afterMs))
       ?.getTime()
-  // The same time is requested at every change of the topology.
+  // Cache the last result, because `next` is called with the same time at every topology change.
   let known: { readonly afterMs: number; readonly next: number | undefined } | undefined
   const schedule: Schedule = {
     next(afterMs) {
@@ -62,7 +66,7 @@ export function parseSchedule(expression: string, timeZone = 'UTC'): Schedule {
   throw wrong(text, 'it matches no time in the next nine years')
 }
 
-/** A fixed time: the validity of an expression must not depend on when it is read. */
+/** The fixed reference time for validation, so that an expression's validity does not depend on when it is parsed. */
 const SOME_TIME_MS = 1_767_225_600_000
 
 export function isTimeZone(name: string): boolean {

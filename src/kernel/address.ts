@@ -3,7 +3,7 @@
 export interface Address {
   /** A name or an IP address, without brackets. */
   readonly host: string
-  /** 1..65535 */
+  /** The port number, from 1 to 65535. */
   readonly port: number
 }
 
@@ -12,7 +12,7 @@ const IPV6 = /^[0-9a-f:.]*:[0-9a-f:.]*$/i
 const DIGITS_AND_DOTS = /^[0-9.]+$/
 const IPV4 = /^(?:(?:25[0-5]|2[0-4]\d|1?\d?\d)(?:\.(?!$)|$)){4}$/
 
-/** Parses `host:port`; undefined when the text is invalid. */
+/** Parses `host:port`. Returns undefined if the text is invalid. */
 export function parseAddress(text: string): Address | undefined {
   const match = /^(?:\[([^\]]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(text)
   if (match === null) return undefined

@@ -8,9 +8,10 @@ export interface Backoff {
 }
 
 /**
- * The delay before a retry. It doubles from `firstMs` up to `maxMs`.
- * @param retries how many retries came before
- * @param random picks a delay between half and all of that, so that callers who failed together do not retry together
+ * Returns the delay before a retry, which doubles from `firstMs` up to `maxMs`.
+ * @param retries the number of earlier retries
+ * @param random adds jitter by scaling the delay to between 50 and 100 %, so that callers that failed together do not
+ * retry together
  */
 export function backoffMs({ firstMs, maxMs }: Backoff, retries: number, random?: Random): number {
   const ceilingMs = Math.min(maxMs, firstMs * 2 ** retries)

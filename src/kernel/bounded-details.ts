@@ -1,6 +1,6 @@
 /**
- * Details of a log line or an audit entry as plain data of limited size. Whoever reports an event may pass texts of
- * users and strangers; they must not fill a log, and a value that JSON can't represent must not lose the line.
+ * Converts the details of a log line or audit entry to plain data of limited size. The details may contain untrusted
+ * text, which must not fill the log, or values that JSON cannot represent, which must not cause the line to be lost.
  */
 
 import { shortened } from './one-line.ts'
@@ -19,10 +19,10 @@ const NAME_LENGTH_MAX = 100
 const TEXT_LENGTH_MAX = 1000
 const TRACE_LENGTH_MAX = 4000
 const CAUSES_MAX = 4
-/** Most characters of all texts together. */
+/** The maximum total length of all strings in the details, in characters. */
 const LENGTH_MAX = 8000
 
-/** Members that are undefined, or functions, are left out, as in JSON. */
+/** Returns a size-limited copy of the details. As in JSON, properties that are undefined or functions are omitted. */
 export function boundedDetails(details: object): Readonly<Record<string, PlainData>> {
   return new Copy().members(details, 0)
 }
@@ -46,7 +46,7 @@ class Copy {
     if (typeof value === 'number') return Number.isFinite(value) ? value : String(value)
     if (typeof value === 'boolean' || value === null) return value
     if (typeof value !== 'object') return this.#text(String(value))
-    // Bytes are values of users as a rule.
+    // Log only the length of binary data, which is usually a user's cached value.
     if (ArrayBuffer.isView(value)) return `${value.byteLength} bytes`
     if (value instanceof Error) return this.#text(traceOf(value), TRACE_LENGTH_MAX)
     if (depth >= DEPTH_MAX) return '…'
@@ -73,7 +73,7 @@ class Copy {
   }
 }
 
-/** The error with the places in the code that it comes from, and the same of its causes. */
+/** Returns the stack trace of the error, followed by the stack traces of its causes. */
 function traceOf(error: Error): string {
   const traces: string[] = []
   for (let at: unknown = error; at instanceof Error && traces.length < CAUSES_MAX; at = at.cause)

@@ -9,17 +9,23 @@ import { CacheError } from './errors.ts'
 import { OWN_BUFFER_BYTES_MAX, type SpareBuffers } from './spare-buffers.ts'
 
 const encoder = new TextEncoder()
-// Without `ignoreBOM`, a string would lose a leading U+FEFF.
+// The UTF-8 decoder. `ignoreBOM` keeps it from stripping a leading U+FEFF from a string.
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 const TWO_32 = 0x1_0000_0000
 const NOTHING = new Uint8Array(0)
-/** Converts floats. Readers and writers have no DataView of their own, because making one costs more than a small frame. */
+/**
+ * A shared scratch buffer for converting floats. Readers and writers have no DataView of their own, because creating
+ * one costs more than processing a small frame.
+ */
 const FLOAT = new DataView(new ArrayBuffer(8))
-/** Longer texts use the encoder. Up to this length, the length prefix takes one byte. */
+/**
+ * The maximum string length for the ASCII fast path, at which the length prefix still fits in one byte. Longer strings
+ * use the TextEncoder.
+ */
 const ASCII_TEXT_MAX = 127
 const SLAB_BYTES_MIN = 4 * 1024
 const SLAB_BYTES_MAX = 128 * 1024
-/** A writer that grew beyond this size shrinks again. */
+/** A writer whose buffer has grown beyond this size switches back to a small buffer in `take` or `lend`. */
 const RETAINED_BYTES_MAX = 512 * 1024
 
 /**
@@ -33,12 +39,12 @@ class Slab {
 
   /** Returns `length` uninitialized bytes. */
   take(length: number): Uint8Array {
-    // Many writers write only one frame; a slab would waste memory.
+    // Allocate the first piece separately, because many writers write only one frame and a slab would waste memory.
     if (!this.#isUsed) {
       this.#isUsed = true
       return new Uint8Array(length)
     }
-    // A large piece would waste the rest of a slab and keep its neighbours in memory.
+    // Allocate a large piece separately. In a slab it would waste the remainder and keep its neighbours in memory.
     if (length > SLAB_BYTES_MAX / 4) return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer)
     if (length > this.#bytes.length - this.#used) {
       const ample = Math.min(SLAB_BYTES_MAX, Math.max(SLAB_BYTES_MIN, 8 * length))
@@ -57,10 +63,10 @@ export class ByteWriter {
   length = 0
   readonly #slab = new Slab()
   readonly #spares: SpareBuffers | undefined
-  /** The writer's own buffer, while `bytes` is a large one that goes back to the spares. */
+  /** The writer's own small buffer, saved while `bytes` is a large buffer borrowed from `#spares`. */
   #own: Uint8Array | undefined
 
-  /** @param spares the source of large buffers, for a writer of which each stream has one */
+  /** @param spares a shared pool of large buffers, so that per-stream writers need not each keep a large buffer */
   constructor(capacityBytes = 1024, spares?: SpareBuffers) {
     this.#spares = spares
     this.bytes = new Uint8Array(capacityBytes)
@@ -88,7 +94,7 @@ export class ByteWriter {
     this.length += 4
   }
 
-  /** An integer 0..2^48 − 1. */
+  /** Writes an integer from 0 to 2^48 − 1 in 6 bytes. */
   uint48(value: number): void {
     this.uint32(value >>> 0)
     this.uint16(Math.floor(value / TWO_32))
@@ -100,7 +106,7 @@ export class ByteWriter {
     this.uint32(FLOAT.getInt32(4, true))
   }
 
-  /** An integer 0..2^53 − 1, in 1 to 8 bytes. */
+  /** Writes an integer from 0 to 2^53 − 1 in 1 to 8 bytes. */
   varint(value: number): void {
     this.reserve(8)
     let rest = value
@@ -128,7 +134,7 @@ export class ByteWriter {
     this.length += count
   }
 
-  /** Length as a varint, then the UTF-8 bytes. */
+  /** Writes the byte length as a varint, followed by the UTF-8 bytes. */
   text(value: string): void {
     if (this.#asciiText(value)) return
     const bytes = encoder.encode(value)
@@ -136,7 +142,7 @@ export class ByteWriter {
     this.raw(bytes)
   }
 
-  /** Length as a varint, then the bytes. */
+  /** Writes the length as a varint, followed by the bytes. */
   blob(value: Uint8Array): void {
     this.varint(value.length)
     this.raw(value)
@@ -178,7 +184,7 @@ export class ByteWriter {
     this.length = 0
   }
 
-  /** Clears the writer, and returns a large buffer to the spares. */
+  /** Clears the writer, and returns a borrowed large buffer to the shared pool. */
   release(): void {
     this.length = 0
     if (this.#own === undefined) return
@@ -195,7 +201,10 @@ export class ByteWriter {
     this.bytes = grown
   }
 
-  /** Most texts are short and ASCII; a plain loop takes a tenth of the encoder's time. */
+  /**
+   * Writes a short ASCII string, or returns false for any other string. Most strings qualify, and a plain loop takes a
+   * tenth of the TextEncoder's time.
+   */
   #asciiText(value: string): boolean {
     const { length } = value
     if (length > ASCII_TEXT_MAX) return false
@@ -204,7 +213,7 @@ export class ByteWriter {
     const at = this.length + 1
     for (let i = 0; i < length; i++) {
       const unit = value.charCodeAt(i)
-      // Not ASCII: `length` is unchanged, so the encoder starts at the same place.
+      // Give up at a non-ASCII character. `this.length` is unchanged, so the slow path starts at the same position.
       if (unit >= 0x80) return false
       bytes[at + i] = unit
     }
@@ -334,7 +343,7 @@ export class ByteReader {
   }
 }
 
-/** The casts are safe, because `skip` has checked the bounds. */
+/** Reads a little-endian 16-bit integer. The casts are safe, because `skip` has checked the bounds. */
 function uint16At(bytes: Uint8Array, at: number): number {
   return (bytes[at] as number) | ((bytes[at + 1] as number) << 8)
 }
@@ -347,7 +356,7 @@ function truncated(): CacheError {
   return new CacheError('PROTOCOL_ERROR', 'the frame ends in the middle of a field')
 }
 
-/** Length of `value` as a varint, 1..8 bytes. */
+/** Returns the size of `value` as a varint, from 1 to 8 bytes. */
 export function varintBytes(value: number): number {
   let bytes = 1
   for (let rest = value; rest >= 128; rest = Math.floor(rest / 128)) bytes++

@@ -13,15 +13,15 @@ import type { DurableChange, DurableStore } from './durable-store.ts'
 import { CacheError } from './errors.ts'
 import { Reopenable, type ReopenableOptions } from './reopenable.ts'
 
-/** A write that waits for another may take twice the limit. */
+/** The options of `CheckedStore`. A write that is queued behind another write may take twice the time limit. */
 export type CheckedStoreOptions = Omit<ReopenableOptions<DurableStore>, 'code' | 'changeTimeoutMsMax'>
 
-/** A disk that exceeds `timeoutMs` gets up to so many times as long. */
+/** The maximum factor by which the time limit grows for a disk that keeps exceeding `timeoutMs`. */
 const SLOWNESS_MAX = 4
 
 type Values = Map<string, Uint8Array | undefined>
 
-/** Writes combined into one. */
+/** Several `write` calls, combined into one database write. */
 interface Batch {
   readonly values: Values
   sync: boolean
@@ -31,11 +31,11 @@ interface Batch {
 export class CheckedStore implements DurableStore {
   readonly #database: Reopenable<DurableStore>
   readonly #place: string
-  /** Values confirmed or returned; undefined: removed. */
+  /** The values that this store has confirmed as written or returned from a read. Undefined marks a removed key. */
   readonly #known: Values = new Map()
-  /** Values that a failed write may have left. */
+  /** The values of the latest write, which may or may not be on disk if that write failed. */
   #doubtful: Values = new Map()
-  /** The batch after the current one. */
+  /** The batch that collects new writes until the current database write has ended. */
   #next: Batch | undefined
 
   constructor(options: CheckedStoreOptions) {
@@ -87,7 +87,7 @@ export class CheckedStore implements DurableStore {
     })
     const batch: Batch = { values, sync: false, done }
     this.#next = batch
-    // The batch may fail before it starts, while the database is being opened.
+    // Stop adding writes to a batch that failed before it started, which can happen while the database is being opened.
     done.catch(() => {
       if (this.#next === batch) this.#next = undefined
     })

@@ -1,4 +1,7 @@
-/** Time, as a port. Only adapters read the machine's clock, so that a whole cluster can run on virtual time. */
+/**
+ * The interface for reading the time. Only adapters read the machine's clock, so that a whole cluster can run on
+ * virtual time.
+ */
 
 export interface Clock {
   /** Milliseconds since an arbitrary origin. Never decreases and ignores clock adjustments. May be fractional. */

@@ -1,36 +1,39 @@
 /**
- * The time limit of the attempts to open one stream, in clients and nodes.
+ * Computes the adaptive timeout for attempts to open one stream, in clients and nodes.
  *
- * It begins at 1 s and doubles after each attempt that timed out. Other failures say nothing about slowness and leave it
- * as it is. After an attempt of 8 s it begins anew, because a peer that is silent for so long is more likely cut off than
- * slow, and short attempts notice its return sooner.
+ * The timeout starts at 1 s and doubles after each attempt that timed out. Other failures are no sign of slowness and
+ * leave the timeout unchanged. After an attempt of 8 s the timeout is reset, because a peer that is silent for so long
+ * is more likely cut off than slow, and short attempts notice its return sooner.
  *
- * A stream that has been open tries its limit twice before it doubles. A short outage is likelier than new slowness, and
- * gossip has to be back before a suspicion expires.
+ * A stream that has been open before uses the same timeout twice before doubling it. A short outage is more likely than
+ * new slowness, and gossip must reconnect before the peer's suspicion timeout expires.
  *
- * After a success, the next attempt at that address has twice the time that the success took, within the same bounds.
- * All streams of a client or a node share this knowledge, so it serves other lanes and links that are created later.
+ * After a success, the next attempt to that address gets twice the time that the success took, within the same bounds.
+ * All streams of a client or node share these measurements, so other and later streams to the address benefit too.
  */
 
 import { backoffMs } from './backoff.ts'
 
-/** By address: the limit that its last success suggests, in milliseconds. Only slow addresses have an entry. */
+/** Maps each slow address to the timeout derived from its last successful connection, in milliseconds. */
 export type SlowAddresses = Map<string, number>
 
 export const CONNECT_LIMIT_FIRST_MS = 1000
-/** A resolver whose first query is lost answers after 5 s. */
+/** The maximum timeout. It allows for a DNS resolver that loses its first query and answers after 5 s. */
 const LIMIT_MS_MAX = 8000
 const ADDRESSES_MAX = 1024
 
 export class ConnectLimit {
   readonly #slow: SlowAddresses
   readonly #firstMs: number
-  /** The least that the next attempt has. */
+  /** The minimum timeout of the next attempt. */
   #nextMs: number
   #attempt = { address: '', startMs: 0, limitMs: 0 }
-  /** The limit that the last success of this stream suggests. Without a success, no duration is unusual. */
+  /**
+   * The timeout derived from this stream's last success, beyond which an attempt is unusually slow. It is infinite
+   * before the first success.
+   */
   #usualMs = Number.POSITIVE_INFINITY
-  /** What has happened since the last success. */
+  /** Whether an attempt has timed out, or was replaced through `peerReturned`, since the last success. */
   #outage: 'none' | 'timed-out' | 'replaced' = 'none'
 
   constructor(slow: SlowAddresses, firstMs: number = CONNECT_LIMIT_FIRST_MS) {
@@ -39,7 +42,7 @@ export class ConnectLimit {
     this.#nextMs = firstMs
   }
 
-  /** An attempt begins. @returns its limit, in whole milliseconds */
+  /** Records the start of an attempt, and returns its timeout in whole milliseconds. */
   begin(address: string, nowMs: number): number {
     const limitMs = Math.ceil(Math.max(this.#nextMs, this.#slow.get(address) ?? 0))
     this.#attempt = { address, startMs: nowMs, limitMs }
@@ -48,7 +51,7 @@ export class ConnectLimit {
 
   timedOut(): void {
     const { address, limitMs } = this.#attempt
-    // A higher entry comes from another stream that has succeeded meanwhile.
+    // Forget the address's shared timeout unless it is higher, which means that another stream has succeeded meanwhile.
     if ((this.#slow.get(address) ?? 0) <= limitMs) this.#slow.delete(address)
     const hasSufficed = this.#outage === 'none' && Number.isFinite(this.#usualMs)
     if (limitMs >= LIMIT_MS_MAX) this.#nextMs = this.#firstMs
@@ -56,7 +59,7 @@ export class ConnectLimit {
     if (this.#outage === 'none') this.#outage = 'timed-out'
   }
 
-  /** The handshake of the attempt is complete. */
+  /** Records that the current attempt has completed its handshake. */
   succeeded(nowMs: number): void {
     const { address, startMs } = this.#attempt
     const slow = this.#slow
@@ -71,9 +74,10 @@ export class ConnectLimit {
   }
 
   /**
-   * There is news that the peer is back while an attempt is under way.
-   * @returns whether to replace the attempt, because it takes unusually long and may have begun while the peer was away.
-   * That happens once until the next success, so that repeated news cannot keep a slow attempt from finishing.
+   * Called when the peer is reported to be back while an attempt is in progress.
+   * @returns whether to restart the attempt, because it is taking unusually long and may have begun while the peer was
+   * down. The result is true at most once until the next success, so that repeated reports cannot keep a slow attempt
+   * from finishing.
    */
   peerReturned(nowMs: number): boolean {
     if (this.#outage !== 'timed-out' || nowMs - this.#attempt.startMs < this.#usualMs) return false

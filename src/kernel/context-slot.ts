@@ -1,7 +1,9 @@
-/** A value that follows promises and callbacks, as a port: the part of AsyncLocalStorage that is used. */
+/** The part of AsyncLocalStorage that ringcache uses: a value that propagates through promises and callbacks. */
 export interface ContextSlot<T> {
   getStore(): T | undefined
   run<R>(value: T, task: () => R): R
-  /** Stops following until the next `run`. Before Node.js 24, following slows every promise of the process. */
+  /**
+   * Stops context propagation until the next `run`. Before Node.js 24, propagation slows every promise in the process.
+   */
   disable(): void
 }

@@ -1,23 +1,27 @@
 /**
- * Durable storage, as a port: a small ordered set of keys and values in one data directory. It holds the state of
- * topology consensus, whose promises must be durable before they are sent.
+ * The interface to durable storage: a small, ordered key-value store in one data directory. The store holds the state
+ * of topology consensus, whose Paxos promises must be durable before they are sent.
  *
- * A batch is atomic: after a crash, all or nothing of it is present. With `sync`, the promise settles once the batch is
- * on the medium. Without it, a crash may lose the batch, but then also all later ones.
+ * A batch of changes is atomic: after a crash, either the whole batch is present or none of it. With `sync`, `write`
+ * resolves once the batch is on disk. Without `sync`, a crash may lose the batch, but then it also loses all later
+ * batches.
  */
 
 export interface DurableChange {
   readonly key: string
-  /** undefined: the key is removed. */
+  /** The new value, or undefined to remove the key. */
   readonly value: Uint8Array | undefined
 }
 
 export interface DurableStore {
-  /** Returns undefined if there is no value. The caller owns the result. */
+  /** Returns the key's value, or undefined if the key is absent. The caller owns the returned bytes. */
   get(key: string): Promise<Uint8Array | undefined>
   /** Entries whose keys start with `prefix`, in the order of the keys. */
   entries(prefix: string): Promise<readonly (readonly [string, Uint8Array])[]>
-  /** @throws CacheError INTERNAL when the disk is full or broken. Any part of the batch may then be missing. */
+  /**
+   * Writes a batch of changes.
+   * @throws CacheError INTERNAL if the disk is full or broken. Any part of the batch may then be missing.
+   */
   write(changes: readonly DurableChange[], options: { readonly sync: boolean }): Promise<void>
   close(): Promise<void>
 }

@@ -6,7 +6,7 @@
  */
 
 export interface ErrorKind {
-  /** Number on the wire, 1..255; never reused. */
+  /** The code's number in the wire protocol, from 1 to 255. Numbers are never reused. */
   readonly wire: number
   /** gRPC status code reported for unary calls (https://grpc.io/docs/guides/status-codes/). */
   readonly grpcStatus: number
@@ -47,7 +47,7 @@ export type ErrorCode =
   | 'LOCK_TIMEOUT'
   | 'LOCK_LOST'
 
-/** What each code means; docs/reference/errors.md says what to do about it. */
+/** The properties of each error code. docs/reference/errors.md explains how to handle each code. */
 export const ERROR_KINDS: Readonly<Record<ErrorCode, ErrorKind>> = {
   /** The request is invalid and will fail again. */
   INVALID_ARGUMENT: { wire: 1, grpcStatus: 3, retryable: false },
@@ -63,11 +63,11 @@ export const ERROR_KINDS: Readonly<Record<ErrorCode, ErrorKind>> = {
   VERSION_MISMATCH: { wire: 8, grpcStatus: 9, retryable: false },
   /** The node belongs to another cluster than the one that this client first connected to. */
   WRONG_CLUSTER: { wire: 9, grpcStatus: 9, retryable: false },
-  /** The node is not the partition's primary; ask the one in the topology. */
+  /** The node is not the partition's primary. Send the request to the primary that the topology names. */
   NOT_PRIMARY: { wire: 10, grpcStatus: 9, retryable: true },
   /** The node holds no replica of this partition: it restarted and has no role yet, or it never had one. */
   NO_ROLE: { wire: 11, grpcStatus: 14, retryable: true },
-  /** The request names another epoch of the partition. */
+  /** The partition epoch in the request differs from the node's epoch for that partition. */
   STALE_EPOCH: { wire: 12, grpcStatus: 9, retryable: true },
   /** No topology is committed yet: the cluster is still starting. */
   NOT_READY: { wire: 13, grpcStatus: 14, retryable: true },
@@ -100,7 +100,7 @@ export const ERROR_KINDS: Readonly<Record<ErrorCode, ErrorKind>> = {
   DATA_LOSS: { wire: 28, grpcStatus: 15, retryable: false },
   /** A disk or other storage is full, read-only or failing. */
   STORAGE_FAILED: { wire: 29, grpcStatus: 14, retryable: true },
-  /** Others had the lock for as long as the call was to wait. */
+  /** Other clients held the lock for the call's whole waiting time. */
   LOCK_TIMEOUT: { wire: 30, grpcStatus: 4, retryable: true },
   /** The lock ended before its holder released it: another client may have it. */
   LOCK_LOST: { wire: 31, grpcStatus: 10, retryable: false },
@@ -112,7 +112,7 @@ const codeByWire: readonly (ErrorCode | undefined)[] = (() => {
   return table
 })()
 
-/** The code with this number on the wire; `INTERNAL` for an unknown one. */
+/** Returns the error code with this wire number, or `INTERNAL` if the number is unknown. */
 export function errorCodeFromWire(wire: number): ErrorCode {
   return codeByWire[wire] ?? 'INTERNAL'
 }
@@ -125,7 +125,7 @@ export type ConnectionFailure = 'refused' | 'reset' | 'timeout'
 
 export interface ErrorDetails {
   readonly cause?: unknown
-  /** Set when a connection failed in a known way. */
+  /** The kind of connection failure that caused the error, if it is known. */
   readonly failure?: ConnectionFailure | undefined
   /** The node that answered, or could not be reached. */
   readonly node?: string | undefined
@@ -134,7 +134,9 @@ export interface ErrorDetails {
   readonly done?: number | undefined
 }
 
-/** A function that lost its lock has run. */
+/**
+ * The codes whose `outcome` is `unknown`. LOCK_LOST is included because the function under the lock has already run.
+ */
 const UNKNOWN: ReadonlySet<ErrorCode> = new Set(['OUTCOME_UNKNOWN', 'INTERNAL', 'LOCK_LOST'])
 /** Longest `key` of an error, in characters. No valid key is longer. */
 const KEY_SHOWN_MAX = 1024
@@ -166,14 +168,17 @@ export class CacheError extends Error {
     return ERROR_KINDS[this.code].retryable
   }
 
-  /** `none`: the call certainly had no effect. `unknown`: it may have had one, or a part of it was `done`. */
+  /**
+   * `none` if the call certainly had no effect. `unknown` if it may have had an effect, or was partly completed (see
+   * `done`).
+   */
   get outcome(): 'none' | 'unknown' {
     if (this.done !== undefined && this.done > 0) return 'unknown'
     return UNKNOWN.has(this.code) ? 'unknown' : 'none'
   }
 }
 
-/** A key for a message: quoted, and cut if it is long. */
+/** Quotes a key for an error message, and truncates it if it is long. */
 export function quoteKey(key: string): string {
   return JSON.stringify(cut(key, 80))
 }
@@ -189,7 +194,7 @@ export function toCacheError(error: unknown): CacheError {
   return new CacheError('INTERNAL', `unexpected failure: ${text}`, { cause: error })
 }
 
-/** @throws CacheError ABORTED */
+/** Throws a CacheError ABORTED if the signal has been aborted. */
 export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted === true) throw abortedError(signal)
 }

@@ -1,9 +1,10 @@
 /**
- * After which silence a node is replaced or declared dead, by how far apart the nodes are. All in milliseconds.
+ * The failure detection timeouts for each kind of network, in milliseconds. They determine how long a node may be
+ * silent before it is replaced or declared dead.
  *
- * Leases (1 s), the heartbeats that renew them, and the time after which a node without contact stops (3 s) are the same
- * everywhere: a node counts on what the others keep, and they may have another setting. So nodes of one cluster may differ
- * in this one, for example while it is being changed.
+ * Leases (1 s), the heartbeats that renew them, and the time after which an isolated node stops serving (3 s) are the
+ * same for every kind of network, because each node relies on the other nodes observing these times. The nodes of one
+ * cluster can therefore use different network kinds, for example while the setting is being changed.
  */
 
 export type NetworkKind = 'lan' | 'wan' | 'local'
@@ -13,20 +14,26 @@ export const SELF_FENCING_AFTER_MS = 3000
 
 export interface FailureTimes {
   /**
-   * A process that was not heard for this long is silent: the other members may replace it in their partitions. Longer
-   * than a lease, and than a stall of 0.8 s with the heartbeat before it.
+   * The time without a message after which a process counts as silent, so that the other replicas may replace it in
+   * their partitions. This time exceeds a lease, and also a stall of 0.8 s plus the preceding heartbeat interval.
    */
   readonly silentAfterMs: number
-  /** Interval of the questions whether others hear it. Longer than a round trip, since only the last answers count. */
+  /**
+   * How often a node asks the other replicas whether they still hear from a silent process. The interval exceeds a
+   * round trip, because only answers to the latest question count.
+   */
   readonly askAgainMs: number
-  /** A voter that was silent for this long is passed over. Below `silentAfterMs`, so that silence is reported to another. */
+  /**
+   * The silence after which a voter is skipped as coordinator. This time is below `silentAfterMs`, so that the report
+   * about a silent coordinator goes to another voter.
+   */
   readonly passedOverAfterMs: number
   /** Default of `replication.replicaTimeout`. */
   readonly replicaTimeoutMs: number
-  /** See MembershipOptions. */
+  /** The interval and the timeout of gossip probes (see MembershipOptions). */
   readonly probeIntervalMs: number
   readonly probeTimeoutMs: number
-  /** How long a process can contradict its death before it is removed from the cluster. */
+  /** How long a process that was declared dead has to refute that verdict before it is removed from the cluster. */
   readonly contradictionMs: number
 }
 

@@ -1,4 +1,4 @@
-/** Short forms of numbers for people, to about three digits. They run in nodes and in browsers. */
+/** Formats numbers for display, to about three significant digits. This code runs both in nodes and in browsers. */
 
 export function countText(count: number): string {
   if (count >= 1e6) return `${digits(count / 1e6)}M`
@@ -6,7 +6,7 @@ export function countText(count: number): string {
   return count >= 10 ? Math.round(count).toLocaleString('en') : String(Number(count.toFixed(1)))
 }
 
-/** In powers of 1024, as the sizes in cluster.yaml. */
+/** Formats a size in powers of 1024, like the sizes in cluster.yaml. */
 export function sizeText(bytes: number): string {
   const power = Math.min(4, Math.max(0, Math.floor(Math.log2(bytes) / 10)))
   return `${digits(bytes / 1024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`

@@ -1,33 +1,34 @@
 /**
  * Matches a glob pattern in one pass over the key, for patterns on which backtracking takes too long (glob.ts).
  *
- * The positions in the pattern that the part of the key read so far can lead to are the bits of a set, and each character moves all of
- * them at once (Baeza-Yates and Gonnet, "A New Approach to Text Searching", 1992). The characters of a pattern divide all others
- * into classes that it does not tell apart, so each character of the key costs one search for its class.
+ * A bit set holds all pattern positions that the key's prefix so far can reach, and each character advances all
+ * positions at once (Baeza-Yates and Gonnet, "A New Approach to Text Searching", 1992). Code points are grouped into
+ * classes that the pattern cannot distinguish, so each character of the key costs one binary search for its class.
  *
- * Cost: key × (pattern / 32 + log pattern) steps, and pattern² / 32 once.
+ * For key length k and pattern length p, a match takes k × (p / 32 + log p) steps. Building the automaton takes p² / 32
+ * steps.
  */
 
-/** One element of a pattern. Ranges of code points, both bounds included, in pairs. */
+/** A pattern element that matches one character. `ranges` holds pairs of inclusive lower and upper code points. */
 export interface Element {
   readonly ranges: readonly number[]
   readonly isNegated: boolean
 }
 
-/** Any number of any characters. */
+/** The pattern element `*`, which matches any sequence of characters. */
 export const ANY_TEXT = '*'
 
 const BITS = 32
 
 export class GlobAutomaton {
-  /** Words of a set of positions. */
+  /** The number of 32-bit words in a bit set of pattern positions. */
   readonly #words: number
   readonly #end: number
-  /** The first character of each class, rising. */
+  /** The first code point of each character class, in ascending order. */
   readonly #classes: Float64Array
-  /** By class: the positions whose element takes its characters. */
+  /** One bit set per character class, holding the pattern positions that match the class's characters. */
   readonly #takes: Uint32Array
-  /** Positions that a character need not leave. */
+  /** The bit set of the pattern positions that have a `*`, and so can consume a character without advancing. */
   readonly #stays: Uint32Array
   #steps = 0
 
@@ -50,12 +51,12 @@ export class GlobAutomaton {
     for (const [at, element] of elements.entries()) this.#addElement(at, element)
   }
 
-  /** Looks at characters and words of sets since the beginning. */
+  /** The total work of all matches so far: binary search steps plus processed bit set words. */
   get steps(): number {
     return this.#steps
   }
 
-  /** @param characters code points */
+  /** Returns whether the pattern matches a key, which is given as a sequence of code points. */
   matches(characters: Iterable<number>): boolean {
     const words = this.#words
     let now = new Uint32Array(words)
@@ -88,7 +89,7 @@ export class GlobAutomaton {
     }
   }
 
-  /** The last class that begins at or before the character. */
+  /** Returns the index of the character's class, which is the last class that begins at or before the character. */
   #classOf(character: number): number {
     let low = 0
     let high = this.#classes.length - 1

@@ -9,20 +9,20 @@
 import { charactersOf, elementsOf, Glob } from './glob.ts'
 import { ANY_TEXT } from './glob-automaton.ts'
 
-/** The characters in an n-gram. Literal text that is shorter is used whole. */
+/** The number of characters in an n-gram. Shorter literal text is used whole. */
 const GRAM_LENGTH = 4
 const EMPTY_GRAM = 0
 
 export class GlobIndex<T> {
   readonly #itemsByPattern = new Map<string, T[]>()
-  /** Indexed by the hash of an n-gram. A collision only costs an unnecessary match. */
+  /** The patterns, indexed by the hash of an n-gram. A hash collision only costs an unnecessary match attempt. */
   readonly #patternsByGram = new Map<number, { readonly glob: Glob; readonly items: readonly T[] }[]>()
 
   get isEmpty(): boolean {
     return this.#itemsByPattern.size === 0
   }
 
-  /** The bytes of the pattern must not change afterwards. */
+  /** Registers an item under a pattern. The pattern's bytes must not change afterwards. */
   add(pattern: Uint8Array, item: T): void {
     const text = Buffer.from(pattern).toString('latin1')
     const items = this.#itemsByPattern.get(text) ?? []
@@ -68,7 +68,7 @@ function gramsOf(pattern: Uint8Array): number[] {
   )
 }
 
-/** The hash has 30 bits, so that V8 keeps it as a small integer. */
+/** Extends an n-gram's hash by one character. The hash has 30 bits, so that V8 keeps it as a small integer. */
 function extendGram(gram: number, character: number): number {
   return (Math.imul(gram, 257) + character) & 0x3fff_ffff
 }

@@ -1,8 +1,9 @@
 /**
- * Runs the statements of one batch, and says why the database has rejected them.
+ * Runs the statements of one write batch, and determines the cause if the database rejects them.
  *
- * No list of codes decides whether a row is at fault: triggers raise any code. The statement is run again without rows. If
- * that passes, some row is the cause. The codes only tell whether the row is worth trying again.
+ * The error code cannot show whether a row is at fault, because triggers can raise any code. Instead, the failed
+ * statement is run again without rows. If it then succeeds, one of the rows is the cause. The error code only
+ * determines whether that row is worth retrying.
  */
 
 import { StoreRefusal } from '../../client/stores/data-store.ts'
@@ -16,32 +17,47 @@ export interface Batch {
   readonly rows: readonly { readonly key: string }[]
   /** Begins a transaction with its time limits. */
   begin(query: Query): Promise<unknown>
-  /** The statements get their rows as arrays, or as JSON arrays. */
+  /**
+   * Writes the batch. Statements must pass their rows as arrays or JSON arrays, so that they can be rerun without rows.
+   */
   write(query: Query): Promise<void>
-  /** The keys whose rows another transaction has locked. */
+  /** Returns the keys whose rows another transaction has locked. */
   locked(query: Query): Promise<string[]>
 }
 
-/** Invalid data and violated constraints, which need no second look. */
+/** Matches the SQLSTATEs for invalid data and violated constraints, which are always caused by a row. */
 const OF_DATA = /^2[23]/
-/** A foreign key, a unique or an exclusion constraint, or something missing in a trigger. Not row security. */
+/**
+ * Matches the SQLSTATEs of refusals that may be temporary: a foreign key, unique or exclusion constraint, or a missing
+ * object in a trigger. Row security violations (42501) are excluded.
+ */
 const MAY_BE_ACCEPTED = /^(23001|23503|23505|23P01|42(?!501)...)$/
-/** Deadlocks, locks, time limits, and the server's own trouble. */
+/** Matches the SQLSTATEs that are not caused by the data: deadlocks, locks, time limits and server problems. */
 const NOT_OF_DATA = /^(08|25|40|53|55|57|58|XX)/
 const LOCK_NOT_AVAILABLE = '55P03'
 
-/** Below the default `deadlock_timeout`, so that a deadlock with the application ends our transaction and not theirs. */
+/**
+ * The maximum wait for a lock. It is below the default `deadlock_timeout`, so that a deadlock with the application
+ * aborts the store's transaction rather than the application's.
+ */
 const LOCK_MS_MAX = 500
 const LOCK_MS_WITHOUT_LIMIT = 10_000
-/** Of the caller's time. A statement that the server ends has a known outcome. */
+/**
+ * The `statement_timeout`, as a fraction of the caller's timeout. The server should time out first, because the
+ * statement's outcome is then known.
+ */
 const STATEMENT_SHARE = 0.6
 
-/** The slowest link on which a statement arrives before its transaction counts as idle. */
+/**
+ * The slowest supported link speed. The idle timeout of a transaction is extended so that a statement sent at this
+ * speed still arrives in time.
+ */
 const CHARACTERS_PER_MS = 100
 
 /**
- * SQL that begins a write. A caller that names its time limit sets locked rows aside, and tries them again.
- * @param length of the values that the next statement sends
+ * Returns the SQL that begins a write transaction. With `timeoutMs`, the wait for locks is short, because such a caller
+ * skips locked rows and retries them later.
+ * @param length the total length of the values that the next statement sends
  */
 export function beginOfWrite(timeoutMs: number | undefined, length = 0): string {
   const idleMs = IDLE_MS + Math.floor(length / CHARACTERS_PER_MS)
@@ -50,7 +66,10 @@ export function beginOfWrite(timeoutMs: number | undefined, length = 0): string 
   return beginOf(lockMs, Math.ceil(timeoutMs * STATEMENT_SHARE), idleMs)
 }
 
-/** @throws StoreRefusal or StoreRollback if nothing was stored; any other error if that is not known */
+/**
+ * Writes the batch, and classifies any failure.
+ * @throws StoreRefusal or StoreRollback if nothing was stored, or any other error if the outcome is unknown
+ */
 export async function writeBatch(query: Query, batch: Batch): Promise<void> {
   let last: Parameters<Query> | undefined
   try {
@@ -61,9 +80,10 @@ export async function writeBatch(query: Query, batch: Batch): Promise<void> {
   } catch (error) {
     const failure = serverErrorOf(error)
     if (failure === undefined && !(error instanceof StoreRefusal)) throw error
-    // No rollback: a pooler closes its own connection only if ours ends in a transaction.
+    // Do not send ROLLBACK in a read-only session. A pooler closes its server connection only if the client disconnects
+    // inside a transaction.
     if (isReadOnly(error)) throw rollback(batch.place, error, 'table')
-    // An error that ends the session may come after the commit.
+    // If the rollback fails, the outcome is unknown, because an error that ends the session may come after the commit.
     await query('rollback').catch(() => Promise.reject(error))
     if (failure === undefined) throw error
     const { place, rows } = batch
@@ -91,9 +111,9 @@ async function errorWithoutRows(
   first: unknown,
 ): Promise<unknown> {
   const [text, ...values] = statement ?? ['commit']
-  // Only its rows can make a commit fail.
+  // A failed commit needs no rerun, because only the written rows can make a commit fail.
   if (text === 'commit') return undefined
-  // The statement that begins has no rows.
+  // The statement that begins the transaction has no rows, so no row can have caused its error.
   if (values.length === 0) return first
   const none = values.map((value) =>
     Array.isArray(value) ? [] : String(value).startsWith('[') ? '[]' : value,

@@ -1,6 +1,6 @@
 /**
- * Maps the keys of a region to the key columns of a table. Each row has one key only: with two, a write through one would
- * leave an outdated copy under the other.
+ * Maps the cache keys of a region to the key columns of a table. Each row has exactly one cache key. If a row had two
+ * keys, a write through one key would leave an outdated copy under the other key.
  */
 
 import { types } from 'node:util'
@@ -9,22 +9,33 @@ import { localTime } from '../../kernel/local-time.ts'
 import { misconfigured, quoted } from '../stores/store-calls.ts'
 import type { Column } from './catalog.ts'
 
-/** The options `key` and `keyPattern`. A key is `texts[0]`, the first column, `texts[1]`, and so on. */
+/**
+ * The parsed options `key` and `keyPattern`. A key consists of `texts[0]`, the value of column `names[0]`, `texts[1]`,
+ * and so on.
+ */
 export interface KeyPattern {
   readonly names: readonly string[]
   readonly texts: readonly string[]
 }
 
 interface KeyType {
-  /** The type of SQL that keys are compared as. */
+  /** The SQL type in which key values are compared. */
   readonly sql: string
-  /** Whether the column is compared as text, too: its collation may ignore case. `only`: it has no other comparison. */
+  /**
+   * With `too`, the column is additionally compared as exact text, because its collation may ignore case. With `only`,
+   * the text comparison is the only comparison.
+   */
   readonly asText?: 'too' | 'only'
-  /** The operator, if it is not built in. Unless `search_path` has its schema, `=` would compare texts. */
+  /**
+   * The schema-qualified equality operator, if it is not built in. A plain `=` would compare the values as text unless
+   * the operator's schema is on the `search_path`.
+   */
   readonly equals?: string
-  /** Whether the column can have this value, and `spelt` leaves it as it is. */
+  /**
+   * Returns whether the column can hold this value, and the value is already in the form that `canonicalKey` returns.
+   */
   accepts(part: string): boolean
-  /** The usual spelling of a value for which PostgreSQL takes several. */
+  /** Returns the canonical spelling of a value for which PostgreSQL accepts several spellings. */
   canonicalKey?(part: string): string
 }
 
@@ -40,7 +51,7 @@ const ANY_UUID = /^([\da-f]{8})-?([\da-f]{4})-?([\da-f]{4})-?([\da-f]{4})-?([\da
 const DATE = /^(?!0000)\d{4}-\d\d-\d\d$/
 const TEXT = /^(text|character varying|character|(?:.+\.)?citext)(?:\((\d+)\))?$/
 
-/** @throws CacheError INVALID_ARGUMENT */
+/** Parses the option `keyPattern`, or builds the default pattern. @throws CacheError INVALID_ARGUMENT */
 export function keyPatternOf(columns: readonly string[], pattern: string | undefined): KeyPattern {
   if (pattern === undefined)
     return { names: columns, texts: ['', ...columns.slice(1).map(() => SEPARATOR), ''] }
@@ -67,7 +78,10 @@ export class RowKeys {
   readonly #shape: RegExp
   readonly #hasSpellings: boolean
 
-  /** @param columns in the order of the pattern @throws CacheError CONFIGURATION */
+  /**
+   * @param columns the key columns, in the order in which the pattern names them
+   * @throws CacheError CONFIGURATION if a column has an unsupported type
+   */
   constructor(place: string, columns: readonly Column[], { texts }: KeyPattern) {
     this.columns = columns
     this.#parts = columns.map((column) => {
@@ -80,7 +94,7 @@ export class RowKeys {
       )
     })
     this.#texts = texts
-    // A part ends at the first text that may follow it. So the match takes linear time.
+    // Each column value ends at the first occurrence of the following separator, so matching takes linear time.
     const parts = texts
       .slice(1)
       .map((text, i) => (i === columns.length - 1 ? '(.*)' : `((?:(?!${escaped(text)}).)*)`) + escaped(text))
@@ -88,13 +102,16 @@ export class RowKeys {
     this.#hasSpellings = this.#parts.some(({ canonicalKey }) => canonicalKey !== undefined)
   }
 
-  /** The value of each column. Undefined if no row can have the key. */
+  /** Splits a key into the values of the key columns. Returns undefined if no row can have this key. */
   partsOf(key: string): string[] | undefined {
     const parts = this.#shape.exec(key)?.slice(1)
     return parts?.every((part, i) => this.#parts[i]?.accepts(part)) ? parts : undefined
   }
 
-  /** Whether a write may use the key. Reads don't ask, since an enum may have got new labels. */
+  /**
+   * Returns whether a write may use the key, which includes checking enum labels. Reads skip the label check, because
+   * an enum may have gained labels.
+   */
   isStorable(key: string): boolean {
     return this.partsOf(key)?.every((part, i) => this.columns[i]?.labels?.includes(part) ?? true) ?? false
   }
@@ -106,14 +123,17 @@ export class RowKeys {
       : this.#joined(parts.map((part, i) => this.#parts[i]?.canonicalKey?.(part) ?? part))
   }
 
-  /** What a key looks like, for the message about one that does not. */
+  /** A description of the key format, for the error message about an invalid key. */
   get expected(): string {
     const pattern = this.#joined(this.columns.map(({ name }) => `{${name}}`))
     const columns = this.columns.map(({ name, baseType }) => `${quoted(name)} (${baseType})`).join(' and ')
     return `a key is ${pattern}, with a value of ${columns} as PostgreSQL prints it`
   }
 
-  /** The text of a value's member for the key column with this index. Undefined if it differs from that part of the key. */
+  /**
+   * Converts the property that a value has for key column `index` to text. Returns undefined if the property differs
+   * from `part`, the column's value in the key.
+   */
   textOf(index: number, member: unknown, part: string | undefined): string | undefined {
     const isDate = types.isDate(member) && !Number.isNaN(member.getTime())
     if (typeof member === 'object' && !isDate) return undefined
@@ -121,19 +141,22 @@ export class RowKeys {
     return (this.#parts[index]?.canonicalKey?.(text) ?? text) === part ? text : undefined
   }
 
-  /** The parameters from $1 on for `list` and `among`. @param keys that a row can have */
+  /**
+   * Returns the query parameters for `list` and `among`, starting at $1, with one array per key column.
+   * @param keys keys that `partsOf` accepts
+   */
   parameters(keys: readonly string[]): string[][] {
     const all = keys.map((key) => this.partsOf(key) ?? [])
     return this.#parts.map((_, i) => all.map((parts) => parts[i] ?? ''))
   }
 
-  /** The keys as the rows `k`, with the columns `k0` and so on, and their number `n` from 1. */
+  /** SQL that exposes the keys as a relation `k`, with the columns `k0`, `k1`, … and a row number `n` starting at 1. */
   get list(): string {
     const arrays = this.#parts.map(({ sql }, i) => `$${i + 1}::${sql}[]`)
     return `unnest(${arrays}) with ordinality as k(${this.#parts.map((_, i) => `k${i}`)}, n)`
   }
 
-  /** The condition that the row `t` has the key of the row `k`. */
+  /** The SQL condition that the table row `t` has the key in row `k`. */
   get matches(): string {
     return this.#parts
       .flatMap(({ column, asText, equals = '=' }, i) => [
@@ -143,7 +166,7 @@ export class RowKeys {
       .join(' and ')
   }
 
-  /** As `matches` for `list`. The constants let the planner leave out partitions. */
+  /** The join condition for `list`: `matches` plus `= any(...)` conditions that let the planner prune partitions. */
   get among(): string {
     const each = this.#parts.flatMap(({ column, sql, asText, equals = '=' }, i) =>
       asText === 'only' ? [] : [`t.${quoted(column.name)} ${equals} any($${i + 1}::${sql}[])`],
@@ -151,7 +174,7 @@ export class RowKeys {
     return [this.matches, ...each].join(' and ')
   }
 
-  /** The definitions of the columns `k0` and so on. */
+  /** The SQL definitions (name and type) of the key columns `k0`, `k1`, and so on. */
   get definitions(): string[] {
     return this.#parts.map(({ sql }, i) => `k${i} ${sql}`)
   }
@@ -161,7 +184,7 @@ export class RowKeys {
   }
 }
 
-/** Undefined for a type that cannot hold keys. */
+/** Returns the rules for validating and comparing a key column, or undefined if its type cannot hold keys. */
 function keyTypeOf({ baseType, labels }: Column): KeyType | undefined {
   const bits = INTEGER_BITS[baseType]
   if (bits !== undefined)
@@ -180,7 +203,7 @@ function keyTypeOf({ baseType, labels }: Column): KeyType | undefined {
       sql: baseType,
       accepts: (part) => DATE.test(part) && new Date(part).toJSON()?.startsWith(part) === true,
     }
-  // A cast would fail the whole query for one key that is no label.
+  // Compare enums as text, because a cast to the enum would fail the whole query if one key is not a valid label.
   if (labels !== null) return { sql: 'text', asText: 'only', accepts: (part) => !part.includes('\0') }
   const [, kind, length = Infinity] = TEXT.exec(baseType) ?? []
   if (kind === undefined) return undefined

@@ -1,41 +1,50 @@
 /**
- * Keeps the statements of a store independent of the defaults of their session.
+ * Makes a store's statements independent of the session's default settings.
  *
- * Each runs in a transaction with its own isolation, time limits and formats of values. Only a load is first tried without
- * one, which saves two round trips. It reads no row unless the session is an ordinary one.
+ * Each statement runs in a transaction that sets its own isolation level, time limits and value formats. The exception
+ * is a load, which is first tried without a transaction to save two round trips. Such a load reads no rows unless the
+ * session has the usual settings (`IS_ORDINARY`).
  *
- * A read-only session stays so. `search_path` stays too, since the triggers and policies of the application depend on it.
- * Our statements name their tables and types with the schema. `TimeZone`, `IntervalStyle` and `lc_monetary` stay as well: they
- * lose nothing, and they decide what the texts and defaults of the application mean.
+ * A read-only session stays read-only. `search_path` is left unchanged, because the application's triggers and policies
+ * depend on it, so the store qualifies its tables and types with their schema. `TimeZone`, `IntervalStyle` and
+ * `lc_monetary` are also left unchanged. They cause no loss of information, and they determine the meaning of the
+ * application's text values and column defaults.
  */
 
 import { misconfigured } from '../stores/store-calls.ts'
 import { type Query, serverErrorOf } from './connections.ts'
 
-/** A load has found that it needs a transaction. */
+/**
+ * Thrown by a load that has found unusual session settings, and must be repeated in a transaction that overrides them.
+ */
 class UnusualSession extends Error {}
 
-/** It ends the transaction of a process that is paused or dead, so that others get its locks. */
+/** The timeout for an idle transaction. It releases the locks of a paused or dead process for other writers. */
 export const IDLE_MS = 5000
 
 /**
- * The condition for a load to read rows. A serializable read can abort other transactions, and `pg` parses only ISO dates
- * and UTF-8.
+ * The SQL condition under which a load may read rows. A serializable read can abort other transactions, and `pg` parses
+ * only ISO dates and UTF-8.
  */
 export const IS_ORDINARY = `current_setting('transaction_isolation') = 'read committed' and current_setting('datestyle') like 'ISO%'
   and current_setting('client_encoding') = 'UTF8'`
-/** A further condition for a load of floating-point numbers, which are otherwise rounded. */
+/** An additional SQL condition for loading floating-point numbers, which PostgreSQL would otherwise round. */
 export const HAS_EXACT_FLOATS = `current_setting('extra_float_digits')::integer > 0`
-/** A further condition for a load of values that stay text, and may contain bytes or the names of database objects. */
+/**
+ * An additional SQL condition for loading values that are returned as text and may contain binary data or object names.
+ */
 export const HAS_USUAL_TEXTS = `current_setting('bytea_output') = 'hex' and current_setting('quote_all_identifiers') = 'off'`
 
-/** With other values, PostgreSQL rounds numbers, refuses valid input, or prints values and types as we can't read them. */
+/**
+ * Sets the input and output formats for one transaction. With other settings, PostgreSQL rounds numbers, refuses valid
+ * input, or prints values and types in a form that the store cannot parse.
+ */
 const FORMATS = `set local datestyle = 'ISO'; set local extra_float_digits = 1; set local client_encoding = 'UTF8';
   set local array_nulls = on; set local xmloption = content; set local quote_all_identifiers = off; set local bytea_output = hex`
 
-/** The session's `lock_timeout` and `statement_timeout`. */
+/** Matches the SQLSTATEs for exceeding the session's `lock_timeout` or `statement_timeout`. */
 const TIME_LIMITS = /^(55P03|57014)$/
-/** A standby refuses SERIALIZABLE. */
+/** The SQLSTATE with which a standby server refuses the isolation level SERIALIZABLE. */
 const NOT_SUPPORTED = '0A000'
 
 const IS_HIDDEN = `
@@ -44,13 +53,19 @@ const IS_HIDDEN = `
     where polrelid = $1::regclass and polpermissive and polcmd in ('*', 'r') and polqual is not null
       and case when role = 0 then true else pg_has_role(role, 'usage') end)`
 
-/** SQL that begins a transaction. 0 is no limit: the statement is then cancelled when its caller gives up. */
+/**
+ * Returns SQL that begins a transaction with the given timeouts. A timeout of 0 means no limit, in which case the
+ * statement is cancelled when its caller gives up.
+ */
 export function beginOf(lockMs: number, statementMs: number, idleMs: number): string {
   return `begin isolation level read committed; set local statement_timeout = ${statementMs}; set local lock_timeout = ${lockMs};
     set local idle_in_transaction_session_timeout = ${idleMs}; ${FORMATS}`
 }
 
-/** Gives each statement a transaction of its own. After an error that stays open, and `Connections` closes the connection. */
+/**
+ * Wraps `query` so that each statement runs in its own transaction. After an error the transaction is left open, and
+ * `Connections` closes the connection.
+ */
 export function isolated(query: Query): Query {
   return async <Row>(text: string, ...values: unknown[]) => {
     await query(beginOf(0, 0, IDLE_MS))
@@ -60,19 +75,30 @@ export function isolated(query: Query): Query {
   }
 }
 
-/** Whether a load that has failed without a transaction may pass with one, and whether later ones will need one too. */
+/**
+ * Returns whether a load that failed outside a transaction should be retried inside one: `once` for this load only,
+ * `always` for later loads too, or undefined if a transaction would not help.
+ */
 export function needOfTransaction(error: unknown): 'once' | 'always' | undefined {
   const code = serverErrorOf(error)?.code ?? ''
   if (error instanceof UnusualSession || code === NOT_SUPPORTED) return 'always'
   return TIME_LIMITS.test(code) ? 'once' : undefined
 }
 
-/** SQL for a column of a load, whose value is for `checkLoad`. @param oid SQL for that of the table */
+/**
+ * Returns an SQL expression that a load selects and passes to `checkLoad`. It reports unusual session settings and
+ * active row security.
+ * @param oid an SQL expression for the table's OID
+ */
 export function stateOf(oid: string, isOrdinary: string = IS_ORDINARY): string {
   return `case when not (${isOrdinary}) then 'unusual' when row_security_active(${oid}) then 'secured' end`
 }
 
-/** @param table quoted @throws UnusualSession, and as `checkVisible` */
+/**
+ * Checks that a load's result can be trusted, given the `state` that the load selected with `stateOf`.
+ * @param table the quoted table name
+ * @throws UnusualSession, or the errors of `checkVisible`
+ */
 export async function checkLoad(
   query: Query,
   place: string,
@@ -84,7 +110,11 @@ export async function checkLoad(
   if (state === 'secured' && rowCount === 0) await checkVisible(query, place, table)
 }
 
-/** @param table quoted @throws CacheError CONFIGURATION if row security makes it look empty, whatever it has */
+/**
+ * Checks that row security lets the current role see rows of the table.
+ * @param table the quoted table name
+ * @throws CacheError CONFIGURATION if row security hides every row
+ */
 export async function checkVisible(query: Query, place: string, table: string): Promise<void> {
   const [row] = await query<[string]>(IS_HIDDEN, table)
   if (row !== undefined)

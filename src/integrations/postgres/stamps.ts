@@ -1,9 +1,10 @@
 /**
- * Gives out generations, and sees to it that stamps can be trusted. A write with a lower stamp is ignored without an error,
- * so damage to these tables would lose writes silently.
+ * Assigns generation numbers, and protects the integrity of stamps. A stamp orders the writes of a row, and its high
+ * bits are the writer's generation. A write with a lower stamp than the stored stamp is ignored without an error, so
+ * damage to the tables of stamps and generations would lose writes silently.
  *
- * The round trip that begins a write therefore checks that the table of stamps is as it was described, and that the
- * generation of this store is still on record. Otherwise another process could be given a lower one.
+ * The round trip that begins a write therefore checks that the definition of the stamps table is unchanged, and that
+ * this store's generation is still recorded. Without that record, another process could be assigned a lower generation.
  */
 
 import { lostGenerations, misconfigured } from '../stores/store-calls.ts'
@@ -21,9 +22,12 @@ import {
 import type { Query } from './connections.ts'
 import { checkVisible } from './sessions.ts'
 
-/** A stamp has its generation from this bit on. */
+/** The bit position of the generation number within a stamp. */
 const GENERATION_SHIFT = 80n
-/** Enough for the first 80 generations. With fewer, a type holds hardly any stamp. */
+/**
+ * The minimum number of digits of the `stamp` column, which suffices for the first 80 generations. A type with fewer
+ * digits could hold hardly any stamp.
+ */
 const DIGITS_MIN = 26
 
 export class Stamps {
@@ -38,7 +42,8 @@ export class Stamps {
     await this.#openGenerations(query, generations)
     const lost = `select where not exists (select from ${generations}) and exists (select from ${stamps} where stamp > 0)`
     if ((await query(lost)).length > 0) throw lostGenerations(this.#place, generations)
-    // An insert does nothing only if another one took the number or the owner.
+    // Retry until the owner has a row. The insert does nothing only if a concurrent insert took the same number or
+    // owner.
     for (;;) {
       const [row] = await query(`select generation from ${generations} where owner = $1`, owner)
       if (row !== undefined) {
@@ -53,7 +58,10 @@ export class Stamps {
     }
   }
 
-  /** Checks the tables, and returns what begins a write while they stay as they are. @throws CacheError CONFIGURATION */
+  /**
+   * Checks the tables, and returns a function that begins a write and verifies that the tables have not changed since.
+   * @throws CacheError CONFIGURATION
+   */
   async prepare(query: Query, table: Table<unknown>): Promise<Begin> {
     const stamps = await describe(query, table.stamps)
     if (stamps === undefined) throw new TableChanged(this.#place)
@@ -84,12 +92,14 @@ export class Stamps {
         this.#place,
         `${nameOf(stamps)} needs a column "stamp" of the type ${STAMP_TYPE}; restore it`,
       )
-    // A view has no index of its own. A write fails if its table has none.
+    // Skip the check for a view, which has no indexes. If the underlying table lacks the index, the write fails.
     if (!stamps.isView && !stamps.uniques.some((unique) => unique.length === 1 && unique[0] === key?.number))
       throw misconfigured(this.#place, `${nameOf(stamps)} needs the primary key "key"; restore it`)
   }
 
-  /** Puts the generation on record again, after a tool has dropped the table or a failover has lost its last row. */
+  /**
+   * Records this store's generation again if a tool has dropped the table or a failover has lost the table's last row.
+   */
   async #restore(query: Query, { generations, stamps }: Table<unknown>): Promise<void> {
     if (this.#given === undefined) return
     const { generation, owner } = this.#given

@@ -1,17 +1,22 @@
-/** Bounds what a store has under way at its database, over all its calls. */
+/** A semaphore that limits a store's concurrent database requests, across all its calls. */
 
 import { abortedError, throwIfAborted } from '../../kernel/errors.ts'
 
 export class Slots {
   #free: number
-  /** In the order of arrival. A caller leaves when its signal fires, so the callers' time limits bound this. */
+  /**
+   * The waiting callers, in order of arrival. An aborted caller is removed, so the callers' timeouts bound the queue.
+   */
   readonly #waiting = new Set<() => void>()
 
   constructor(count: number) {
     this.#free = count
   }
 
-  /** Holds a slot until `work` has settled, even if the signal fires meanwhile. @throws CacheError ABORTED while it waits */
+  /**
+   * Waits for a slot, and holds it until `work` has settled, even if the signal aborts during the work.
+   * @throws CacheError ABORTED if the signal aborts before a slot is free
+   */
   async use<T>(signal: AbortSignal, work: () => Promise<T>): Promise<T> {
     throwIfAborted(signal)
     if (this.#free > 0) this.#free--

@@ -1,4 +1,4 @@
-/** What the stores for PostgreSQL and Cassandra share: their errors, names of tables, and giving up on a signal. */
+/** Helpers that the PostgreSQL and Cassandra stores share, for errors, table names and abort signals. */
 
 import { createHash } from 'node:crypto'
 import { StoreRefusal } from '../../client/stores/data-store.ts'
@@ -14,24 +14,26 @@ export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise
   })
 }
 
-/** An identifier for SQL and CQL. */
+/** Quotes a name as an identifier for SQL or CQL. */
 export function quoted(name: string): string {
   return `"${name.replaceAll('"', '""')}"`
 }
 
-/** @param table `table` or `schema.table` */
+/** Quotes a table name that is given as `table` or `schema.table`. */
 export function quotedTable(table: string): string {
   const dot = table.indexOf('.')
   return dot < 0 ? quoted(table) : `${quoted(table.slice(0, dot))}.${quoted(table.slice(dot + 1))}`
 }
 
-/** @throws CacheError INVALID_ARGUMENT */
+/** Checks that an option is a non-empty string without NUL. @throws CacheError INVALID_ARGUMENT */
 export function checkName(option: string, name: unknown): void {
   if (typeof name !== 'string' || name === '' || name.includes('\0'))
     throw invalidArgument(`${option} must be a name that is not empty`)
 }
 
-/** The name of a table that belongs to another. Where it would be too long, a hash replaces the end of `table`. */
+/**
+ * Returns the name of an auxiliary table of `table`. If the name would be too long, a hash replaces the end of `table`.
+ */
 export function sideTableName(table: string, kind: 'stamps' | 'generations', bytesMax: number): string {
   const ending = `_cache_${kind}`
   if (Buffer.byteLength(table + ending) <= bytesMax) return table + ending
@@ -54,7 +56,7 @@ export function refusal(
   )
 }
 
-/** A mistake that somebody has to correct. Until then, rows are written again. */
+/** Creates the error for a configuration problem that an operator must fix. Writes are retried until then. */
 export function misconfigured(place: string, problem: string, cause?: unknown): CacheError {
   return new CacheError('CONFIGURATION', `${place}: ${problem}`, { cause })
 }
@@ -67,7 +69,10 @@ export function missingDriver(place: string, driver: string, cause: unknown): Ca
   )
 }
 
-/** A new generation 1 would be below the stamps that are there, and every write would be ignored. */
+/**
+ * Creates the error for an empty generations table while stamps exist. Starting again at generation 1 would produce
+ * stamps below the stored stamps, so every write would be ignored.
+ */
 export function lostGenerations(place: string, generations: string): CacheError {
   return misconfigured(
     place,

@@ -1,9 +1,10 @@
 /**
- * Values as JSON that SQL can query, and that reads back as it was written.
+ * Encodes values as JSON that SQL can query and that decodes to the original value.
  *
- * A part without a JSON form becomes an object with one member, its tag: `$date`, `$bigint`, `$bytes` (a Buffer), or
- * `$msgpack` for everything else, in the cache's own encoding. So does an object that has such a member itself, and text
- * with NUL, which PostgreSQL's JSON operators reject. Members that are `undefined` are left out.
+ * A part without a JSON form becomes an object with a single tag property: `$date`, `$bigint`, `$bytes` (a Buffer), or
+ * `$msgpack`, which holds anything else in the cache's own encoding. `$msgpack` is also used for an object that itself
+ * has a property named like a tag, and for text containing NUL, which PostgreSQL's JSON operators reject. Properties
+ * that are `undefined` are omitted.
  */
 
 import { MsgpackCodec } from '../../client/codecs/msgpack.ts'
@@ -18,22 +19,22 @@ export class TaggedJson<V> {
   readonly #msgpack = new MsgpackCodec()
   readonly #place: string
 
-  /** @param place the table, as messages name it */
+  /** @param place a description of the table, for error messages */
   constructor(place: string) {
     this.#place = place
   }
 
-  /** @throws StoreRefusal */
+  /** Encodes a value as tagged JSON. @throws StoreRefusal if the value cannot be encoded */
   write(key: string, value: V): string {
     try {
-      // Plain values have no cycles and a bounded depth.
+      // The recursion of `#text` is safe only for plain values, which have no cycles and a bounded depth.
       return isPlain(value) ? this.#text(value) : this.#packed(value)
     } catch (cause) {
       throw refusal(this.#place, [{ key }], String(cause), cause)
     }
   }
 
-  /** @throws CacheError SERIALIZATION */
+  /** Decodes tagged JSON. @throws CacheError SERIALIZATION if the text is invalid */
   read(key: string, text: string): V {
     try {
       return JSON.parse(text, text.includes('"$') ? (_, part) => this.#untagged(part) : undefined)
