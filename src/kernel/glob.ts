@@ -1,14 +1,16 @@
 /**
- * Glob patterns over UTF-8 keys, with the rules of Redis, on characters (code points) instead of bytes:
+ * Matches glob patterns against UTF-8 keys. The rules are those of Redis, but apply to characters (code points) instead
+ * of bytes:
  *
- * - `*` matches any text, `?` one character. `\` takes the next character as itself, inside sets too.
- * - `[abc]` and `[a-z]` match one character of a set, `[^a]` one that is not in it. The bounds of a range may be in any
- *   order. An escaped character does not begin a range. Without its `]`, a set ends with the pattern.
- * - Unlike in Redis, a `-` before the closing `]` is itself: `[a-]` matches `a` and `-`.
+ * - `*` matches any text, and `?` matches one character. `\` escapes the next character, also inside sets.
+ * - `[abc]` and `[a-z]` match one character in the set, and `[^a]` matches one character outside it. The bounds of a
+ *   range may be in either order. An escaped character does not begin a range. A set without `]` extends to the end of
+ *   the pattern.
+ * - Unlike in Redis, a `-` before the closing `]` is literal: `[a-]` matches `a` and `-`.
  *
- * Matching backtracks to the last `*`, which takes few steps for almost every pattern and key. Where it takes more than
- * STEPS_PER_BYTE for each byte of both, an automaton takes over (glob-automaton.ts). So nobody can choose a pattern that holds up
- * a node. Bytes that are not UTF-8 count as one character each.
+ * Matching backtracks to the last `*`, which takes few steps for almost every pattern and key. If a match takes more
+ * than STEPS_PER_BYTE steps per byte of pattern and key, an automaton takes over (glob-automaton.ts), so a crafted
+ * pattern cannot stall a node. Each byte that is not valid UTF-8 counts as one character.
  */
 
 import { ANY_TEXT, type Element, GlobAutomaton } from './glob-automaton.ts'
@@ -21,20 +23,22 @@ const CARET = 0x5e
 const DASH = 0x2d
 const BACKSLASH = 0x5c
 
-/** Added to a byte that is not UTF-8, so that it equals no character. */
+/** The offset that maps an invalid UTF-8 byte to a value beyond all Unicode code points. */
 const NO_CHARACTER = 0x11_0000
 
-/** Steps of backtracking for each byte of key and pattern, and at least. */
+/** Backtracking may take `STEPS_MIN` steps, plus `STEPS_PER_BYTE` steps for each byte of key and pattern. */
 const STEPS_PER_BYTE = 4
 const STEPS_MIN = 64
 
-/** A pattern for many keys. Its bytes must not change. An empty pattern matches everything. */
+/**
+ * A glob pattern that can be matched against many keys. Its bytes must not change. An empty pattern matches everything.
+ */
 export class Glob {
   readonly #pattern: Uint8Array
   readonly #from: number
   readonly #to: number
   #automaton: GlobAutomaton | undefined
-  /** Steps until the automaton takes over. */
+  /** The backtracking steps that remain in the current match before the automaton takes over. */
   #left = 0
   #steps = 0
 
@@ -44,7 +48,7 @@ export class Glob {
     this.#to = to
   }
 
-  /** Steps of all matches: bytes of the pattern that were looked at, and what the automaton has counted. */
+  /** The total work of all matches so far: the pattern bytes examined by backtracking, plus the automaton's steps. */
   get steps(): number {
     return this.#steps + (this.#automaton?.steps ?? 0)
   }
@@ -62,7 +66,7 @@ export class Glob {
     return this.#automaton.matches(charactersOf(key, start, end))
   }
 
-  /** @returns undefined if it takes too long */
+  /** Matches the key by backtracking. Returns undefined if the budget of steps runs out. */
   #backtrack(key: Uint8Array, start: number, end: number): boolean | undefined {
     const pattern = this.#pattern
     const to = this.#to
@@ -70,7 +74,7 @@ export class Glob {
     let k = start
     let starPattern = -1
     let starKey = 0
-    /** The byte that must follow the last `*`; −1: any. */
+    /** The literal byte that must follow the last `*`, or −1 if any byte may follow. */
     let follower = -1
     while (k < end) {
       if (--this.#left < 0) return undefined
@@ -89,7 +93,7 @@ export class Glob {
       }
       if (starPattern < 0) return false
       p = starPattern
-      // Whole characters: a set must never see the rest of one.
+      // Advance by whole characters, so that a character set is never matched against the middle of a UTF-8 sequence.
       do starKey += (key[starKey] as number) < 0x80 ? 1 : characterBytes(key, starKey, end)
       while (follower >= 0 && starKey < end && key[starKey] !== follower)
       k = starKey
@@ -98,7 +102,10 @@ export class Glob {
     return p === to
   }
 
-  /** Pattern bytes (× 8) plus key bytes that one element consumes, or 0 when it does not match. */
+  /**
+   * Matches one pattern element. Returns 8 × the pattern bytes consumed plus the key bytes consumed, or 0 on a
+   * mismatch.
+   */
   #step(p: number, key: Uint8Array, k: number, end: number): number {
     const pattern = this.#pattern
     const byte = pattern[p] as number
@@ -109,7 +116,7 @@ export class Glob {
     return byte === key[k] ? 9 : 0
   }
 
-  /** `#step` for a set that begins at `p`. */
+  /** Matches the character set that begins at `p`. The result has the same encoding as in `#step`. */
   #stepSet(p: number, key: Uint8Array, k: number, end: number): number {
     const subject = characterAt(key, k, end)
     let isFound = false
@@ -121,7 +128,9 @@ export class Glob {
   }
 }
 
-/** Reads the set that begins at `p`, and passes on its ranges. A character alone is a range of one. */
+/**
+ * Parses the character set that begins at `p`, and calls `range` for each range. A single character has equal bounds.
+ */
 function readSet(
   pattern: Uint8Array,
   p: number,
@@ -146,7 +155,7 @@ function readSet(
   return { isNegated, end: at < to ? at + 1 : at }
 }
 
-/** What the automaton is made of. */
+/** Parses a pattern into the elements from which a `GlobAutomaton` is built. */
 export function elementsOf(pattern: Uint8Array, from: number, to: number): (Element | typeof ANY_TEXT)[] {
   const elements: (Element | typeof ANY_TEXT)[] = []
   for (let p = from; p < to; ) {
@@ -180,7 +189,7 @@ function isSpecial(byte: number): boolean {
   return byte === STAR || byte === QUESTION || byte === OPEN || byte === BACKSLASH
 }
 
-/** The code point at `at`. */
+/** Decodes the code point that starts at byte offset `at`. */
 function characterAt(bytes: Uint8Array, at: number, end: number): number {
   const lead = bytes[at] as number
   if (lead < 0x80) return lead
@@ -191,7 +200,7 @@ function characterAt(bytes: Uint8Array, at: number, end: number): number {
   return point
 }
 
-/** Bytes of the character at `at`: 1 to 4. */
+/** Returns the length of the UTF-8 character at offset `at`, from 1 to 4 bytes. */
 function characterBytes(bytes: Uint8Array, at: number, end: number): number {
   const lead = bytes[at] as number
   if (lead < 0xc0) return 1

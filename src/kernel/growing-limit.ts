@@ -1,7 +1,8 @@
 /**
- * A time limit that a slow machine could miss at every attempt (docs/internals/time-limits.md). It follows the rule of
- * connecting (connect-limit.ts), for attempts that overlap and have no address: it doubles after each one that timed out, and
- * a success lowers it to twice the time that it took.
+ * An adaptive timeout for work that a slow machine might never finish within a fixed limit
+ * (docs/internals/time-limits.md). The timeout doubles after each attempt that timed out, and a success lowers it to
+ * twice that attempt's duration. connect-limit.ts uses the same rule, but this class supports overlapping attempts and
+ * tracks no addresses.
  */
 
 import { type Backoff, backoffMs } from './backoff.ts'
@@ -19,7 +20,11 @@ export class GrowingLimit {
     return this.#ms
   }
 
-  /** @param limitMs what the attempt had. Attempts that had the same limit double it only once. */
+  /**
+   * Doubles the limit after a timeout.
+   * @param limitMs the limit with which the attempt started. Overlapping attempts with the same limit double it only
+   * once.
+   */
   timedOut(limitMs: number = this.#ms): void {
     this.#ms = Math.max(this.#ms, backoffMs({ ...this.#bounds, firstMs: limitMs }, 1))
   }

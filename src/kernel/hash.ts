@@ -117,7 +117,7 @@ export function mix32(x: number): number {
   return (h ^ (h >>> 16)) >>> 0
 }
 
-/** Four bytes, the lowest first. They must be inside the array. */
+/** Reads a little-endian 32-bit word. All four bytes must be inside the array. */
 export function word(bytes: Uint8Array, at: number): number {
   return (
     (bytes[at] as number) |

@@ -1,10 +1,15 @@
-/** The hit ratio as applications see it. Near caches take the easy hits, so the ratio at the nodes alone can be far lower. */
+/**
+ * The hit ratio as applications see it. Near caches take the easy hits, so the ratio at the nodes alone can be far
+ * lower.
+ */
 
 export interface ReadCounts {
-  /** Of the reads that reached a node. */
+  /** The hits and misses among the reads that reached a node. */
   readonly hits: number
   readonly misses: number
-  /** Reads that near caches answered, and those of them whose answer was that the key has no entry. */
+  /**
+   * `nearHits` counts the reads that near caches answered. `nearAbsent` counts the subset answered with "no such key".
+   */
   readonly nearHits: number
   readonly nearAbsent: number
 }

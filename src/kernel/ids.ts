@@ -14,9 +14,9 @@ export type Incarnation = Brand<string, 'Incarnation'>
 export type ClusterId = Brand<string, 'ClusterId'>
 /** Number of a region, assigned in the topology and never reused. */
 export type RegionId = Brand<number, 'RegionId'>
-/** Counts committed topologies; the first is 1. */
+/** The number of a committed topology, which starts at 1 and increases with each commit. */
 export type Epoch = Brand<number, 'Epoch'>
-/** Counts the changes of one partition's primary or in-sync set; the first is 1. */
+/** A number that starts at 1 and increases whenever the partition's primary or in-sync set changes. */
 export type PartitionEpoch = Brand<number, 'PartitionEpoch'>
 
 /** The position of a write in its partition's order. Versions of a key strictly increase and are never reused. */
@@ -30,14 +30,14 @@ export function compareVersions(a: Version, b: Version): number {
   return a.partitionEpoch - b.partitionEpoch || a.sequence - b.sequence
 }
 
-/** Most nodes in cluster.yaml, and in a test cluster. */
+/** The maximum number of nodes in cluster.yaml and in a test cluster. */
 export const NODES_MAX = 100
 
-/** What `isName` accepts. */
+/** A description of the names that `isName` accepts, for error messages. */
 export const NAME_ALLOWED =
   '1 to 64 letters, digits, dots, hyphens and underscores, starting with a letter or digit'
 
-/** Whether it can name a node, a group, a region, a site, a job, an alert or a backup. */
+/** Returns whether the text is a valid name for a node, group, region, site, job, alert or backup. */
 export function isName(text: string): boolean {
   return /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(text)
 }

@@ -1,16 +1,17 @@
 /**
- * A map for keys that come and go with each call. A `Map` hashes every new string in full, and is rebuilt again and again as
- * entries are deleted. Here most keys have a slot to themselves. Only those
- * whose slot is taken go into a `Map`, so that no choice of keys makes the table slower than one.
+ * A hash table for short-lived keys that are added and removed with each call. A `Map` is slow for this purpose,
+ * because it hashes every new string in full and is rebuilt repeatedly as entries are deleted. Here, most keys get
+ * their own slot in a fixed array. Only colliding keys go into a `Map`, so no choice of keys makes the table slower
+ * than a `Map`.
  */
 
 export const SLOTS = 2048
-/** The ends of keys differ most. */
+/** The number of trailing characters of a key that are hashed. Keys tend to differ most at their ends. */
 const HASHED_MAX = 16
 
 export interface Keyed {
   readonly key: string
-  /** The `slotOf` its key. */
+  /** The result of `slotOf(key)`. */
   readonly slot: number
 }
 
@@ -25,7 +26,7 @@ export class KeyTable<T extends Keyed> {
   size = 0
   readonly #slots = new Array<T | undefined>(SLOTS).fill(undefined)
   readonly #others = new Map<string, T>()
-  /** By slot: how many of its keys are among the others. */
+  /** The number of keys per slot that collided and are stored in `#others`. */
   readonly #displaced = new Uint32Array(SLOTS)
 
   get(key: string, slot: number): T | undefined {
@@ -34,7 +35,7 @@ export class KeyTable<T extends Keyed> {
     return this.#displaced[slot] === 0 ? undefined : this.#others.get(key)
   }
 
-  /** Only for a key that it does not have. */
+  /** Adds an entry, whose key must not be in the table yet. */
   add(entry: T): void {
     const { key, slot } = entry
     this.size++
@@ -45,7 +46,7 @@ export class KeyTable<T extends Keyed> {
     }
   }
 
-  /** An entry that it does not have is ignored. */
+  /** Removes the entry. Does nothing if the table does not contain it. */
   delete(entry: T): void {
     const { key, slot } = entry
     if (this.get(key, slot) !== entry) return

@@ -1,4 +1,4 @@
-/** Logging, as a port. The adapter writes structured lines; the simulation records them in its trace. */
+/** The logging interface. The real adapter writes structured lines, and the simulation records them in its trace. */
 
 export interface Log {
   debug(message: string, details?: object): void

@@ -1,16 +1,17 @@
 /**
- * A scheduler that notices when promises and end-of-turn tasks follow each other without end, so that no timer, socket
- * or other callback runs. Whatever is answered from inside the process asks it, and then waits for the next turn.
+ * A scheduler that detects event-loop starvation, in which an endless chain of promises and end-of-turn tasks keeps
+ * timers, sockets and other callbacks from running. Code that answers calls within the process checks for starvation,
+ * and then waits for the next event-loop turn.
  */
 
 import type { Scheduler } from './scheduler.ts'
 
 export interface LoopScheduler extends Scheduler {
-  /** Whether the event loop has not turned for 5 ms. Missing where time is virtual. */
+  /** Returns whether the current event-loop turn has lasted 5 ms. Schedulers on virtual time omit this method. */
   isLoopHeld?(): boolean
 }
 
-/** Runs `task` at the end of this turn, or in the next one if this turn has lasted too long. */
+/** Runs `task` at the end of this event-loop turn, or in the next turn if this turn has lasted too long. */
 export function soon(scheduler: LoopScheduler, task: () => void): void {
   if (scheduler.isLoopHeld?.() === true) scheduler.nextTurn(task)
   else scheduler.endOfTurn(task)

@@ -1,15 +1,15 @@
 /**
- * Tracks the memory of a node by purpose, against one limit. Large consumers (segments and columns, the backlog) report
- * exactly and at once. If the node has its process to itself, everything else that the kernel charges to the process is
- * sampled and counts as `rest`, garbage included. Two watermarks trigger actions:
+ * Tracks a node's memory by purpose, against one limit. The large consumers (the engine's segments and columns, and the
+ * replication backlog) report exact amounts immediately. If the node has its own process, all other memory of the
+ * process, including garbage, is sampled and counts as `rest`. Two watermarks trigger actions:
  *
- * - `high`: compact sooner, and drop copies that are only retained. Entries are evicted when `busyBytes`, without the
- *   engine's dead records, reaches it (replication/memory/entry-room.ts).
- * - `full`: release spare memory. If that is not enough, reject what would add bytes, except for the rest of a change
- *   that has begun (`overdraw`).
+ * - At `high`, the node compacts sooner and drops replicas that it only retains. Entries are evicted when `busyBytes`,
+ *   minus the engine's dead records, reaches this watermark (replication/memory/entry-room.ts).
+ * - At `full`, the node releases spare memory. If that is not enough, it rejects operations that need more memory,
+ *   except for finishing a change that has begun (`overdraw`).
  *
- * `rest` has a fixed allowance, within which it evicts nothing (R105). The room for entries is therefore the same during a
- * backup and after a restart. docs/internals/decisions/0043 has the reasons for the sizes.
+ * `rest` has a fixed allowance, within which it causes no eviction (R105). The room for entries is therefore the same
+ * during a backup and after a restart. docs/internals/decisions/0043 explains the sizes.
  */
 
 import { type BufferAllocator, HEAP_ALLOCATOR, youngGenerationBytes } from './process-memory.ts'
@@ -18,14 +18,20 @@ export const MEMORY_PURPOSES = ['engine', 'backlog', 'rest'] as const
 export type MemoryPurpose = (typeof MEMORY_PURPOSES)[number]
 
 const MIB = 1024 * 1024
-/** The reserve for dead records and for the open segments of the record log is this share and these bytes. */
+/**
+ * The reserve for dead records and open segments of the record log is `GARBAGE_SHARE` of the limit plus
+ * `GARBAGE_BYTES`.
+ */
 const GARBAGE_SHARE = 0.06
 const GARBAGE_BYTES = 4 * MIB
-/** Compaction can keep dead records at 3 % of the log. In a process, the log is at most 95 % of the limit. */
+/**
+ * Replaces `GARBAGE_SHARE` if the limit covers a whole process. Compaction can keep dead records at 3 % of the log, and
+ * the log then takes at most 95 % of the limit.
+ */
 const PROCESS_GARBAGE_SHARE = 0.029
-/** Eviction takes a moment, during which writes need this memory. */
+/** The reserve for writes that arrive before eviction has caught up. */
 const EVICTION_LAG_BYTES = 8 * MIB
-/** What a process takes under ordinary load, apart from its entries, its backlog and V8's young generation. */
+/** The memory that a process uses under ordinary load, excluding its entries, its backlog and V8's young generation. */
 const RUNTIME_BYTES = 48 * MIB
 /** The reserve for bulk jobs, such as a snapshot or a backup, and for bursts of garbage. */
 const JOB_BYTES = 40 * MIB
@@ -35,26 +41,35 @@ const JOB_BYTES = 40 * MIB
  */
 const MARGIN_SHARE = 1 / 128
 const MARGIN_BYTES = 30 * MIB
-/** `rest` never counts for more than this share of `fullBytes`, so that a node can always store some entries. */
+/**
+ * The sampled process memory (`rest`) counts for at most this fraction of `fullBytes`, so that a node can always store
+ * some entries.
+ */
 const REST_SHARE_MAX = 3 / 4
 
-/** The memory at which a process with this limit stops allocating for entries. */
+/** Returns the memory usage at which a process with this limit stops allocating memory for entries. */
 export function processFullBytes(limitBytes: number): number {
   return Math.floor(limitBytes - Math.min(limitBytes / 8, Math.max(MARGIN_BYTES, limitBytes * MARGIN_SHARE)))
 }
 
 export class MemoryAccount {
   readonly limitBytes: number
-  /** The memory at which allocations are refused. */
+  /** The memory usage at which allocations are refused. */
   readonly fullBytes: number
-  /** The given share of the limit, or less if the reserves need more than the remainder. */
+  /** The high watermark, which is `highShare` of the limit, or less if the reserves need more room above it. */
   readonly highBytes: number
   readonly allocator: BufferAllocator
-  /** `rest` never counts for more than this. */
+  /** The upper bound on `rest`, the sampled memory outside the engine and the backlog. */
   readonly restBytesMax: number
-  /** The size that `rest` is about to reach. Entries are evicted for it in advance (transfer-budget.ts). */
+  /**
+   * The size that the memory outside the engine and the backlog (`rest`) is about to reach. Entries are evicted in
+   * advance to make room for it (transfer-budget.ts).
+   */
   expectedRestBytes = 0
-  /** While snapshots are loaded, a burst of `rest` refuses nothing, because that would lose a partition. */
+  /**
+   * Whether snapshots are being loaded. During loading, a spike in the sampled process memory (`rest`) does not refuse
+   * allocations, because a refusal would lose a partition.
+   */
   isLoading = false
   readonly #usualRestBytes: number
   readonly #tightBytes: number
@@ -64,7 +79,10 @@ export class MemoryAccount {
   #releaseSpare: ((bytes: number) => void) | undefined
   #overdraft: 'none' | 'open' | 'exceeded' = 'none'
 
-  /** @param processAllocator is given if the limit is that of a whole process, of which `observe` gets samples */
+  /**
+   * @param processAllocator is passed if the limit applies to the whole process, whose usage is then reported through
+   * `observe`
+   */
   constructor(limitBytes: number, highShare = 0.85, processAllocator?: BufferAllocator) {
     const isProcess = processAllocator !== undefined
     this.limitBytes = limitBytes
@@ -81,19 +99,22 @@ export class MemoryAccount {
     this.#tightBytes = this.fullBytes - (isProcess ? EVICTION_LAG_BYTES : 0)
   }
 
-  /** Adds `bytes`; a negative number releases them. */
+  /** Adds `bytes` to the usage for this purpose. A negative number releases memory. */
   add(purpose: MemoryPurpose, bytes: number): void {
     this.#held[purpose] += bytes
     this.#total += bytes
     if (bytes > 0) this.makeRoom(1)
   }
 
-  /** Names the holder of spare memory. It is called with the bytes that are missing, from within `add` and `makeRoom`. */
+  /**
+   * Registers the callback that releases spare memory. `add` and `makeRoom` call it synchronously with the number of
+   * missing bytes.
+   */
   onShortage(releaseSpare: (bytes: number) => void): void {
     this.#releaseSpare = releaseSpare
   }
 
-  /** Whether `bytes` more stay within the limit. Spare memory is released if they need it. */
+  /** Returns whether `bytes` more bytes fit within the limit, after releasing spare memory if necessary. */
   makeRoom(bytes: number): boolean {
     const missingBytes = this.#total + bytes - this.fullBytes
     if (missingBytes > 0) this.#releaseSpare?.(missingBytes)
@@ -101,12 +122,15 @@ export class MemoryAccount {
     return this.#total + bytes <= this.fullBytes || this.#overdraft === 'open'
   }
 
-  /** Whether `bytes` more, with the expected growth of `rest`, call for all the compaction that is possible. */
+  /**
+   * Returns whether `bytes` more bytes, plus the expected growth of `rest`, would leave so little memory that the
+   * engine should compact as much as possible.
+   */
   isTight(bytes: number): boolean {
     return this.#total + Math.max(0, this.expectedRestBytes - this.#held.rest) + bytes > this.#tightBytes
   }
 
-  /** Runs `work` without the limit. Callers ask `mayOverdraw` first, so that one overdraft does not add to another. */
+  /** Runs `work` with the limit suspended. Check `mayOverdraw` first, so that overdrafts do not accumulate. */
   overdraw(work: () => void): void {
     this.#overdraft = 'open'
     try {
@@ -116,19 +140,24 @@ export class MemoryAccount {
     }
   }
 
-  /** False from an overdraft until the account is within its limit again. */
+  /**
+   * Returns whether `overdraw` is allowed. After an overdraft, the result is false until usage is within the limit
+   * again.
+   */
   mayOverdraw(): boolean {
     if (this.#overdraft === 'exceeded' && this.makeRoom(0)) this.#overdraft = 'none'
     return this.#overdraft === 'none'
   }
 
-  /** Takes a sample of the process; the part not reported otherwise becomes `rest`. */
+  /** Records a measurement of the process's memory. The part that is neither engine nor backlog becomes `rest`. */
   observe(bytes: number): void {
     const { engine, backlog, rest } = this.#held
     this.add('rest', Math.min(this.restBytesMax, Math.max(0, bytes - engine - backlog)) - rest)
   }
 
-  /** Lets the last snapshot of a stopping node use a part of the margin, so that nothing is evicted for it. */
+  /**
+   * Lets the final snapshot of a stopping node use part of the safety margin, so that the snapshot causes no eviction.
+   */
   allowLastSnapshot(): void {
     this.#jobBytes += (this.limitBytes - this.fullBytes) / 2
   }
@@ -141,12 +170,17 @@ export class MemoryAccount {
     return this.#total
   }
 
-  /** The memory that decides on eviction: `totalBytes`, with the usual `rest` unless `rest` exceeds its allowance. */
+  /**
+   * The usage that drives eviction. It equals `totalBytes`, except that the sampled memory (`rest`) counts with a fixed
+   * typical size while it stays within its allowance.
+   */
   get busyBytes(): number {
     return this.#held.engine + this.overheadBytes
   }
 
-  /** The `busyBytes` that a node can reach without refusals, while a bulk job takes half of its reserve. */
+  /**
+   * The highest `busyBytes` at which no allocation is refused, assuming that a bulk job uses half of the job reserve.
+   */
   get busyBytesMax(): number {
     return this.fullBytes - this.#jobBytes / 2
   }
@@ -158,8 +192,9 @@ export class MemoryAccount {
   }
 
   /**
-   * The share of the limit that alerts judge, or 1 while writes are rejected.
-   * @param reusableBytes the engine's garbage, which may fill the reserve of a healthy node
+   * Returns the used fraction of the limit for memory alerts, or 1 while writes are rejected.
+   * @param reusableBytes the engine's garbage, which is not counted because it may fill the reserve even on a healthy
+   * node
    */
   usedShare(reusableBytes = 0): number {
     return this.level === 'full' ? 1 : (this.#total - reusableBytes) / this.limitBytes

@@ -8,7 +8,7 @@ import { invalidArgument } from './errors.ts'
 const PART = /^[A-Za-z0-9_=-][A-Za-z0-9._=-]*$/
 const NAME_BYTES_MAX = 512
 
-/** @throws CacheError INVALID_ARGUMENT */
+/** Checks that the name is a valid object name. @throws CacheError INVALID_ARGUMENT */
 export function checkObjectName(name: string): void {
   if (name.length <= NAME_BYTES_MAX && name.split('/').every((part) => PART.test(part))) return
   throw invalidArgument(

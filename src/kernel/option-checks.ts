@@ -1,11 +1,12 @@
 /**
- * The checks of options that all entry points share. No member of an options object is ignored silently.
+ * The option checks that all entry points share. No property of an options object is ignored silently.
  *
- * A new object gets `refuseUnknown`. One that a release has accepted with any members gets `warnOfUnknown`, so that programs
- * keep working. Members that are `undefined` do not count, and no message quotes an unknown one's value: it may be a secret.
- * The options of the client's calls have a check of their own (client/options/call-options.ts).
+ * Use `refuseUnknown` for a new options object. If a published release has accepted unknown properties in an object,
+ * use `warnOfUnknown` instead, so that existing programs keep working. Properties that are `undefined` are skipped. No
+ * message quotes the value of an unknown property, because it may be a secret. The options of the client's calls have
+ * their own check (client/options/call-options.ts).
  *
- * Whatever throws here throws a CacheError INVALID_ARGUMENT that names the option.
+ * Every error thrown here is a CacheError INVALID_ARGUMENT that names the option.
  */
 
 import { invalidArgument } from './errors.ts'
@@ -13,13 +14,13 @@ import { type Duration, parseDurationMs } from './units.ts'
 
 type NameOf<O> = O extends object ? keyof O : never
 
-/** A list of literal names that does not compile if an option of `O` is missing. */
+/** The type of a list of option names that causes a compile error if it omits any option of `O`. */
 export type AllOf<O, N> = readonly N[] &
   ([NameOf<O>] extends [N] ? unknown : { missing: Exclude<NameOf<O>, N> })
 
 const WARNINGS_MAX = 256
 
-/** Warns of ignored arguments: once of each, and of at most 256. */
+/** Emits one warning per distinct ignored argument, up to a total of 256 warnings. */
 export class IgnoredArguments {
   readonly #reported = new Set<string>()
 
@@ -34,7 +35,10 @@ export class IgnoredArguments {
   }
 }
 
-/** Of the whole process, because a program may create a client or a store for each request. */
+/**
+ * The instance that the whole process shares, so that warnings are not repeated if a program creates a client or store
+ * per request.
+ */
 export const ignoredArguments: IgnoredArguments = new IgnoredArguments()
 
 export function refuseUnknown(options: unknown, known: readonly string[], what: string): void {
@@ -50,7 +54,7 @@ export function warnOfUnknown<O, const N extends string>(options: O, known: AllO
     ignoredArguments.warn(`${what} ignored the option ${shown(name)}; it takes: ${known.join(', ')}`)
 }
 
-/** `value` is one of `choices`. */
+/** Returns `value` if it is one of `choices`, and throws otherwise. */
 export function oneOf<const T extends string>(value: unknown, name: string, choices: readonly T[]): T {
   if (choices.includes(value as T)) return value as T
   const quoted = choices.map((choice) => `'${choice}'`)
@@ -59,7 +63,7 @@ export function oneOf<const T extends string>(value: unknown, name: string, choi
   )
 }
 
-/** Both ends belong to the range, here and below. */
+/** Checks that `value` is an integer from `min` to `max`. Both bounds are inclusive, as in the other range checks. */
 export function integerIn(value: number, name: string, min: number, max: number = Infinity): number {
   if (Number.isSafeInteger(value) && value >= min && value <= max) return value
   throw invalidArgument(`${name} is ${shown(value)}; give an integer ${rangeOf(min, max)}`)
@@ -70,7 +74,7 @@ export function numberIn(value: number, name: string, min: number, max: number =
   throw invalidArgument(`${name} is ${shown(value)}; give a number ${rangeOf(min, max)}`)
 }
 
-/** Returns milliseconds. */
+/** Checks that the duration is within the range, and returns it in milliseconds. */
 export function durationIn(value: Duration, name: string, min: string, max?: string): number {
   const ms = parseDurationMs(value, name)
   if (ms >= parseDurationMs(min) && (max === undefined || ms <= parseDurationMs(max))) return ms
@@ -83,22 +87,25 @@ export function checkType(value: unknown, name: string, type: 'boolean' | 'funct
     throw invalidArgument(`${name} must be ${type === 'boolean' ? 'true or false' : `a ${type}`}`)
 }
 
-/** Refuses a value that looks as if it switched an option on, although only `true` does. */
+/** Refuses truthy non-boolean values, which seem to enable an option although only `true` does. */
 export function checkFlag(value: unknown, name: string): void {
   if (value && value !== 'false') checkType(value, name, 'boolean')
 }
 
-/** Like `checkFlag`, but only warns. It is for options without which the call still has its effect. */
+/**
+ * Warns about a truthy value other than `true`. Use it instead of `checkFlag` if the call still works without the
+ * option.
+ */
 export function warnOfFlag(value: unknown, name: string): void {
   if (value && value !== true) ignoredArguments.warn(`the option ${name} was ignored; give true or false`)
 }
 
-/** Whether the value can be meant as options. A promise, a Date, an array or an AbortSignal cannot. */
+/** Returns whether the value can be an options object, unlike a promise, a Date, an array or an AbortSignal. */
 export function isOptionsObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return Object.prototype.toString.call(value) === '[object Object]'
 }
 
-/** Also recognizes the promises of libraries, such as the queries of a database client. */
+/** Returns whether the value is a promise or another thenable, such as a query of a database client. */
 export function isPromise(value: unknown): boolean {
   return typeof Object(value).then === 'function'
 }

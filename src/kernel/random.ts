@@ -1,24 +1,24 @@
 /**
- * Randomness, as a port, and a seeded source for simulation (xoshiro128**, Blackman & Vigna 2018, seeded by
- * splitmix32).
+ * The interface for random numbers, and a seeded generator for simulations (xoshiro128**, Blackman & Vigna 2018, seeded
+ * by splitmix32).
  */
 
 export interface Random {
-  /** Uniform over the integers 0..2^32 − 1. */
+  /** Returns a uniformly distributed integer from 0 to 2^32 − 1. */
   uint32(): number
 }
 
-/** Uniform over [0, 1) with 32 bits of resolution. */
+/** Returns a uniformly distributed number in [0, 1), with 32 bits of resolution. */
 export function uniform(random: Random): number {
   return random.uint32() / 0x1_0000_0000
 }
 
-/** Uniform over the integers `min..max`, both included. */
+/** Returns a uniformly distributed integer from `min` to `max`, inclusive. */
 export function integerBetween(random: Random, min: number, max: number): number {
   return min + Math.floor(uniform(random) * (max - min + 1))
 }
 
-/** `digits` lower-case hexadecimal digits, 4 random bits each. */
+/** Returns a string of `digits` lower-case hexadecimal digits, with 4 random bits each. */
 export function randomHex(random: Random, digits: number): string {
   let text = ''
   while (text.length < digits) text += random.uint32().toString(16).padStart(8, '0')

@@ -1,18 +1,21 @@
 /**
- * Logs what a node refuses at its limits. The first refusal for a reason is logged at once, and its repetitions are
- * summed up in one line a minute.
+ * Logs the requests that a node refuses because of its limits. The first refusal for a given reason is logged
+ * immediately, and repetitions are summarized in one line per minute.
  *
  * Invariants:
- * - Each refusal is in the `count` of exactly one line.
- * - Callers can influence the reasons, so their number is bounded for each subject and code. Invalid requests therefore
- *   cannot hide an overload.
- * - Quoted text in a reason is left out, because it may be a key.
+ * - Each refusal is included in the `count` of exactly one line.
+ * - The number of distinct reasons is bounded per subject and error code, because callers can influence the reasons.
+ *   Invalid requests therefore cannot hide an overload.
+ * - Quoted text is removed from a reason, because it may be a key.
  */
 
 import type { Clock } from './clock.ts'
 import type { Log } from './log.ts'
 
-/** An operation arrives on a client stream. A gRPC call is a unary call, Subscribe or Watch. */
+/**
+ * The kind of request that was refused. An operation arrives on a client stream, and a gRPC call is a unary call,
+ * Subscribe or Watch.
+ */
 type RefusalSubject =
   | 'a connection'
   | 'a client stream'
@@ -32,7 +35,7 @@ interface Line {
   readonly code: string
   reason: string
   remoteAddress: string
-  /** The refusals since `loggedMs`. */
+  /** The number of refusals since `loggedMs`. */
   count: number
   loggedMs: number
 }
@@ -40,7 +43,7 @@ interface Line {
 const INTERVAL_MS = 60_000
 const REASONS_MAX = 16
 const REASON_LENGTH_MAX = 400
-/** Calls also fail for reasons other than limits, as in each failover. */
+/** The error codes that are caused by limits. Other failures, which occur in every failover, are not logged here. */
 const LIMIT_CODES: ReadonlySet<string> = new Set([
   'OVERLOADED',
   'KEY_TOO_LARGE',
@@ -57,7 +60,7 @@ export function isLimitCode(code: string): boolean {
 export class RefusalLog {
   readonly #log: Log
   readonly #clock: Clock
-  /** The recent lines by subject and code, and then by the reason without its numbers. */
+  /** The recent log lines, indexed first by subject and code, and then by the reason with its digits removed. */
   readonly #lines = new Map<string, Map<string, Line>>()
 
   constructor(log: Log, clock: Clock) {
@@ -65,7 +68,7 @@ export class RefusalLog {
     this.#clock = clock
   }
 
-  /** Ignores errors that no limit causes. */
+  /** Logs or counts a refusal. Errors that are not caused by a limit are ignored. */
   readonly report: ReportRefusal = (subject, { code, message }, remoteAddress) => {
     if (!isLimitCode(code)) return
     const reason = message.replace(QUOTED, '"…"').slice(0, REASON_LENGTH_MAX)
@@ -80,7 +83,9 @@ export class RefusalLog {
     } else Object.assign(line, { reason, remoteAddress, count: line.count + 1 })
   }
 
-  /** Logs the repetitions of the lines that are at least `ageMs` old, and forgets those that have none. */
+  /**
+   * Logs the repeat count of each line last written at least `ageMs` ago, or forgets the line if it was not repeated.
+   */
   flush(ageMs: number = INTERVAL_MS): void {
     for (const lines of this.#lines.values())
       for (const [key, line] of lines) {

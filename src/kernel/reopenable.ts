@@ -25,15 +25,21 @@ export interface ReopenableOptions<H> {
   readonly scheduler: Scheduler
   /** Time limit of one operation in milliseconds, from its start. */
   readonly timeoutMs: number
-  /** The limit of changes doubles up to this after each one that exceeded it, and stays there. Default: it does not. */
+  /**
+   * The maximum time limit for changes. The limit doubles after each change that times out, and never shrinks. By
+   * default the limit stays at `timeoutMs`.
+   */
   readonly changeTimeoutMsMax?: number
   /** The database as named in messages, such as "the data directory /data". */
   readonly place: string
-  /** The code of its errors. */
+  /** The error code with which failures of the database are reported. */
   readonly code: ErrorCode
-  /** Opens a handle. The previous one is closed. */
+  /** Opens a new handle. The previous handle has already been closed when this is called. */
   open(): Promise<H>
-  /** Converts an error. @param doing such as "writing the data directory /data" */
+  /**
+   * Converts a database error to a CacheError.
+   * @param doing describes the failed action, such as "writing the data directory /data"
+   */
   failure?(doing: string, error: unknown): CacheError
 }
 
@@ -83,7 +89,7 @@ export class Reopenable<H extends Closable> {
     )
   }
 
-  /** Runs `work` in a sound handle, after all earlier changes have ended. */
+  /** Runs `work` after all earlier changes have ended. If an earlier change failed, the database is reopened first. */
   change<T>(what: string, work: (handle: H) => Promise<T>): Promise<T> {
     const change = this.#last.then(() => this.#change(what, work))
     this.#last = change.then(
@@ -102,7 +108,9 @@ export class Reopenable<H extends Closable> {
     })
   }
 
-  /** Runs work outside the database with the same deadline and errors. */
+  /**
+   * Runs `work`, which needs no database handle, with the same time limit and error conversion as database operations.
+   */
   within<T>(what: string, work: () => Promise<T>, timeoutMs: number = this.#options.timeoutMs): Promise<T> {
     return new Promise((resolve, reject) => {
       const timer = afterRunning(this.#options.scheduler, timeoutMs, () =>

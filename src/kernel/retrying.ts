@@ -1,4 +1,4 @@
-/** Repeats work that is harmless to repeat, for longer than a single call of the client waits. */
+/** Retries idempotent work with backoff, for longer than the timeout of a single client call. */
 
 import { type Backoff, backoffMs } from './backoff.ts'
 import { CacheError, throwIfAborted } from './errors.ts'
@@ -7,7 +7,10 @@ import type { Scheduler } from './scheduler.ts'
 import { sleep } from './sleep.ts'
 
 export interface Retry extends Backoff {
-  /** Whether another attempt follows this error. @param retries how many came before */
+  /**
+   * Returns whether to retry after this error.
+   * @param retries the number of earlier retries
+   */
   goesOn(error: CacheError, retries: number): boolean
 }
 
@@ -16,7 +19,10 @@ export function isOutage({ retryable, code }: CacheError): boolean {
   return retryable || code === 'OUTCOME_UNKNOWN'
 }
 
-/** @throws the error of the last attempt, or CacheError ABORTED once the signal has fired */
+/**
+ * Calls `attempt` until it succeeds or `retry` gives up.
+ * @throws the error of the last attempt, or CacheError ABORTED once the signal has aborted
+ */
 export async function retrying<T>(
   { scheduler, random }: { readonly scheduler: Scheduler; readonly random?: Random },
   retry: Retry,

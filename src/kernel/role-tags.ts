@@ -1,12 +1,12 @@
 /**
- * Roles that an entry is reserved for. They are stored as its first tags, so that replicas, copies, snapshots and backups
- * hold them without a field of their own. Such a tag is the byte ff and the name of the role. No text in UTF-8 contains
- * this byte, so no tag of a user is taken for one.
+ * Encodes the roles to which access to an entry is restricted. The roles are stored as the entry's first tags, so that
+ * replicas, copies, snapshots and backups include them without an extra field. A role tag is the byte 0xff followed by
+ * the role's name. This byte never occurs in UTF-8, so a user's tag cannot be mistaken for a role tag.
  */
 
 export const ROLE_TAG = 0xff
 
-/** The tags of a caller's roles. Undefined: the caller may use every entry. */
+/** The tags of a caller's roles, or undefined if the caller may access every entry. */
 export type RoleTags = readonly Uint8Array[] | undefined
 
 export function roleTag(role: string): Uint8Array {

@@ -1,35 +1,45 @@
 /**
- * Decides whether a sender lets its next frame fill until the peer has answered (docs/internals/decisions/0017-what-a-write-costs.md).
+ * Decides whether a sender keeps adding operations to its next frame until the peer has answered the previous frame
+ * (docs/internals/decisions/0017-what-a-write-costs.md).
  *
- * Waiting saves messages and costs up to a round trip. So a sender waits only where it loses nothing: the peer is so near, and
- * has so much to do, that its work takes longer than the network. Or the peer's answer is overdue, so that it may not run.
+ * Waiting saves messages but adds up to one round trip of latency. A sender therefore waits only in two cases where it
+ * loses nothing. Either the peer is so close and so busy that its work takes longer than the network, or the peer's
+ * answer is overdue, which suggests that the peer is stalled.
  */
 
-/** A peer that has ever answered this fast is on the same machine or beside it, in milliseconds. */
+/** The round-trip time below which a peer must be on the same or a neighbouring machine, in milliseconds. */
 const NEAR_MS = 0.5
-/** What an operation costs, with its share of the messages, while few are under way. */
+/**
+ * The estimated time per operation, including its share of the message overhead, while few operations are in flight.
+ */
 const OPERATION_MS = 0.125
-/** An answer is overdue this long after two of the recent round trips, in milliseconds. */
+/** An answer is overdue after twice the recent round-trip time plus this many milliseconds. */
 const OVERDUE_MS = 50
 
-/** Of one stream. */
+/** Tracks the shortest and the recent round-trip time of one stream. */
 export class RoundTrips {
   #shortestMs = Number.POSITIVE_INFINITY
-  /** Falls at once and rises by degrees, so that it follows a route that has become longer, and no single stall. */
+  /**
+   * The recent round-trip time. The value falls immediately but rises gradually, so that it follows a slower network
+   * route but not a single stall.
+   */
   #recentMs = Number.POSITIVE_INFINITY
 
-  /** A frame was answered after this time. */
+  /** Records the round-trip time of an answered frame. */
   measured(ms: number): void {
     if (ms < this.#shortestMs) this.#shortestMs = ms
     this.#recentMs = Math.min(ms, 0.75 * this.#recentMs + 0.25 * ms)
   }
 
-  /** Whether the peer needs longer for so many operations than the network does. */
+  /** Returns whether the peer needs longer to process this many operations than a network round trip takes. */
   isBusy(operations: number): boolean {
     return operations > 1 && this.#shortestMs < Math.min(NEAR_MS, operations * OPERATION_MS)
   }
 
-  /** @param waitedMs since the oldest unanswered frame was sent */
+  /**
+   * Returns whether the peer's answer is much later than usual.
+   * @param waitedMs the time since the oldest unanswered frame was sent
+   */
   isOverdue(waitedMs: number): boolean {
     return waitedMs > 2 * this.#recentMs + OVERDUE_MS
   }

@@ -1,20 +1,25 @@
 /**
- * Picks about SAMPLES_PER_SECOND events a second, and all of them while there are fewer.
+ * Samples about SAMPLES_PER_SECOND events per second, or every event if there are fewer.
  *
- * Each event has the same chance, whatever came before it: the gaps are geometric, so no workload can fall into step with
- * them. A sample stands for `weight` events, and sums of weights estimate counts without bias. An event that is not picked
- * costs a decrement.
+ * Each event has the same probability, independent of earlier events. The gaps between samples are geometrically
+ * distributed, so a periodic workload cannot synchronize with them. A sample represents `weight` events, and sums of
+ * weights are unbiased estimates of counts. An event that is not sampled costs one decrement.
  */
 
 import { SeededRandom, uniform } from './random.ts'
 
-/** A sample costs as much as a read. More of them would show in the throughput (`bench overhead`). */
+/**
+ * The target sampling rate. A sample costs as much as a read, so a higher rate would measurably reduce throughput
+ * (`bench overhead`).
+ */
 const SAMPLES_PER_SECOND = 512
-/** The rate is adjusted after so many samples, or so much time. */
+/** The sampling probability is adjusted after `ROUND_SAMPLES` samples or `ROUND_MS`, whichever comes first. */
 const ROUND_SAMPLES = 128
 const ROUND_MS = 250
 const WEIGHT_MAX = 1024
-/** A short burst says little about the rate. */
+/**
+ * The maximum factor by which the weight grows per adjustment, because a short burst says little about the event rate.
+ */
 const GROWTH_MAX = 4
 
 export class Sampler {
@@ -28,7 +33,7 @@ export class Sampler {
     this.#random = new SeededRandom(seed)
   }
 
-  /** Counts an event. @returns how many events it stands for; 0 if it is not picked */
+  /** Counts an event. Returns the number of events that it represents if it is sampled, and otherwise 0. */
   next(): number {
     if (--this.#left > 0) return 0
     this.#samples++
@@ -36,7 +41,7 @@ export class Sampler {
     return this.#weight
   }
 
-  /** Follows the rate of events. Call it after each sample, and now and then. */
+  /** Adapts the sampling probability to the event rate. Call this method after each sample, and also periodically. */
   adjust(nowMs: number): void {
     const elapsedMs = nowMs - this.#sinceMs
     if (this.#samples < ROUND_SAMPLES && elapsedMs < ROUND_MS) return
