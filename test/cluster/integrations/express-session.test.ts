@@ -16,7 +16,7 @@ beforeAll(async () => {
 })
 afterAll(() => cache.close())
 
-/** Stores a session, as something other than a request would. */
+/** Stores a new session directly, outside of any request, and returns its id. */
 async function create(store: RingcacheStore, maxAge?: number, members: object = {}): Promise<string> {
   const sid = `s${sessions++}`
   const cookie = new Cookie()
@@ -25,7 +25,7 @@ async function create(store: RingcacheStore, maxAge?: number, members: object = 
   return sid
 }
 
-/** The hours until the stored session expires, rounded up. */
+/** Returns the hours until the stored session expires, rounded up. */
 async function hoursLeft(sid: string): Promise<number> {
   return Math.ceil(((await cache.ttl(`sess:${sid}`)) ?? 0) / HOUR_MS)
 }
@@ -49,7 +49,7 @@ describe('RingcacheStore', () => {
     expect(await stored(store, sid)).toEqual({ user: 1 })
   })
 
-  it('stores a lifetime that a request has changed, and other requests keep it', async () => {
+  it('stores a cookie lifetime that one request has changed, and concurrent requests do not revert it', async () => {
     const store = new RingcacheStore({ cache })
     const sid = await create(store, HOUR_MS)
     const other = (await load(store, sid)) as OpenSession
@@ -74,7 +74,7 @@ describe('RingcacheStore', () => {
     expect(await stored(store, sid)).toBeUndefined()
   })
 
-  it('stores no session under the id of a destroyed one', async () => {
+  it('does not store a session under the id of a destroyed session', async () => {
     const store = new RingcacheStore({ cache })
     const sid = await create(store)
     await call((callback) => store.destroy(sid, callback))
@@ -82,7 +82,7 @@ describe('RingcacheStore', () => {
     expect(await stored(store, sid)).toBeUndefined()
   })
 
-  it('drops the sessions of running requests when all sessions are cleared', async () => {
+  it('does not let a running request save its session again after all sessions are cleared', async () => {
     const store = new RingcacheStore({ cache, prefix: 'cleared:' })
     const sid = await create(store, HOUR_MS, { user: 1 })
     const session = (await load(store, sid)) as OpenSession
@@ -94,7 +94,7 @@ describe('RingcacheStore', () => {
     expect(await call((callback) => store.length(callback))).toBe(0)
   })
 
-  it('reports an entry that is no session', async () => {
+  it('fails with SERIALIZATION on a cache entry that is not a session', async () => {
     const store = new RingcacheStore({ cache })
     for (const [sid, value] of Object.entries({ text: 'hello', number: 5, json: '{"a":1}' })) {
       await cache.set(`sess:${sid}`, value)
@@ -106,7 +106,7 @@ describe('RingcacheStore', () => {
     }
   })
 
-  it('tells express-session to skip sessions while no node answers, if asked to', () => {
+  it('emits disconnect and connect events to express-session only if whenDisconnected is skip', () => {
     const listeners = new Map<ConnectionEvent, () => void>()
     const on = (event: ConnectionEvent, listener: () => void): (() => void) => {
       listeners.set(event, listener)
@@ -127,14 +127,14 @@ describe('RingcacheStore', () => {
     expect(listeners.size).toBe(0)
   })
 
-  it('refuses wrong options', () => {
+  it('rejects invalid option values with INVALID_ARGUMENT', () => {
     for (const wrong of [{}, { cache: 'a' }, { cache, ttl: 0.5 }, { cache, whenDisconnected: 'wait' }])
       expect(() => new RingcacheStore(wrong as unknown as RingcacheStoreOptions)).toThrow(
         expect.objectContaining({ code: 'INVALID_ARGUMENT' }),
       )
   })
 
-  it('says where the cache belongs, and which options there are', () => {
+  it('explains a missing cache option, and lists the valid options for an unknown option', () => {
     for (const wrong of [undefined, cache, { nodes: ['127.0.0.1:7401'] }, { client: cache }])
       expect(() => new RingcacheStore(wrong as unknown as RingcacheStoreOptions)).toThrow(
         /needs the option cache, .* such as \{ cache: \{ nodes/,

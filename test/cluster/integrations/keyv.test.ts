@@ -18,7 +18,7 @@ afterEach(() => cache.clear())
 afterAll(() => cache.close())
 
 describe('KeyvRingcache', () => {
-  it('stores an entry without a time to live for ever, also where the region has one', async () => {
+  it('stores an entry without a time to live permanently, even if the region has a default ttl', async () => {
     const region = cache.region('short')
     const store = new KeyvRingcache(region)
     await store.set('none', 1)
@@ -28,14 +28,14 @@ describe('KeyvRingcache', () => {
     expect(expiries.map((entry) => entry?.expiresAt)).toEqual([undefined, undefined, undefined])
   })
 
-  it('takes fractions of a millisecond, and times beyond a century as no expiry', async () => {
+  it('accepts a fractional time to live, and treats more than a century as no expiry', async () => {
     const store = new KeyvRingcache(cache)
     await store.set('long', 1, 1e15)
     expect((await cache.getEntry('long'))?.expiresAt).toBeUndefined()
     await expect(store.set('short', 1, 0.5)).resolves.toBe(true)
   })
 
-  it('deletes an entry that is written with a time in the past', async () => {
+  it('deletes an entry that is written with a negative time to live', async () => {
     const store = new KeyvRingcache(cache)
     await store.set('k', 1)
     await store.set('k', 2, -5)
@@ -48,7 +48,7 @@ describe('KeyvRingcache', () => {
     expect(await store.getMany(['k', 'other'])).toEqual([undefined, 3])
   })
 
-  it('keeps a namespace apart from one whose name begins with it and a colon', async () => {
+  it('keeps the entries of the namespaces a and a:b separate', async () => {
     const [outer, inner] = ['a', 'a:b'].map(
       (namespace) => new Keyv({ store: new KeyvRingcache(cache), namespace }),
     ) as [Keyv, Keyv]
@@ -60,7 +60,7 @@ describe('KeyvRingcache', () => {
     expect(await outer.get('b:k')).toBeUndefined()
   })
 
-  it('treats characters of patterns in a namespace as themselves', async () => {
+  it('treats wildcard characters in a namespace literally', async () => {
     const [star, plain] = ['a*', 'ab'].map(
       (namespace) => new Keyv({ store: new KeyvRingcache(cache), namespace }),
     ) as [Keyv, Keyv]
@@ -71,7 +71,7 @@ describe('KeyvRingcache', () => {
     expect(await star.get('k')).toBeUndefined()
   })
 
-  it('clears and iterates over more keys than one portion', async () => {
+  it('clears and iterates over more keys than fit into one batch', async () => {
     const keyv = new Keyv({ store: new KeyvRingcache(cache), namespace: 'many' })
     const keys = Array.from({ length: 1200 }, (_, index) => `k${index}`)
     await keyv.setMany(keys.map((key) => ({ key, value: key })))
@@ -84,7 +84,7 @@ describe('KeyvRingcache', () => {
     expect(await cache.keys('*')).toEqual(['other'])
   })
 
-  it('answers a deletion of several keys once, or for each key if Keyv 6 asks', async () => {
+  it('returns one boolean from deleteMany, or a boolean per key once Keyv 6 has read its capabilities', async () => {
     const store = new KeyvRingcache(cache)
     await store.set('a', 1)
     expect(await store.deleteMany(['a', 'b'])).toBe(false)
@@ -93,7 +93,7 @@ describe('KeyvRingcache', () => {
     expect(await store.deleteMany(['none', 'a', 'b'])).toEqual([false, true, false])
   })
 
-  it('reports failures through Keyv', async () => {
+  it('reports failures through the error event of Keyv', async () => {
     const closed = await connect({ ...PATIENT, embedded: { memory: '16mb' } })
     await closed.close()
     const keyv = new Keyv({ store: new KeyvRingcache(closed) })

@@ -1,4 +1,7 @@
-/** The pages of `next build`, on a simulated cluster. The files are in memory, because virtual time would not wait for a disk. */
+/**
+ * Tests how the pages prerendered by `next build` are served, on a simulated cluster. The build's files are kept in
+ * memory, because virtual time would not wait for a disk.
+ */
 
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { handlerOver } from '../../../src/integrations/next/handler.ts'
@@ -53,7 +56,7 @@ function builtFiles(): Map<string, string> {
   ])
 }
 
-/** A process of the application. */
+/** Simulates one process of the Next.js application, with its own client and cache handler. */
 async function instance({ files = builtFiles(), build = 'one', memory = 100 } = {}) {
   const name = `instance${instances++}`
   const cache = await cluster.connect({ timeout: '1s' }, name)
@@ -84,7 +87,7 @@ async function instance({ files = builtFiles(), build = 'one', memory = 100 } = 
       _requestHeaders,
     })
   const get = (path: string, context = PAGE) => run(request().get(keyOf(path), context))
-  /** The paths for which it serves the page of the build. */
+  /** Returns the comma-separated paths for which this instance still serves the prerendered page. */
   const built = async () => {
     const paths = []
     for (const path of Object.keys(TAGS)) if ((await get(path))?.value?.html === 'built') paths.push(path)
@@ -114,19 +117,19 @@ beforeEach(async () => {
 })
 afterEach(() => cluster.close())
 
-it('a page is served with the time of the build, and only for its own route', async () => {
+it('a prerendered page is served with the modification time of the build, and only for its own route', async () => {
   expect(await a.get('/shop')).toMatchObject({ lastModified: 7, value: { rscData: Buffer.from('built') } })
   expect(await run(a.request().get('/route-cache/APP_PAGE/2e/$/shop', PAGE))).toBeNull()
   expect(await a.get('/other')).toBeNull()
 })
 
-it('an invalidation before the first request counts, but not for a build that starts later', async () => {
+it('an invalidation before the first request affects prerendered pages, but not a build that starts later', async () => {
   await run(a.cache.invalidateTags('products'))
   expect([await a.built(), await (await instance()).built()]).toEqual(['/about,/terms', '/about,/terms'])
   expect(await (await instance({ build: 'two' })).built()).toBe('/about,/terms,/shop')
 })
 
-it('an invalidation before the first request counts also if the record is evicted before that request', async () => {
+it('an invalidation before the first request still applies if the start records are evicted before that request', async () => {
   await run(a.cache.invalidateTags('products'))
   await evict('next:{start}:*')
   expect([await a.built(), await b.built()]).toEqual(['/about,/terms', '/about,/terms'])
@@ -141,7 +144,7 @@ const ENDS = [
 ]
 
 it.each(ENDS.flatMap((end) => ['*', 'next:{start}:*', 'next:build:*'].map((lost) => ({ ...end, lost }))))(
-  'a page that $cause has ended does not return when $lost is evicted',
+  'a prerendered page that is outdated by $cause is not served again after the keys $lost are evicted',
   async ({ ended, end, lost }) => {
     expect([await b.built(), await a.built()]).toEqual(['/about,/terms,/shop', '/about,/terms,/shop'])
     await end()
@@ -156,14 +159,14 @@ it.each(ENDS.flatMap((end) => ['*', 'next:{start}:*', 'next:build:*'].map((lost)
   },
 )
 
-it('nor after a restart on the same disk while the cluster is away', async () => {
+it('a replaced prerendered page is not served after a restart on the same disk while the cluster is down', async () => {
   await render(a.request(), '/about')
   const restarted = await instance({ files: a.files })
   stopCluster()
   expect(await restarted.built()).toBe('/terms,/shop')
 })
 
-it('while the cluster is away, an instance serves all but what an instance has invalidated or it has seen replaced', async () => {
+it('during an outage, an instance serves all prerendered pages except those known to be invalidated or replaced', async () => {
   await render(b.request(), '/about')
   expect(await a.get('/about')).toMatchObject({ value: { html: 'new' } })
   await run(b.request().revalidateTag('products'))
@@ -172,7 +175,7 @@ it('while the cluster is away, an instance serves all but what an instance has i
   expect(await a.built()).toBe('/terms')
 })
 
-it('invalidations that an instance has forgotten count against its pages only while the cluster is away', async () => {
+it('an instance that has forgotten old invalidations withholds tagged prerendered pages only during an outage', async () => {
   await a.built()
   await run(a.request().revalidateTag(Array.from({ length: RECENT_MAX }, (_, i) => `other${i}`)))
   expect(await a.built()).toBe('/about,/terms,/shop')
@@ -184,7 +187,7 @@ it('invalidations that an instance has forgotten count against its pages only wh
   expect([await a.built(), await b.built()]).toEqual(['/about,/terms,/shop', '/about,/terms,/shop'])
 })
 
-it('files that are named by their key are pages of the build, unless a server has written them', async () => {
+it('files that are named by their cache key count as prerendered pages, unless a running server wrote them', async () => {
   const files = builtFiles()
   for (const [path, meta] of [
     ['/adapter', {}],
@@ -200,7 +203,7 @@ it('files that are named by their key are pages of the build, unless a server ha
   ])
 })
 
-it('the copy of a page that res.revalidate has rendered is served while the cluster is away', async () => {
+it('the local copy of a page that res.revalidate has rendered is served while the cluster is down', async () => {
   const c = await instance({ memory: 10_000 })
   await render(c.request(ON_DEMAND), '/about')
   await cluster.time.advance(100)
@@ -208,12 +211,12 @@ it('the copy of a page that res.revalidate has rendered is served while the clus
   expect(await c.get('/about')).toMatchObject({ value: { html: 'new' } })
 })
 
-it('no page is served from a region that keeps no record', async () => {
+it('no prerendered page is served if the region does not retain the record that tracks invalidations', async () => {
   vi.spyOn(a.cache, 'get').mockResolvedValue(undefined)
   expect(await a.built()).toBe('')
 })
 
-it('a stale page stays after a failed render, until the profile expires', async () => {
+it('a stale prerendered page is still served after a failed render, until the expire time of revalidateTag', async () => {
   await a.built()
   await run(a.request().revalidateTag('products', { expire: 5 }))
   const failing = b.request()
@@ -226,7 +229,7 @@ it('a stale page stays after a failed render, until the profile expires', async 
   expect(await b.get('/shop')).toBeNull()
 })
 
-it('a page is stale, not gone, if the first request of an instance invalidates it with a profile', async () => {
+it('a page becomes stale, not missing, if the first request of an instance invalidates it with an expire time', async () => {
   await b.built()
   await run(a.request().revalidateTag('products', { expire: 5 }))
   await cluster.time.advance(1000)
@@ -235,7 +238,7 @@ it('a page is stale, not gone, if the first request of an instance invalidates i
   expect(await b.get('/shop')).toBeNull()
 })
 
-it('the page that replaces one of the build is not kept if it was invalidated during its render', async () => {
+it('a page that replaces a prerendered page is not kept if it was invalidated during its render', async () => {
   const handler = a.request()
   await run(handler.get(keyOf('/shop'), PAGE))
   await run(b.cache.invalidateTags('products'))
@@ -243,14 +246,14 @@ it('the page that replaces one of the build is not kept if it was invalidated du
   expect(await b.get('/shop')).toBeNull()
 })
 
-it('replacing a page twice leaves the other pages', async () => {
+it('replacing one prerendered page twice does not affect the other prerendered pages', async () => {
   await render(a.request(), '/about')
   await render(a.request(ON_DEMAND), '/about')
   await cluster.time.advance(11_000)
   expect(await b.built()).toBe('/terms,/shop')
 })
 
-it('res.revalidate ends the page in other builds, unless its render fails', async () => {
+it('res.revalidate invalidates the page in other builds, unless the new render fails', async () => {
   const next = await instance({ build: 'two' })
   await render(next.request(), '/terms')
   const failing = a.request(ON_DEMAND)
@@ -287,7 +290,7 @@ it.each([
 })
 
 it.each(['/draft', '/index', '/index/index/a'])(
-  'a page that the build has not found is rendered once it has been replaced and evicted: %s',
+  'the page %s, which was a 404 in the build, is rendered again after its replacement is evicted',
   async (path) => {
     const [key, context] = [keyOf(path), { kind: 'PAGES' }]
     const handler = a.request()
@@ -298,7 +301,7 @@ it.each(['/draft', '/index', '/index/index/a'])(
   },
 )
 
-it('an empty shell outlives an invalidation, but the data in it does not', async () => {
+it('an empty fallback shell is still served after an invalidation, but without its cached data', async () => {
   const shell = async () => {
     const { postponed, segmentData } = (await a.get('/[id]'))?.value ?? {}
     return [postponed, ...(segmentData?.keys() ?? [])]

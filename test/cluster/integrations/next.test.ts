@@ -1,4 +1,9 @@
-/** The handlers for Next.js, called as Next.js calls them, on a simulated cluster. test/packages/next has the real one. */
+/**
+ * Tests the Next.js cache handlers on a simulated cluster, by calling them as Next.js does. test/packages/next tests
+ * them with the real Next.js.
+ *
+ * A "start record" is an empty entry that is written before a render, and is used to detect later invalidations.
+ */
 
 import { randomBytes } from 'node:crypto'
 import fs from 'node:fs/promises'
@@ -30,7 +35,10 @@ function page(html: string, tags: readonly string[]) {
   return { ...PAGE, html, segmentData, headers: { 'x-next-cache-tags': tags.join(',') } }
 }
 
-/** The stream of a Blob would wait for real turns of the event loop, while virtual time runs on. */
+/**
+ * Returns a stream of `text` that can be read at once. The stream of a Blob would wait for real event-loop turns,
+ * during which virtual time would advance.
+ */
 function streamOf(text: string): ReadableStream<Uint8Array> {
   return new ReadableStream({
     start(controller) {
@@ -40,7 +48,7 @@ function streamOf(text: string): ReadableStream<Uint8Array> {
   })
 }
 
-/** A process of the application. */
+/** Simulates one process of the Next.js application, with its own client and cache handler. */
 async function instance(name: string, maxMemoryCacheSize = 0) {
   const cache = await cluster.connect({ timeout: '1s' }, name)
   const host = cluster.clientHost(name)
@@ -57,14 +65,14 @@ async function instance(name: string, maxMemoryCacheSize = 0) {
   })
   const request = () => new Handler({ _requestHeaders: {}, maxMemoryCacheSize })
   const get = (key: string) => run(request().get(key, PAGE))
-  /** Begins a render, and returns what ends it. */
+  /** Begins a page render, and returns a function that finishes the render by storing its result. */
   const begin = async (key: string) => {
     const handler = request()
     await run(handler.get(key, PAGE))
     return (value: IncrementalValue) => run(handler.set(key, value, LIFE))
   }
   const render = async (key: string, value: IncrementalValue) => (await begin(key))(value)
-  /** The same for 'use cache'. */
+  /** Begins a call of a 'use cache' function, and returns a function that finishes the call by storing its result. */
   const beginCall = async (key: string, softTags: string[] = []) => {
     await run(Handler.get(key, softTags))
     const times = { timestamp: host.monotonicMs(), stale: 1, revalidate: 60, expire: Infinity }
@@ -78,7 +86,7 @@ async function instance(name: string, maxMemoryCacheSize = 0) {
   return { Handler, cache, host, warnings, request, get, begin, render, beginCall, textOf }
 }
 
-describe('on a cluster', () => {
+describe('with the Next.js cache handlers on a cluster', () => {
   let a: Awaited<ReturnType<typeof instance>>
   let b: typeof a
 
@@ -89,7 +97,7 @@ describe('on a cluster', () => {
   })
   afterEach(() => cluster.close())
 
-  it('a page that another handler of its request has read is stored, unless it was invalidated since', async () => {
+  it('a page that was read through another handler of the same request is stored, unless it was invalidated since', async () => {
     for (const [key, isInvalidated] of [
       ['/kept', false],
       ['/outdated', true],
@@ -103,7 +111,7 @@ describe('on a cluster', () => {
     }
   })
 
-  describe('the copies of an instance', () => {
+  describe('the in-memory copies of an application instance', () => {
     const DATA = { kind: 'FETCH', tags: ['product'], softTags: ['_N_T_/list'] }
     const stale = (html: string) => ({ value: { html }, cacheControl: { revalidate: 1 } })
     let c: typeof a
@@ -122,7 +130,7 @@ describe('on a cluster', () => {
       c = await instance('c', 100_000)
     })
 
-    it('are stale results while the cluster is away, until a render has replaced them', async () => {
+    it('are served as stale while the cluster is down, and are replaced by new renders', async () => {
       await a.render('/', page('one', []))
       await c.get('/')
       await (await c.beginCall('call'))('one', [])
@@ -134,7 +142,7 @@ describe('on a cluster', () => {
       expect([await c.get('/'), await c.textOf('call')]).toMatchObject([stale('two'), 'two'])
     })
 
-    it('end with a miss in the cluster', async () => {
+    it('are dropped after a miss in the cluster', async () => {
       await c.render('/', page('one', ['product']))
       await run(a.cache.invalidateTags('product'))
       await c.get('/')
@@ -142,7 +150,7 @@ describe('on a cluster', () => {
       expect(await c.get('/')).toBeNull()
     })
 
-    it('end with an invalidation that another instance has made before the outage', async () => {
+    it('are dropped by an invalidation that another instance made before the outage', async () => {
       await c.render('/', page('one', ['product']))
       await c.render('/other', page('one', ['other']))
       await run((await instance('d', 1)).request().revalidateTag('product'))
@@ -156,7 +164,7 @@ describe('on a cluster', () => {
       { tags: ['product'], isKept: false },
       { tags: ['_N_T_/list'], isKept: false },
       { tags: Array.from({ length: RECENT_MAX }, (_, i) => `other${i}`), isKept: false },
-    ])('end with its own invalidations: $tags.0', async ({ tags, isKept }) => {
+    ])('are checked against invalidations by the same instance during an outage (first tag: $tags.0)', async ({ tags, isKept }) => {
       await fetchData()
       stopCluster()
       await run(c.request().revalidateTag(tags))
@@ -165,7 +173,7 @@ describe('on a cluster', () => {
       expect(await run(c.request().get('data', DATA))).not.toBeNull()
     })
 
-    it('end with an invalidation during their render, and with the time of a profile', async () => {
+    it('are dropped by an invalidation during their render, or after the expire time of revalidateTag', async () => {
       c.request()
       stopCluster()
       await c.render('/profile', page('one', ['list']))
@@ -178,7 +186,7 @@ describe('on a cluster', () => {
       expect(await c.get('/profile')).toBeNull()
     })
 
-    it('end with the time of a profile also after a stale hit, and ignore other messages', async () => {
+    it('are dropped after the expire time even following a stale hit, and ignore malformed invalidation messages', async () => {
       await c.render('/', page('one', ['list']))
       await run(c.request().revalidateTag('list', { expire: 60 }))
       await c.get('/')
@@ -191,7 +199,7 @@ describe('on a cluster', () => {
       expect(await c.get('/')).toBeNull()
     })
 
-    it('end with an invalidation that another instance has had to repeat', async () => {
+    it('are dropped by an invalidation that another instance had to retry', async () => {
       const d = await instance('d', 1)
       await c.render('/', page('one', ['product']))
       vi.spyOn(d.cache, 'invalidateTags').mockRejectedValueOnce(new CacheError('TIMEOUT', 'no answer'))
@@ -202,7 +210,7 @@ describe('on a cluster', () => {
       expect(await c.get('/')).toBeNull()
     })
 
-    it('are not kept while access rules refuse the channel', async () => {
+    it('are not kept while access rules deny the subscription to the invalidation channel', async () => {
       vi.spyOn(c.cache, 'subscribe').mockRejectedValueOnce(new CacheError('PERMISSION_DENIED', 'no rule'))
       await c.render('/refused', page('one', []))
       await c.get('/refused')
@@ -213,7 +221,7 @@ describe('on a cluster', () => {
       expect([await c.get('/refused'), await c.get('/allowed')]).toMatchObject([null, stale('one')])
     })
 
-    it('never reach the cluster, not even as a part of a page', async () => {
+    it('are never written to the cluster, not even as part of a page', async () => {
       await fetchData()
       await run(a.cache.invalidateTags('product'))
       const end = await c.begin('/')
@@ -223,7 +231,7 @@ describe('on a cluster', () => {
       expect(await a.get('/')).toBeNull()
     })
 
-    it('stay within the memory that Next.js allows', async () => {
+    it('stay within the maxMemoryCacheSize of Next.js', async () => {
       for (const key of ['/1', '/2', '/3']) await c.render(key, page(key.repeat(10_000), []))
       stopCluster()
       const found = [await c.get('/1'), await c.get('/2'), await c.get('/3')]
@@ -231,7 +239,7 @@ describe('on a cluster', () => {
     })
   })
 
-  it('a tag that Next.js has encoded is invalidated by either spelling', async () => {
+  it('a tag that Next.js has percent-encoded is invalidated by both its encoded and its plain form', async () => {
     for (const tag of ['t-käse 100%', 't-k%C3%A4se 100%']) {
       await a.render('/', page('one', ['t-k%C3%A4se 100%']))
       expect(await a.get('/')).not.toBeNull()
@@ -243,7 +251,7 @@ describe('on a cluster', () => {
     expect(await run(b.cache.has('own'))).toBe(false)
   })
 
-  it('another instance gets a page with its buffers and lifetime, or that it was not found', async () => {
+  it('another instance reads a stored page with its buffers and lifetime, and also a stored not-found result', async () => {
     const key = `/${'long'.repeat(1000)}`
     await a.render(key, page('one', ['t']))
     await a.render('/missing', null)
@@ -253,7 +261,7 @@ describe('on a cluster', () => {
     expect(a.warnings).toEqual([])
   })
 
-  it('each of 200 tags invalidates a page, also a long one', async () => {
+  it('a page with 200 tags is invalidated by any of them, including a very long tag', async () => {
     const tags = [...Array.from({ length: 199 }, (_, i) => `t${i}`), 'x'.repeat(1024)]
     for (const tag of ['t0', 't63', 't198', 'x'.repeat(1024)]) {
       await a.render('/', page('one', tags))
@@ -263,7 +271,7 @@ describe('on a cluster', () => {
     }
   })
 
-  it('a render that an invalidation has overtaken is not served, even if it ends last', async () => {
+  it('a render that began before an invalidation is not served, even if it finishes after a newer render', async () => {
     const endOld = await a.begin('/')
     await run(b.request().revalidateTag('t'))
     await a.render('/', page('new', ['t']))
@@ -278,7 +286,7 @@ describe('on a cluster', () => {
     expect(await b.textOf('k')).toBeUndefined()
   })
 
-  it('a page is not stored if it may have joined a call from before an invalidation', async () => {
+  it("a page is not stored if it may have used a 'use cache' call that began before an invalidation", async () => {
     const endCall = await a.beginCall('k')
     await run(b.Handler.updateTags(['t']))
     const endPage = await a.begin('/')
@@ -289,7 +297,10 @@ describe('on a cluster', () => {
     expect(await b.get('/')).not.toBeNull()
   })
 
-  /** Ends a call with the tag `t`, and lets no virtual time pass for storing it. */
+  /**
+   * Finishes a 'use cache' call with the tag `t` without advancing virtual time, so that its result is still being
+   * stored.
+   */
   async function endWithoutWait(timestamp: number) {
     const value = new ReadableStream<Uint8Array>({ start: (controller) => controller.close() })
     const entry = { value, tags: ['t'], timestamp, stale: 1, revalidate: 60, expire: 60 }
@@ -298,7 +309,7 @@ describe('on a cluster', () => {
     return { stored }
   }
 
-  it('nor if it ends while that call is still being stored', async () => {
+  it("a page is not stored if it finishes while an outdated 'use cache' result is still being stored", async () => {
     await run(a.Handler.get('k', []))
     const timestamp = a.host.monotonicMs()
     await run(b.Handler.updateTags(['t']))
@@ -309,7 +320,7 @@ describe('on a cluster', () => {
     expect(await b.get('/')).toBeNull()
   })
 
-  it('nor if it begins while that call is still being stored', async () => {
+  it("a page is not stored if it begins while an outdated 'use cache' result is still being stored", async () => {
     await run(a.Handler.get('k', []))
     const timestamp = a.host.monotonicMs()
     await run(b.Handler.updateTags(['t']))
@@ -322,7 +333,7 @@ describe('on a cluster', () => {
     expect(await b.get('/')).toBeNull()
   })
 
-  it('nor if that call got no start record', async () => {
+  it("a page is not stored if it may have used a 'use cache' call that could not write its start record", async () => {
     vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
     const endCall = await a.beginCall('k')
     await run(b.Handler.updateTags(['t']))
@@ -337,7 +348,7 @@ describe('on a cluster', () => {
     { tag: 'other', stored: ['page', 'call', 'elsewhere'] },
     { tag: '_N_T_/shop/layout', stored: ['elsewhere'] },
     { tag: 'ringcache:next', stored: [] },
-  ])('of the renders beside a call without tags, $tag leaves $stored', async ({ tag, stored }) => {
+  ])("if $tag is invalidated during an untagged 'use cache' call, only the concurrent renders $stored are stored", async ({ tag, stored }) => {
     const ofShop = ['_N_T_/layout', '_N_T_/shop/layout']
     const endCall = await a.beginCall('k', ofShop)
     await run(b.Handler.updateTags([tag]))
@@ -356,7 +367,7 @@ describe('on a cluster', () => {
     expect(Object.entries(found).flatMap(([name, result]) => (result ? [name] : []))).toEqual(stored)
   })
 
-  it('nor if a renewal of the same key has ended during that call', async () => {
+  it("a page that overlaps an outdated 'use cache' call is not stored, even if a refresh of that key has finished", async () => {
     await (await a.beginCall('k'))('one', ['t'])
     const [endRenewal, endCall] = [await a.beginCall('k'), await a.beginCall('k')]
     await endRenewal('two', ['t'])
@@ -367,7 +378,7 @@ describe('on a cluster', () => {
     expect(await b.get('/')).toBeNull()
   })
 
-  it('nor if so many keys were read during that call that its own read was forgotten', async () => {
+  it("a page that overlaps an outdated 'use cache' call is not stored, even after very many reads of other keys", async () => {
     const endCall = await a.beginCall('k')
     await run(b.Handler.updateTags(['t']))
     const endPage = await a.begin('/')
@@ -377,7 +388,8 @@ describe('on a cluster', () => {
     await endPage(page('old', ['t']))
     expect(await b.get('/')).toBeNull()
 
-    // A full table alone costs no page: Next.js writes results for root params without a read.
+    // A full table of recent reads must not by itself keep a page from being stored, because Next.js writes results for
+    // root params without reading them first.
     const [endNext, endBase] = [await a.begin('/'), await a.beginCall('base')]
     const times = { timestamp: a.host.monotonicMs(), stale: 1, revalidate: 60, expire: Infinity }
     await run(a.Handler.set('unread', Promise.resolve({ ...times, tags: ['t'], value: streamOf('') })))
@@ -386,7 +398,7 @@ describe('on a cluster', () => {
     expect(await b.get('/')).not.toBeNull()
   })
 
-  it('a call whose start record was evicted costs pages without its tags nothing', async () => {
+  it("a 'use cache' call whose start record was evicted does not keep pages without its tags from being stored", async () => {
     const endCall = await a.beginCall('k', ['_N_T_/layout'])
     expect(await run(a.cache.mdelete(a.cache.scan('next:{start}:*')))).toBe(1)
     const endPage = await a.begin('/')
@@ -395,7 +407,7 @@ describe('on a cluster', () => {
     expect(await b.get('/')).not.toBeNull()
   })
 
-  it('a result that nobody has asked for, as Next.js writes for root params, costs no page', async () => {
+  it('a result written without a prior read, as for root params, does not keep a page from being stored', async () => {
     await (await a.beginCall('k'))('one', ['t'])
     await run(b.Handler.updateTags(['t']))
     const endPage = await a.begin('/')
@@ -405,7 +417,7 @@ describe('on a cluster', () => {
     expect(await b.get('/')).not.toBeNull()
   })
 
-  describe('data that a request reads again', () => {
+  describe('fetch data that a request reads a second time', () => {
     const OF_PAGE = { kind: 'FETCH', tags: ['t'], softTags: ['_N_T_/layout', '_N_T_/[id]/page', '_N_T_/1'] }
     const DATA = { kind: 'FETCH', revalidate: 60 }
 
@@ -415,11 +427,14 @@ describe('on a cluster', () => {
       return handler
     }
 
-    /** Virtual time stands still, so no node answers. */
+    /**
+     * Returns the result of `read` if it needs no node, and 'waits' otherwise. No node can answer, because virtual time
+     * does not advance.
+     */
     const atOnce = (read: Promise<unknown>) =>
       Promise.race([read, new Promise((resolve) => setImmediate(resolve, 'waits'))])
 
-    it('comes without a wait, whether the request has stored it or found it', async () => {
+    it('is returned without waiting for the cluster, whether the request has stored or only read it', async () => {
       const [writer, reader] = [await fetched(a.request()), b.request()]
       expect(await atOnce(reader.get('f', OF_PAGE))).toBe('waits')
       await cluster.time.advance(100)
@@ -427,20 +442,20 @@ describe('on a cluster', () => {
         expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
     })
 
-    it('comes without a wait for a page whose address ends in /route', async () => {
+    it('is returned without waiting for the cluster in a page whose path ends in /route', async () => {
       const context = { ...OF_PAGE, softTags: ['_N_T_/layout', '_N_T_/[id]/page', '_N_T_/route'] }
       const handler = await fetched(a.request(), context)
       expect(await atOnce(handler.get('f', context))).toMatchObject({ value: DATA })
     })
 
-    it('comes without a wait for a request that only names a content type', async () => {
+    it('is returned without waiting for the cluster in a request with a JSON content type', async () => {
       const handler = await fetched(
         new a.Handler({ _requestHeaders: { 'content-type': 'application/json' } }),
       )
       expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
     })
 
-    it('comes without a wait while the cluster is away', async () => {
+    it('is returned without waiting while the cluster is down', async () => {
       for (const node of cluster.nodes) cluster.killNode(node, { what: 'power' })
       const handler = await fetched(a.request())
       for (let i = 0; i < 2; i++) {
@@ -453,7 +468,7 @@ describe('on a cluster', () => {
       { tag: 'other', stored: 'made of it' },
       { tag: 't', stored: undefined },
       { tag: '_N_T_/1', stored: undefined },
-    ])('leads to the stored result $stored after an invalidation of $tag', async ({ tag, stored }) => {
+    ])("leaves $stored as the cached result of a 'use cache' call that uses it after $tag was invalidated", async ({ tag, stored }) => {
       const handler = await fetched(a.request())
       await run(b.cache.invalidateTags(tag))
       const end = await a.beginCall('k')
@@ -463,7 +478,7 @@ describe('on a cluster', () => {
       expect(await b.textOf('k')).toBe(stored)
     })
 
-    it('leads to no stored result if it was fetched without a start record', async () => {
+    it("keeps a 'use cache' result from being stored if the data was fetched without a start record", async () => {
       vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
       const handler = await fetched(a.request())
       const end = await a.beginCall('k')
@@ -473,7 +488,7 @@ describe('on a cluster', () => {
       expect(await b.textOf('k')).toBeUndefined()
     })
 
-    it('leads to no stored page that has joined a call made of it', async () => {
+    it("keeps a page from being stored if the page overlaps a 'use cache' call that used the invalidated data", async () => {
       const handler = await fetched(a.request())
       await run(b.cache.invalidateTags('t'))
       const endCall = await a.beginCall('k')
@@ -486,7 +501,7 @@ describe('on a cluster', () => {
       expect(await b.get('/')).toBeNull()
     })
 
-    it('comes without a wait once it is outdated, which costs pages without its tag nothing', async () => {
+    it('is still returned at once after an invalidation, and pages without its tag are still stored', async () => {
       const handler = await fetched(a.request())
       const endPage = await a.begin('/')
       await run(b.cache.invalidateTags('t'))
@@ -496,7 +511,7 @@ describe('on a cluster', () => {
       expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
     })
 
-    it('comes without a wait if it is stale, and stays stale', async () => {
+    it('is returned at once if it is stale, and is still marked as stale', async () => {
       await fetched(a.request())
       await run(b.cache.invalidateTags('t', { mode: 'stale' }))
       const handler = a.request()
@@ -505,7 +520,7 @@ describe('on a cluster', () => {
       expect(again).toMatchObject({ value: DATA, lastModified: a.host.monotonicMs() - 60_000 - 1 })
     })
 
-    it('comes from the cluster for a read with another tag', async () => {
+    it('is read from the cluster again if the second read has a different tag', async () => {
       await fetched(a.request())
       await run(b.cache.invalidateTags('u'))
       const handler = a.request()
@@ -513,13 +528,13 @@ describe('on a cluster', () => {
       expect(await run(handler.get('f', { ...OF_PAGE, tags: ['u'] }))).toBeNull()
     })
 
-    it('comes from the cluster for code outside the request that is lent its handler', async () => {
+    it('is read from the cluster again by code that uses the handler from outside the request', async () => {
       const handler = await fetched(a.request())
       await run(b.cache.invalidateTags('t'))
       expect(await run(handler.get('f', { kind: 'FETCH', tags: ['t'] }))).toBeNull()
     })
 
-    it('is kept for a limited number of keys', async () => {
+    it('is remembered for at most KEPT_MAX keys per request', async () => {
       const handler = a.request()
       for (let i = 0; i < KEPT_MAX; i++) await run(handler.get(`other${i}`, OF_PAGE))
       await fetched(handler)
@@ -536,14 +551,14 @@ describe('on a cluster', () => {
       ],
       ['a server action of a form', { 'content-type': 'multipart/form-data' }, OF_PAGE],
       ['a server action of a script', { 'next-action': '7f' }, OF_PAGE],
-    ])('comes from the cluster in %s, which may have invalidated it', async (_, _requestHeaders, context) => {
+    ])('is read from the cluster again in %s, which may have invalidated the data', async (_, _requestHeaders, context) => {
       const handler = await fetched(new a.Handler({ _requestHeaders }), context)
       await run(a.cache.invalidateTags('t'))
       expect(await run(handler.get('f', context))).toBeNull()
     })
   })
 
-  it('calls that keep overlapping are stored again after an invalidation', async () => {
+  it("continuously overlapping 'use cache' calls are eventually stored again after an invalidation", async () => {
     let end = await a.beginCall('k0')
     await run(b.Handler.updateTags(['t']))
     for (let i = 1; i <= NESTING_MAX + 2; i++) {
@@ -551,12 +566,13 @@ describe('on a cluster', () => {
       await end('one', ['t'])
       end = next
     }
-    // Each may have joined the one before it.
+    // The first `NESTING_MAX` calls are not stored, because each call may have used the outdated result of the previous
+    // call.
     expect(await b.textOf(`k${NESTING_MAX}`)).toBeUndefined()
     expect(await b.textOf(`k${NESTING_MAX + 1}`)).toBe('one')
   })
 
-  it('a renewal is stored although another call was outdated since the result was first read', async () => {
+  it('a refreshed result is stored even if another call has become outdated since the result was first read', async () => {
     await (await a.beginCall('k'))('one', ['t'])
     await a.textOf('k')
     vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
@@ -565,7 +581,7 @@ describe('on a cluster', () => {
     expect(await b.textOf('k')).toBe('two')
   })
 
-  it('a page that cannot be stored leaves no lasting start record', async () => {
+  it('a page that cannot be stored leaves only a start record that expires soon', async () => {
     const end = await a.begin('/')
     vi.spyOn(a.cache, 'set').mockRejectedValue(new Error('too large'))
     await end(page('one', []))
@@ -573,7 +589,7 @@ describe('on a cluster', () => {
     expect(await run(a.cache.ttl(record))).toBeLessThanOrEqual(RENDER_MS_MAX)
   })
 
-  it('res.revalidate removes the old page if it cannot store the new one', async () => {
+  it('res.revalidate removes the old page if it cannot store the new page', async () => {
     await a.render('/', page('old', []))
     a = await instance('with-build', 1)
     const missing = () => Promise.reject(new Error('ENOENT'))
@@ -592,7 +608,7 @@ describe('on a cluster', () => {
     expect(await a.get('/')).toMatchObject({ value: { html: 'new' } })
   })
 
-  it('the loss of a start record is a miss, and a page leaves only one behind', async () => {
+  it('repeated renders of a page leave a single start record, and the page is a miss if that record is lost', async () => {
     for (let i = 0; i < 3; i++) {
       await run(b.Handler.updateTags(['t']))
       await a.render('/', page('one', ['t']))
@@ -602,7 +618,7 @@ describe('on a cluster', () => {
     expect(await a.get('/')).toBeNull()
   })
 
-  it('after an invalidation with a profile, results are stale until it expires', async () => {
+  it('after an invalidation with an expire time, results are served as stale until that time', async () => {
     const fetching = { kind: 'FETCH', tags: ['t'], revalidate: 0xfffffffe }
     const handler = a.request()
     await run(handler.get('f', fetching))
@@ -621,14 +637,14 @@ describe('on a cluster', () => {
     const stale = await run(failing.get('/', PAGE))
     expect(stale).toMatchObject({ value: { html: 'one' }, cacheControl: { revalidate: 1, expire: 3600 } })
     expect(ageMs(stale)).toBeGreaterThan(1000)
-    // What Next.js does when the render fails.
+    // Store the stale page again, as Next.js does when a render fails.
     await run(failing.set('/', stale?.value ?? null, LIFE))
 
     await cluster.time.advance(2000)
     expect([await a.get('/'), await a.textOf('k')]).toEqual([null, undefined])
   })
 
-  it('a page or a call that has joined a stale hit is not stored', async () => {
+  it("a page or 'use cache' call that has used a stale result is not stored", async () => {
     await (await a.beginCall('k'))('old', ['t'])
     await run(b.Handler.updateTags(['t'], { expire: Infinity }))
     const [endPage, endOuter] = [await a.begin('/'), await a.beginCall('outer')]
@@ -638,7 +654,7 @@ describe('on a cluster', () => {
     expect([await b.get('/'), await b.textOf('outer')]).toEqual([null, undefined])
   })
 
-  it('a stale page is not served again once its renewal has lost its start record', async () => {
+  it('a stale page is no longer served once its new render has finished without a start record', async () => {
     await a.render('/', page('old', ['t']))
     const { value: first } = await run(a.cache.scan('next:{start}:*')[Symbol.asyncIterator]().next())
     await run(b.Handler.updateTags(['t'], { expire: Infinity }))
@@ -652,7 +668,7 @@ describe('on a cluster', () => {
     expect(await b.get('/')).toBeNull()
   })
 
-  it('nor once its renewal is too large', async () => {
+  it('a stale page is no longer served once its new render turns out too large to store', async () => {
     await a.render('/', page('old', ['t']))
     await run(b.Handler.updateTags(['t'], { expire: Infinity }))
     await a.render('/', page(randomBytes(5 * 2 ** 20).toString('hex'), ['t']))
@@ -660,7 +676,7 @@ describe('on a cluster', () => {
     expect(await b.get('/')).toBeNull()
   })
 
-  it('a slow renewal is stored although others keep reading the stale result', async () => {
+  it('a slow refresh is stored even though other requests keep reading the stale result', async () => {
     await (await a.beginCall('k'))('old', ['t'])
     await run(b.Handler.updateTags(['t'], { expire: Infinity }))
     const end = await a.beginCall('k')
@@ -670,13 +686,13 @@ describe('on a cluster', () => {
     expect(await b.textOf('k')).toBe('new')
   })
 
-  it('a soft tag hides a result only from readers that name it', async () => {
+  it('an invalidated soft tag hides a result only from readers that pass that tag', async () => {
     await (await a.beginCall('k'))('one', [])
     await run(b.Handler.updateTags(['_N_T_/a']))
     expect([await a.textOf('k', ['_N_T_/a']), await a.textOf('k', ['_N_T_/b'])]).toEqual([undefined, 'one'])
   })
 
-  it('a stream that fails stores nothing, and a read waits for one that is slow', async () => {
+  it('a result whose stream fails is not stored, and a read waits for a result whose stream is slow', async () => {
     const failing = new ReadableStream({ pull: (controller) => controller.error(new Error('render')) })
     await (await a.beginCall('k'))('', [], { value: failing })
     expect(await a.textOf('k')).toBeUndefined()
@@ -695,7 +711,7 @@ describe('on a cluster', () => {
     expect(await a.textOf('k')).toBe('slow')
   })
 
-  it('a request waits only once for a cluster that is silent', async () => {
+  it('several renders wait for only one timeout if the cluster does not answer', async () => {
     for (const node of cluster.nodes) cluster.killNode(node, { what: 'power' })
     const beganMs = a.host.monotonicMs()
     for (const key of ['/a', '/b', '/c']) await a.render(key, page('one', []))
@@ -706,12 +722,12 @@ describe('on a cluster', () => {
   it.each([
     { others: 0, unrelated: { value: { html: 'one' } } },
     { others: UNCONFIRMED_MAX, unrelated: null },
-  ])('a failed invalidation of $others further tags is repeated', async ({ others, unrelated }) => {
+  ])('a failed invalidation of one tag and $others further tags is retried', async ({ others, unrelated }) => {
     await a.render('/', page('one', ['t']))
     await a.render('/unrelated', page('one', ['u']))
     const failure = vi.spyOn(a.cache, 'invalidateTags').mockRejectedValue(new Error('away'))
     await run(a.Handler.updateTags(['t', ...Array.from({ length: others }, (_, i) => `other${i}`)]))
-    // A milder one does not replace it.
+    // This weaker invalidation, which only marks results as stale, must not replace the pending invalidation.
     await run(a.Handler.updateTags(['t'], { expire: 60 }))
     await cluster.time.advance(3000)
     expect(a.warnings).toEqual(['RINGCACHE_NEXT_INVALIDATION_DELAYED'])
@@ -727,7 +743,7 @@ describe('on a cluster', () => {
 describe('createCacheHandler', () => {
   afterEach(() => vi.unstubAllEnvs())
 
-  /** Returns whether the page was cached already. */
+  /** Requests and stores the page `/`, and returns whether the page was already cached. */
   async function visit(Handler: ReturnType<typeof createCacheHandler>, buildId: string): Promise<boolean> {
     const handler = new Handler({
       fs: { ...fs, readFile: async () => buildId as never },
@@ -738,7 +754,7 @@ describe('createCacheHandler', () => {
     return found !== null
   }
 
-  it('keeps the pages of builds and of deployments apart', async () => {
+  it('keeps the pages of different builds and deployments separate', async () => {
     await using cache = await connect({ ...PATIENT, embedded: true })
     const hits = []
     for (const buildId of ['one', 'one', 'two']) hits.push(await visit(createCacheHandler(cache), buildId))
@@ -747,7 +763,7 @@ describe('createCacheHandler', () => {
     expect(hits).toEqual([false, true, false, false])
   })
 
-  it('caches within the process during a build', async () => {
+  it('caches only in process memory during next build', async () => {
     await using cache = await connect({ ...PATIENT, embedded: true })
     vi.stubEnv('NEXT_PHASE', 'phase-production-build')
     const Handler = createCacheHandler(cache)
@@ -762,7 +778,7 @@ describe('createCacheHandler', () => {
     expect(warn).toHaveBeenCalledWith(expect.stringContaining('regoin'), expect.anything())
   })
 
-  it('says what it needs', () => {
+  it('throws a clear error if it is given no cache', () => {
     expect(() => createCacheHandler(undefined as never)).toThrow(/createCacheHandler needs a cache/)
   })
 })

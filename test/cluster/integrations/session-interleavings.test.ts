@@ -1,4 +1,4 @@
-/** What requests that share a session leave behind, in random orders of their steps. */
+/** Tests the stored state of a session that several requests share, with their steps interleaved in random orders. */
 
 import fc from 'fast-check'
 import { afterAll, beforeAll, expect, it } from 'vitest'
@@ -53,11 +53,14 @@ const aStep: fc.Arbitrary<Step> = fc.oneof(
   },
 )
 
-/** What the store should hold: each save applies the members that its request has written since its last one. */
+/**
+ * A model of the expected session. Each save applies only the properties that its request has written since the request
+ * last loaded or saved.
+ */
 class Model {
   stored: Map<string, unknown> | undefined
   readonly #written: (Map<string, unknown> | undefined)[] = []
-  /** The members that each request found, or has saved. */
+  /** The names of the session properties that each request had at its last load or save. */
   readonly #seen: (ReadonlySet<string> | undefined)[] = []
 
   constructor(members: Members) {
@@ -88,7 +91,7 @@ class Model {
   }
 }
 
-it('a save applies what its request has changed to what is stored, and nothing follows a destroy', async () => {
+it('a save merges only the changes of its request into the stored session, and a destroyed session stays gone', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(aStep, { minLength: 5, maxLength: 40 }), async (steps) => {
       // Every request has a store of its own, as if it ran in another process.
@@ -131,7 +134,7 @@ it('a save applies what its request has changed to what is stored, and nothing f
   )
 })
 
-/** The cache, with each call held back until the scheduler lets it go, and its answer too. */
+/** Wraps the cache so that the fast-check scheduler decides when each call is sent and when its answer arrives. */
 function scheduled(scheduler: fc.Scheduler): Cache {
   return new Proxy(cache, {
     get(target, name): unknown {
@@ -146,7 +149,7 @@ function scheduled(scheduler: fc.Scheduler): Cache {
   })
 }
 
-it('requests that run at the same time and change different members all persist', async () => {
+it('concurrent requests that change different session properties lose none of the changes', async () => {
   await fc.assert(
     fc.asyncProperty(fc.scheduler(), fc.integer({ min: 2, max: 5 }), async (scheduler, count) => {
       const quiet = new RingcacheStore({ cache })
@@ -174,7 +177,7 @@ it('requests that run at the same time and change different members all persist'
   )
 })
 
-it('nothing persists after destroy, whatever runs at the same time', async () => {
+it('a destroyed session is not recreated by any concurrent request', async () => {
   await fc.assert(
     fc.asyncProperty(fc.scheduler(), fc.integer({ min: 1, max: 4 }), async (scheduler, count) => {
       const quiet = new RingcacheStore({ cache })

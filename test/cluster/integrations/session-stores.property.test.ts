@@ -1,4 +1,7 @@
-/** The store beside the MemoryStore of express-session: the same requests at the same times see the same sessions. */
+/**
+ * Compares RingcacheStore with the MemoryStore of express-session. The same requests at the same times must see the
+ * same sessions.
+ */
 
 import { IncomingMessage, ServerResponse } from 'node:http'
 import { Socket } from 'node:net'
@@ -16,7 +19,10 @@ type Request = IncomingMessage & { session?: session.Session & { visits?: number
 
 afterEach(() => vi.useRealTimers())
 
-/** A browser that keeps its cookie for ever. Each visit resolves to the members of the session at its beginning. */
+/**
+ * Simulates a browser that never discards its cookie. The returned function makes one request, and resolves to the
+ * session's state at the start of that request.
+ */
 function browser(
   store: Store,
   options: Partial<SessionOptions>,
@@ -57,13 +63,13 @@ async function act({ session: own }: Request, action: Action): Promise<void> {
   else await new Promise((resolve) => own[action](resolve))
 }
 
-it('behaves as the MemoryStore for requests that follow each other', async () => {
+it('RingcacheStore behaves like the MemoryStore of express-session for sequential requests', async () => {
   vi.useFakeTimers({ toFake: ['Date'] })
   const cluster = await createTestCluster({ nodes: 1 })
   const cache = await cluster.connect()
   const visits = fc.array(
     fc.record({
-      // No sum of them is a lifetime.
+      // No sum of these delays equals a session lifetime, so no request falls exactly on an expiry.
       afterSeconds: fc.constantFrom(0, 10, 20, 20, 30, 100),
       actions: fc.array(fc.constantFrom(...ACTIONS, 'count', 'save'), { maxLength: 3 }),
     }),
@@ -82,7 +88,8 @@ it('behaves as the MemoryStore for requests that follow each other', async () =>
       expect(await cluster.run(ours(actions))).toEqual(await theirs(actions))
     }
   })
-  // Only `touch` keeps it alive beyond its first expiry, and then a request saves it.
+  // In this fixed example, only `touch` keeps the session alive beyond its first expiry, and a later request then saves
+  // the session.
   const touched = [['count'], [], [], ['save']].map((actions) => ({ afterSeconds: 20, actions }))
   const examples = [[{ rolling: true, resave: false, saveUninitialized: false }, touched]] as never
   await fc.assert(property, { numRuns: sized(10, 300), examples }).finally(() => cluster.close())

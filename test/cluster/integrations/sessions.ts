@@ -1,4 +1,4 @@
-/** A request's use of a session store, as express-session makes it. */
+/** Helpers that call a session store in the same way as express-session does during a request. */
 
 import type { SessionData, Store } from 'express-session'
 
@@ -23,12 +23,12 @@ export async function load(store: Store, sid: string): Promise<OpenSession | und
   return session as OpenSession | undefined
 }
 
-/** Saves at the end of a request. */
+/** Saves a session, as express-session does at the end of a request. */
 export async function save(store: Store, sid: string, session: SessionData): Promise<void> {
   await call((callback) => store.set(sid, session, callback))
 }
 
-/** The stored members without the cookie, or undefined if there is no session. */
+/** Returns the stored properties of a session without its cookie, or undefined if there is no session. */
 export async function stored(store: Store, sid: string): Promise<Members | undefined> {
   const data = await call<SessionData>((callback) => store.get(sid, callback))
   if (data === undefined) return undefined

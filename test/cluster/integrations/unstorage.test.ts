@@ -44,7 +44,7 @@ describe('the unstorage driver', () => {
     expect(await run(driver.getMeta('key'))).toEqual(meta)
   })
 
-  it('lists and clears only what is under its base and the given one', async () => {
+  it('lists and clears only the keys under both its own base and the base passed to the call', async () => {
     const { cache, run } = await open()
     const driver = unstorageDriver({ cache, base: 'shop*' })
     await run(cache.mset({ 'shop*:a:1': '', 'shop*:ab:1': '', 'shops:a:1': '', other: '' }))
@@ -57,7 +57,7 @@ describe('the unstorage driver', () => {
     expect((await run(cache.keys())).sort()).toEqual(['other', 'shops:a:1'])
   })
 
-  it('keeps long keys apart, and lists them in a form that finds the item', async () => {
+  it('keeps very long keys distinct, and lists them in a form that getItem accepts', async () => {
     const driver = unstorageDriver({ cache: { ...PATIENT, embedded: true } })
     onTestFinished(driver.dispose)
     const long = 'é'.repeat(3000)
@@ -66,7 +66,7 @@ describe('the unstorage driver', () => {
     expect((await Promise.all((await driver.getKeys()).map(driver.getItem))).sort()).toEqual(['a', 'b'])
   })
 
-  it('closes a client of its own only while no call runs, and opens another for the next call', async () => {
+  it('closes its own client when idle, never during a call, and opens a new client for the next call', async () => {
     const { cache, run, time } = await open()
     onTestFinished(() => void vi.restoreAllMocks())
     vi.spyOn(backgroundScheduler, 'after').mockImplementation((ms, task) => time.after(ms, task))
@@ -89,7 +89,7 @@ describe('the unstorage driver', () => {
     await driver.dispose()
   })
 
-  it('says what is wrong with its options', () => {
+  it('rejects missing or invalid options with errors that explain the problem', () => {
     const cache = { embedded: true }
     const create = (options: object) => () => unstorageDriver(options as never)
     expect(create({ nodes: [] })).toThrow('needs the option cache')

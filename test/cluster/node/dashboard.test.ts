@@ -22,13 +22,13 @@ import { callText } from '../../../src/wire/operation-names.ts'
 import { apiOf } from '../../support/admin-on-cluster.ts'
 import { openOwnCluster } from '../../support/client-on-cluster.ts'
 
-describe('the history of a node', () => {
+describe('the load history of a node', () => {
   const counts = (hits: number, latencies: RegionCounts['latencies'] = []) =>
     new Map([['pages', { ...unpackLoad([hits]), latencies }]])
   const hitsOf = (history: LoadHistory, afterMs = 0) =>
     history.stepsAfter(afterMs, ['pages']).loads[0]?.map(([hits]) => hits)
 
-  it('keeps an hour, and gives out only what is new', () => {
+  it('keeps one hour of samples, and returns only the samples after a given time', () => {
     const history = new LoadHistory(0)
     for (let step = 1, hits = 0; step <= 1000; step++) {
       hits += 5 * step
@@ -39,7 +39,7 @@ describe('the history of a node', () => {
     expect(hitsOf(history, 2000 * STEP_MS)).toEqual([])
   })
 
-  it('spreads the counts of a stall over its steps, and starts anew when the clock is set back', () => {
+  it('spreads the counts of a stall over the missed intervals, and starts over when the clock is set back', () => {
     const history = new LoadHistory(10 * STEP_MS)
     history.record(13 * STEP_MS, counts(150))
     expect(hitsOf(history)).toEqual([10, 10, 10])
@@ -48,12 +48,12 @@ describe('the history of a node', () => {
     expect(hitsOf(history)).toEqual([20])
   })
 
-  it('adds up with that of an older release, which counts no errors', () => {
+  it('can be summed with the load of an older release, which has no error count', () => {
     const { errors: _, ...older } = unpackLoad([1, 2, 3, 4, 5, 6])
     expect(sumLoads([older, unpackLoad([1, 2, 3, 4, 5, 6, 7])])).toEqual(unpackLoad([2, 4, 6, 8, 5, 12, 7]))
   })
 
-  it('takes the p99 from the calls of one step', () => {
+  it('computes the p99 from the calls of the latest interval only', () => {
     const history = new LoadHistory(0)
     const buckets = (fast: number, all: number) => [
       [1, fast] as const,
@@ -66,8 +66,8 @@ describe('the history of a node', () => {
   })
 })
 
-describe('shared answers', () => {
-  it('cost one call for all who ask while they are fresh', async () => {
+describe('answers that are shared among dashboard viewers', () => {
+  it('need only one call for all viewers while they are fresh', async () => {
     const time = new VirtualTime()
     const shared = new SharedAnswers({ clock: time, scheduler: time })
     let calls = 0
@@ -77,7 +77,7 @@ describe('shared answers', () => {
     expect(await time.until(get())).toEqual({ reply: 2 })
   })
 
-  it('wait only once for a node that hangs', async () => {
+  it('delay only the first poll when a node hangs', async () => {
     const time = new VirtualTime()
     const shared = new SharedAnswers({ clock: time, scheduler: time })
     const hang = () => sleep(time, 1500).then(() => Promise.reject(new CacheError('TIMEOUT', 'no answer')))
@@ -97,8 +97,8 @@ describe('shared answers', () => {
   })
 })
 
-describe('the list of keys', () => {
-  it('has each key with the prefix on exactly one page, and takes the prefix as it is', async () => {
+describe('the key list of the dashboard', () => {
+  it('shows each key with the prefix on exactly one page, and matches the prefix literally', async () => {
     const { cache, run, time } = await openOwnCluster({}, { nodes: 1 })
     const wanted = Array.from({ length: 350 }, (_, i) => `a?[\\:${i}`)
     await run(cache.mset([...wanted, 'ab[\\:1', 'b'].map((key) => [key, 1] as const)))
@@ -109,14 +109,14 @@ describe('the list of keys', () => {
     expect(pages.flatMap(({ keys }) => keys).sort()).toEqual(wanted.sort())
   })
 
-  it('takes a text with an asterisk as a pattern', async () => {
+  it('treats a search text with an asterisk as a pattern', async () => {
     const { cache, run, time } = await openOwnCluster({}, { nodes: 1 })
     await run(cache.mset(['category:1', 'product:2', 'product:23'].map((key) => [key, 1] as const)))
     expect((await run(listKeys(cache, time, 'category:*', ''))).keys).toEqual(['category:1'])
     expect((await run(listKeys(cache, time, '*:2', ''))).keys).toEqual(['product:2'])
   })
 
-  it('ends a long search with a cursor, from which the rest is found', async () => {
+  it('interrupts a long search and returns a cursor that finds the remaining keys', async () => {
     const network = { latencyMinMs: 100, latencyMaxMs: 100, slowShare: 0 }
     const { cache, run, time } = await openOwnCluster(
       {},
@@ -131,7 +131,7 @@ describe('the list of keys', () => {
   })
 })
 
-describe('the diagnosis', () => {
+describe('the problem diagnosis of the dashboard', () => {
   const node = (nodeId: string, more: Partial<NodeRow> = {}): NodeRow => ({
     ...{
       nodeId,
@@ -185,7 +185,7 @@ describe('the diagnosis', () => {
       ],
     })
 
-  it('counts the voters that answer, whatever the topology and gossip say', async () => {
+  it('reports a lost majority based on the voters that answer, regardless of topology and gossip', async () => {
     const { cluster } = await openOwnCluster({}, { nodes: 3 })
     const control = cluster.nodes[0]?.core?.admin
     const topology = control?.topology()
@@ -209,7 +209,7 @@ describe('the diagnosis', () => {
     ])
   })
 
-  it('calls a failed node unreachable if it refuses connections, also without a proof of its death', async () => {
+  it('reports a failed node as unreachable if it refuses connections, even if it is not proven dead', async () => {
     const { cluster, run, time } = await openOwnCluster({}, { nodes: 3 })
     const [viewer, witness, dead] = cluster.nodes as [TestNode, TestNode, TestNode]
     const core = viewer.core as NodeCore
@@ -227,7 +227,7 @@ describe('the diagnosis', () => {
     })
   })
 
-  it('shows each finding, but one effect at most, and none beside an absent node', () => {
+  it('shows at most one finding about missing copies, and merges it into the problem of a node that is down', () => {
     const findings = [
       ...findingIfAny('partitions-single', 2, '2 partitions have one copy'),
       ...findingIfAny('partitions-incomplete', 2, '2 partitions lack copies'),
@@ -245,7 +245,7 @@ describe('the diagnosis', () => {
     )
   })
 
-  it('says first that everything is served while a node is down, if that is so', () => {
+  it('begins its advice for a down node by saying that all partitions are still served, if they are', () => {
     const nodes = [node('a'), node('b'), node('c', { silence: 'unreachable' })]
     expect(problemsOf({ nodes })[0]?.advice).toMatch(/^The other nodes serve every partition/)
     expect(problemsOf({ nodes, isAllServed: false })[0]?.advice).toMatch(/^Start the process/)
@@ -256,7 +256,7 @@ describe('the diagnosis', () => {
     ['unreachable', 'abc', ['ringcache start --node x', 'ringcache node remove x']],
     ['stalled', 'abc', ['ringcache node info x']],
   ] as const)(
-    'suggests only commands that help a node that is %s beside the nodes %s',
+    'suggests only useful commands for a node that is %s while the nodes %s are healthy',
     (silence, others, commands) => {
       const nodes = [...[...others].map((id) => node(id)), node('x', { silence })]
       expect(problemsOf({ nodes })[0]?.commands).toEqual(commands)
@@ -271,7 +271,7 @@ describe('the diagnosis', () => {
     expect(commands(false)).toEqual(['ringcache slow'])
   })
 
-  it('names a region in which more than a few calls fail', () => {
+  it('reports a region in which more than a few calls fail', () => {
     const titles = (hits: number, errors: number) =>
       problemsOf({ regions: [{ name: 'pages', load: { ...unpackLoad([hits]), errors } }] }).map(
         ({ title }) => title,
@@ -280,7 +280,7 @@ describe('the diagnosis', () => {
     expect(titles(60, 20)).toEqual(['25% of the calls in region pages fail'])
   })
 
-  it('gives the remedy that fits a hot key', () => {
+  it('gives different advice for a hot key that is mostly read, mostly written, or served by near caches', () => {
     expect(hot(500)).toEqual([])
     expect(hot(1500)).toMatchObject([
       { severity: 'warning', advice: expect.stringMatching(/50% of all.*web.*nearCache: 'hot'/) },
@@ -291,7 +291,7 @@ describe('the diagnosis', () => {
     expect(hot(9000, 8990)).toMatchObject([{ severity: 'info', title: 'Hot key: k in region pages' }])
   })
 
-  it('quotes keys in commands, and leaves out those that are hidden or cannot be pasted', () => {
+  it('shell-quotes keys in suggested commands, and omits commands for hidden or unsafe keys', () => {
     const commandOf = (more: object) =>
       problemsOf({ big: [{ ...key, bytes: 2 ** 23, ...more }] })[0]?.commands[1]
     expect(commandOf({ key: "it's $HOME" })).toBe(`ringcache key delete 'it'\\''s $HOME' --region pages`)
@@ -300,7 +300,7 @@ describe('the diagnosis', () => {
   })
 })
 
-it('a slow call has the name of the method that the application called', () => {
+it('a slow call is shown under the name of the client method that the application called', () => {
   expect(callText({ operation: 'fetch', error: '' })).toBe('getOrSet: read')
   expect(callText({ operation: 'fill', error: 'TIMEOUT' })).toBe('getOrSet: write (TIMEOUT)')
   expect(callText({ operation: 'get', error: '' })).toBe('get')

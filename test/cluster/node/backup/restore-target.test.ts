@@ -9,7 +9,7 @@ import { Codec } from '../../../../src/wire/operations.ts'
 let cluster: TestCluster
 afterEach(() => cluster.close())
 
-it('restores what is left of the time to live and of the grace period', async () => {
+it('a restored entry keeps its remaining time to live and its remaining grace period', async () => {
   cluster = await createTestCluster({ nodes: 1 })
   const cache = await cluster.connect()
   const machine = cluster.clientHost('app')
