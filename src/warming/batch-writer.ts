@@ -1,10 +1,12 @@
 /**
- * Brings one batch of a source into the cache, and counts what becomes of each item.
+ * Writes one batch of a warming source into the cache, and counts each item as stored, skipped or failed.
  *
- * - A row is stored only if its key has no entry, so it replaces no write. A delete that found no entry leaves no trace, so
- *   a row that was read before it is still stored.
- * - A key is loaded under a fill lease, which is taken before the loader reads. A write, delete or invalidation ends the lease.
- * - An error of one key or value is counted. An outage is retried. Any other error would repeat for every item, and ends the run.
+ * - A row is stored only if its key has no entry, so it never overwrites another write. However, a delete of a missing
+ *   key leaves no trace, so a row that was read before such a delete is still stored.
+ * - A key is loaded under a fill lease (the exclusive right to fill the entry), which is acquired before the loader
+ *   runs. A write, delete or invalidation ends the lease.
+ * - An error that concerns a single key or value is counted, and an outage is retried. Any other error ends the run,
+ *   because it would repeat for every item.
  */
 
 import { CacheClient } from '../client/cache-client.ts'
@@ -32,9 +34,12 @@ type Row = readonly [key: string, value: unknown, options: SetOptions]
 
 const OF_ONE_VALUE: ReadonlySet<ErrorCode> = new Set(['KEY_TOO_LARGE', 'VALUE_TOO_LARGE', 'SERIALIZATION'])
 const FAILURES_MAX = 10
-/** Together with the client's own retries, these outlast a failover. */
+/** The number of retries during an outage. Together with the client's own retries, they outlast a failover. */
 const RETRIES_MAX = 4
-/** A value that is loaded without the cluster is of no use, so a load waits for it as long as the client's `timeout` allows. */
+/**
+ * The `cacheTimeout` of warming loads. It lets a load wait for the cluster as long as the client's `timeout` allows,
+ * because a value that cannot be stored is useless for warming.
+ */
 const PATIENCE_MS = 30_000
 const BACKOFF = { firstMs: 500, maxMs: 4000 }
 
@@ -46,9 +51,12 @@ export class BatchWriter<T> {
   readonly #services: Services
   readonly #plan: Plan<T>
   readonly #signal: AbortSignal
-  /** Of rows. 0: no expiry. Undefined: the default of the client or region, which is not known yet. */
+  /**
+   * The time to live of stored rows, or 0 for no expiry. It is undefined until the default of the client or region is
+   * known.
+   */
   #ttlMs: number | undefined
-  /** The last error of an outage. */
+  /** The latest error caused by an outage, which is thrown when the retries run out. */
   #outage: CacheError | undefined
 
   constructor(services: Services, plan: Plan<T>, signal: AbortSignal) {
@@ -58,7 +66,10 @@ export class BatchWriter<T> {
     this.#ttlMs = plan.options.ttl === undefined ? undefined : parseTtlMs(plan.options.ttl)
   }
 
-  /** Whether the first rows will expire together, because only a stored entry shows the default time to live. */
+  /**
+   * Whether jitter cannot be applied yet, because the default time to live must first be read from a stored entry. Rows
+   * stored until then expire together.
+   */
   get lacksTtl(): boolean {
     return this.#plan.kind === 'rows' && this.#ttlMs === undefined && this.#plan.ttlJitter > 0
   }
@@ -78,7 +89,10 @@ export class BatchWriter<T> {
     return this.#retrying([...byKey.keys()], (keys) => (load ? this.#load(keys, load) : this.#read(keys)))
   }
 
-  /** @param attempt returns the items that met an outage. What it throws may be the loader's, and is never retried. */
+  /**
+   * Runs `attempt`, and retries with backoff for the items that failed because of an outage.
+   * @param attempt returns the items to retry. A thrown error is never retried, because it may come from the loader.
+   */
   async #retrying<I>(items: I[], attempt: (items: I[]) => Promise<I[]>): Promise<void> {
     const { scheduler, random } = this.#services
     for (let left = items, retries = 0; left.length > 0; retries++) {
@@ -135,7 +149,7 @@ export class BatchWriter<T> {
   }
 
   async #learnTtl(key: string, { partitionEpoch, sequence }: Version): Promise<void> {
-    // If this fails, the next batch tries again.
+    // A failed read is ignored, because the next batch tries again.
     const entry = await this.#services.cache.getEntry(key, { read: 'primary' }).catch(() => undefined)
     if (entry?.version.partitionEpoch !== partitionEpoch || entry.version.sequence !== sequence) return
     this.#ttlMs = entry.expiresAt === undefined ? 0 : entry.expiresAt - entry.createdAt
@@ -156,7 +170,7 @@ export class BatchWriter<T> {
       const value = values[i]
       if (!(value instanceof FailedLoad))
         return this.#count(key, loaded.has(key) && value !== undefined, misses.get(key))
-      // Any other error is the loader's.
+      // A `ValueMismatch` fails only this key. Any other error comes from the loader, and ends the run.
       if (!(value.error instanceof ValueMismatch)) throw value.error
       this.#fail(key, value.error)
       return false
@@ -179,7 +193,10 @@ export class BatchWriter<T> {
     }
   }
 
-  /** A read does not tell whether it loaded, so every key that has a value counts as stored. */
+  /**
+   * Reads the keys, which makes a region with a store load any missing entries. Every key with a value counts as
+   * stored, because a read does not reveal whether it caused a load.
+   */
   async #find(keys: string[]): Promise<string[]> {
     const { ttlJitter, options } = this.#plan
     let hasStore = false
@@ -204,11 +221,15 @@ export class BatchWriter<T> {
 
   #ofLoads(): GetOrSetOptions {
     const fresh = this.#plan.options.refresh === true
-    // A key counts as stored only once it is, whatever the options of its region say.
+    // `returnEarly` is turned off regardless of the region's options, so that a key is counted only after it has really
+    // been stored.
     return { fresh, returnEarly: false, cacheTimeout: PATIENCE_MS, fallback: FailedLoad }
   }
 
-  /** @returns the values, and by key why one that was loaded meanwhile was not stored */
+  /**
+   * Runs `read` while listening for the client's `notStored` events.
+   * @returns the values read, and the event of each key that was loaded but not stored
+   */
   async #watching(
     read: () => Promise<unknown[]>,
   ): Promise<{ values: unknown[]; misses: Map<string, NotStored> }> {
@@ -220,7 +241,7 @@ export class BatchWriter<T> {
     notStored.add(note)
     try {
       const values = await read()
-      // The client tells its listeners at the end of the turn.
+      // The wait is needed because the client emits `notStored` only at the end of the event-loop turn.
       await nextTurn(scheduler)
       return { values, misses }
     } finally {
@@ -228,7 +249,7 @@ export class BatchWriter<T> {
     }
   }
 
-  /** @returns whether the key met an outage, and so is not counted yet */
+  /** Counts a key as stored, skipped or failed. @returns true if the key must instead be retried after an outage */
   #count(key: string, isLoaded: boolean, miss: NotStored | undefined): boolean {
     if (!isLoaded || miss?.reason === 'superseded') this.skipped++
     else if (miss === undefined) this.stored++
@@ -237,7 +258,7 @@ export class BatchWriter<T> {
     return false
   }
 
-  /** Counts the item as failed if `check` throws. */
+  /** Returns whether `check` succeeds. If `check` throws, the item is counted as failed. */
   #passes(key: string, check: () => void): boolean {
     try {
       check()
@@ -248,7 +269,11 @@ export class BatchWriter<T> {
     }
   }
 
-  /** Counts the error if it is of this value alone. @throws it if it is neither that nor an outage */
+  /**
+   * Returns true for an outage, which is retried. An error that concerns only this key or value is counted as a
+   * failure.
+   * @throws any other error
+   */
   #isRetried(key: string, error: CacheError): boolean {
     if (OF_ONE_VALUE.has(error.code)) {
       this.#fail(key, error)

@@ -1,19 +1,21 @@
 /**
- * What is known of one hour of the day: on which of the last days each key was read in it. The days are the bits of a
- * number, and bit 0 is the newest. Adding a day sets bits, so processes may add theirs in any order, and more than once.
+ * The read history of one hour of the day, which records on which recent days each key was read during that hour. A set
+ * of days is a bit mask in which bit 0 is the newest day. Adding a day only sets bits, so processes may add their reads
+ * in any order, and more than once.
  *
- * The chance that a key is read is its share of the same weekdays, with its share of all days as one more observation. So a
- * daily habit shows after two days, and one of a single weekday after two weeks. Only days count on which a process was
- * recording, from the key's first read on.
+ * The probability that a key will be read is estimated as the fraction of the same weekdays on which it was read. The
+ * fraction over all days enters as one additional observation. A daily pattern is thus detected after two days, and a
+ * weekly pattern after two weeks. A day counts only if some process was recording, and only from the key's first read
+ * on.
  */
 
 export interface HourHistory {
-  /** The day of bit 0, counted from 1970 in local time. */
+  /** The day that bit 0 of the masks represents, in days since 1970 in local time. */
   readonly day: number
-  /** The days on which a process was recording. */
+  /** A bit mask of the days on which some process was recording reads. */
   readonly observed: number
   readonly keys: readonly string[]
-  /** For each key, the days on which it was read. */
+  /** A bit mask for each element of `keys`, with the days on which that key was read. */
   readonly days: readonly number[]
 }
 
@@ -24,12 +26,15 @@ export interface HistoryLimits {
 
 export const WINDOW_DAYS_MAX = 28
 const SAME_WEEKDAY = (1 << 7) | (1 << 14) | (1 << 21) | (1 << 28)
-/** Keeps a single day from looking like certainty. */
+/** This is added to the number of observed days, so that a read on a single day does not give a probability of 1. */
 const DOUBT_DAYS = 0.5
-/** The weight of a read per day of its age, when keys compete for room. A weekly key outweighs one that was read only today. */
+/**
+ * The factor by which the weight of a read decays per day. Weights decide which keys stay in a full history. With this
+ * factor, a key read weekly outweighs a key read only today.
+ */
 const DECAY = 0.95
 
-/** Anything else in the place of a history counts as none. */
+/** Validates a stored history. A missing or malformed value gives an empty history. */
 export function historyOf(stored: unknown): HourHistory {
   const { day, observed, keys, days }: Partial<HourHistory> = stored ?? {}
   if (typeof day === 'number' && typeof observed === 'number' && Array.isArray(keys) && Array.isArray(days))
@@ -37,14 +42,18 @@ export function historyOf(stored: unknown): HourHistory {
   return { day: 0, observed: 0, keys: [], days: [] }
 }
 
-/** Adds the keys that were read on `day`. If there is no room for all, the earlier of these keys stay. */
+/**
+ * Returns the history with the keys that were read on `day` added. If not all new keys fit, keys earlier in `read` are
+ * preferred.
+ */
 export function withDay(
   history: HourHistory,
   day: number,
   read: Iterable<string>,
   { windowDays, keysMax }: HistoryLimits,
 ): HourHistory {
-  // A history from far in the future is that of a wrong clock, and would block all others.
+  // A history dated far in the future is discarded. It was written with a wrong clock, and would block the updates of
+  // all other processes.
   const newest = history.day - day >= windowDays ? day : Math.max(history.day, day)
   const window = 2 ** windowDays - 1
   const age = newest - history.day
@@ -66,7 +75,7 @@ export function withDay(
   }
 }
 
-/** The keys whose chance to be read on `day` is at least `threshold`. */
+/** Returns the keys whose probability of being read on `day` is at least `threshold`. */
 export function likelyKeys(
   history: HourHistory,
   day: number,
@@ -84,7 +93,7 @@ export function likelyKeys(
   })
 }
 
-/** The same days, seen `age` days later. */
+/** Shifts a bit mask of days, so that its bit 0 represents a day that is `age` days later. */
 function aged(days: number, age: number): number {
   return age < 0 || age > WINDOW_DAYS_MAX ? 0 : days << age
 }

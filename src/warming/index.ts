@@ -1,4 +1,7 @@
-/** ringcache/warming: fills a cache ahead of its readers, at once, on a schedule, for events, or by prediction. */
+/**
+ * The entry point `ringcache/warming`, which fills a cache before its entries are read: immediately, on a schedule, in
+ * response to events, or by prediction.
+ */
 
 export type { AcrossRegionsOptions } from './across-sites.ts'
 export type { WarmOptions, WarmProgress, WarmSource } from './options.ts'

@@ -1,10 +1,12 @@
 /**
- * Runs each occurrence of a schedule in one process of all.
+ * Runs each occurrence of a schedule in only one of the processes that share the schedule.
  *
- * An occurrence is named by its planned time, on which processes agree whatever their clocks say. Each process waits for the
- * job's lock. Its holder runs the occurrence unless there is a marker for it, and writes the marker afterwards. So runs
- * never overlap, a process that wakes late finds the marker, and if the holder dies or stops, the next one runs it anew.
- * A run that fails has its marker, too: otherwise every process would try the failing database in turn.
+ * An occurrence is identified by its planned time, on which all processes agree even if their clocks differ. Each
+ * process waits for the job's lock. The lock holder runs the occurrence unless a marker entry shows that it has already
+ * run, and writes the marker afterwards. Runs therefore never overlap, and a process that wakes late finds the marker.
+ * If the holder dies or stops, the next holder runs the occurrence again.
+ *
+ * A failed run also writes its marker, because otherwise every process would try the failing database in turn.
  */
 
 import type { Schedule } from '../jobs/schedule.ts'
@@ -15,26 +17,34 @@ import type { Services } from './services.ts'
 
 export interface SharedJob {
   readonly name: string
-  /** The key of its lock, and the prefix of its markers. */
+  /** The key of the job's lock. It is also the prefix of the keys that mark finished occurrences. */
   readonly key: string
   readonly schedule: Schedule
-  /** Never rejects. `lost` fires when another process may have the lock. */
+  /** Runs one occurrence, and never rejects. `lost` aborts when another process may have taken the job's lock. */
   run(plannedMs: number, lost: AbortSignal): Promise<void>
 }
 
-/** The clocks of two processes may differ by so much. */
+/**
+ * How long the marker of a finished occurrence is kept. This is the largest tolerated clock difference between
+ * processes.
+ */
 const MARKER_TTL_MS = 86_400_000
-/** Timers follow the monotonic clock, so the wall clock is read again after this time. */
+/**
+ * The longest sleep before the wall clock is read again. Timers follow the monotonic clock, and would miss a change of
+ * the wall clock.
+ */
 const NAP_MS = 60_000
-/** An occurrence waits about a minute for a cluster that is away. */
+/** The retry policy for an occurrence, which waits about a minute for an unavailable cluster. */
 const RETRY: Retry = {
   firstMs: 1000,
   maxMs: 30_000,
-  // The unknown outcomes include a lost lock.
+  // Errors with an unknown outcome are retried too, which includes the loss of the lock.
   goesOn: ({ retryable, outcome }, retries) => (retryable || outcome === 'unknown') && retries < 6,
 }
 
-/** Resolves when the signal fires. Occurrences that pass during a run are left out. */
+/**
+ * Runs the job at its scheduled times until the signal aborts. Occurrences that become due during a run are skipped.
+ */
 export async function runOccurrences(services: Services, job: SharedJob, signal: AbortSignal): Promise<void> {
   const { clock } = services
   let plannedMs = job.schedule.next(clock.wallMs())
@@ -49,7 +59,7 @@ export async function runOccurrences(services: Services, job: SharedJob, signal:
   }
 }
 
-/** @throws CacheError ABORTED */
+/** Sleeps until the wall clock reaches `wallMs`. @throws CacheError ABORTED */
 export async function sleepUntil(services: Services, wallMs: number, signal: AbortSignal): Promise<void> {
   const { clock, background } = services
   while (clock.wallMs() < wallMs)
@@ -83,7 +93,9 @@ async function runOnce(
   })
 }
 
-/** Says what to do if the region for the state can't hold it. */
+/**
+ * Adds advice about the option `stateRegion` to an error that shows that this region cannot hold the warmer's state.
+ */
 export function withAdvice(error: unknown): unknown {
   const codes = ['UNKNOWN_REGION', 'PERMISSION_DENIED', 'INVALID_ARGUMENT', 'UNSUPPORTED']
   if (!(error instanceof CacheError && codes.includes(error.code))) return error

@@ -1,4 +1,4 @@
-/** What a run of warming takes and reports, and the check of its options. */
+/** Defines the options and the progress report of a warming run, and validates the options. */
 
 import type { LoaderOfMany } from '../client/loading/load-options.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions } from '../client/options/client-options.ts'
@@ -8,7 +8,7 @@ import { Throttle } from '../kernel/throttle.ts'
 
 export type Items<T> = Iterable<T> | AsyncIterable<T>
 
-/** Items whose number was found out beforehand. */
+/** An async iterable whose number of items is known in advance. */
 export class CountedItems<T> implements AsyncIterable<T> {
   readonly size: number
   readonly #items: AsyncIterator<T>
@@ -23,72 +23,91 @@ export class CountedItems<T> implements AsyncIterable<T> {
   }
 }
 
-/** Rows or keys, or a function that returns them. Its signal fires when the run stops: pass it to the database. */
+/**
+ * The rows or keys to warm, or a function that returns them. The function's `signal` aborts when the run stops, so pass
+ * it to the database query.
+ */
 export type WarmSource<T> =
   | Items<T>
   | ((context: { readonly signal: AbortSignal }) => Items<T> | PromiseLike<Items<T>>)
 
 /**
- * With `load`, the source names keys, and the loader reads their values. With `key` alone, it has rows to store. With
- * neither, it has keys to read, which a region with a store loads.
+ * The options of a warming run. They select one of three modes:
+ * - With `load`, the source yields keys, and the loader fetches their values.
+ * - With `key` but without `load`, the source yields rows, which are stored.
+ * - With neither option, the source yields keys that are just read, which makes a region with a store load them.
  */
 export interface WarmOptions<T, V = unknown>
   extends Pick<SetOptions, 'ttl' | 'grace' | 'accessControl' | 'encryption'> {
-  /** The key of an item of the source. */
+  /** Returns the cache key for an item of the source. */
   readonly key?: (item: T) => string
-  /** The value of a row. Default: the row. `undefined` skips it. */
+  /** Returns the value to store for a row, or `undefined` to skip the row. By default, the row itself is stored. */
   readonly value?: (row: T) => V | undefined
   /** Loads the values of the keys that are missing, as the loader of `getOrSetMany` does. */
   readonly load?: LoaderOfMany<V>
-  /** With `load` or a store: also loads keys that have an entry. Default false. */
+  /** Whether to reload keys that already have an entry. Requires `load` or a region with a store. Default false. */
   readonly refresh?: boolean
-  /** The tags of all entries, or for rows a function that returns those of one. */
+  /**
+   * The tags for all entries. If the source yields rows, this can also be a function that returns the tags of each row.
+   */
   readonly tags?: string | readonly string[] | ((row: T) => string | readonly string[])
-  /** Share of the time to live, 0 to 1, by which it is shortened at random. Default 0.1, or that of a region with a store. */
+  /**
+   * The maximum fraction, 0 to 1, by which each time to live is randomly shortened. The default is 0.1, unless a region
+   * with a store sets its own `ttlJitter`.
+   */
   readonly ttlJitter?: number
-  /** Most items in a batch, and so in one call of `load`: 1 to 1,024. Default 1,000. */
+  /** The maximum number of items in a batch, and so in one call of `load`: 1 to 1,024. Default 1,000. */
   readonly batchSize?: number
-  /** Most batches under way, 1 to 32. Default 4. */
+  /** The maximum number of batches in flight, 1 to 32. Default 4. */
   readonly concurrency?: number
-  /** Most items per second, at least 1. Default: no limit. */
+  /** The maximum number of items per second, at least 1. By default, there is no limit. */
   readonly rate?: number
-  /** The number of items, for the time left. Default: the size of an array, Set or Map. */
+  /**
+   * The expected number of items, used to estimate the remaining time. Defaults to the size of the source if that is an
+   * array, Set or Map.
+   */
   readonly total?: number
-  /** Called once per second, and at the end, also before an error. */
+  /** Receives the progress once per second and at the end of the run, even if the run fails. */
   readonly onProgress?: (progress: WarmProgress) => void
-  /** Stops the run, which rejects with ABORTED. What is stored stays. */
+  /** Stops the run, which then rejects with ABORTED. Entries that were already stored stay in the cache. */
   readonly signal?: AbortSignal
 }
 
 export interface WarmProgress {
   readonly stored: number
-  /** Items whose key had an entry or changed during its load, or that have no value. */
+  /**
+   * The number of items that were skipped because the key already had an entry, was changed during its load, or has no
+   * value.
+   */
   readonly skipped: number
-  /** Items that can't be stored, such as values that are too large or do not fit the schema, and invalid keys. */
+  /**
+   * The number of items that could not be stored, for example because the key is invalid, or the value is too large or
+   * does not fit the schema.
+   */
   readonly failed: number
-  /** The first 10 of these. */
+  /** The keys and errors of the first 10 failed items. */
   readonly failures: readonly { readonly key: string; readonly error: unknown }[]
-  /** Undefined if it is not known. */
+  /** The total number of items, or undefined if it is not known. */
   readonly total: number | undefined
   /** Items per second since the start. */
   readonly perSecond: number
-  /** Estimated time until the end. Undefined at first, and without a total. */
+  /** The estimated remaining time. It is undefined before the first item is done, and if `total` is unknown. */
   readonly remainingMs: number | undefined
-  /** Whether the run has ended after its last item. */
+  /** Whether the run has processed all its items. */
   readonly complete: boolean
 }
 
-/** Checked options. The runs of one job share them, and so their rate. */
+/** The validated options of a warming run. All runs of a job share one plan, and therefore one rate limit. */
 export interface Plan<T> {
   readonly options: WarmOptions<T>
   readonly kind: 'rows' | 'load' | 'read'
-  /** The options of every entry, except its time to live. */
+  /** The write options that apply to every entry, apart from the time to live. */
   readonly entry: Pick<SetOptions, 'grace' | 'tags' | 'accessControl' | 'encryption'>
   readonly ttlJitter: number
   readonly batchSize: number
   readonly concurrency: number
   readonly throttle: Throttle
-  /** Sends the entries of these keys to other sites, instead of reading them. */
+  /** Sends the entries of these keys to other sites. If this is set, the run calls it instead of reading the keys. */
   readonly copy?: (
     keys: string[],
     signal: AbortSignal,
@@ -98,13 +117,16 @@ export interface Plan<T> {
 const OF_ENTRIES = ['ttl', 'grace', 'tags', 'accessControl', 'encryption'] as const
 const FUNCTIONS = ['key', 'value', 'load', 'onProgress'] as const
 const OF_THE_RUN = ['refresh', 'ttlJitter', 'batchSize', 'concurrency', 'rate', 'total', 'signal'] as const
-/** With a rate, the load on the database is spread over so many batches. */
+/**
+ * With a rate limit, each second's items are split into at least this many batches, to smooth the load on the database.
+ */
 const BATCHES_PER_SECOND = 10
 
 /**
- * @param method names the call in errors
- * @param others the further options of that call
- * @throws CacheError INVALID_ARGUMENT that names the option.
+ * Validates the options of a warming run, and fills in the defaults.
+ * @param method the name of the calling method, for error messages
+ * @param others the names of additional options that this method accepts
+ * @throws CacheError INVALID_ARGUMENT that names the invalid option
  */
 export function planOf<T>(options: WarmOptions<T>, method: string, others: readonly string[] = []): Plan<T> {
   if (typeof options !== 'object' || options === null)
@@ -135,7 +157,7 @@ export function planOf<T>(options: WarmOptions<T>, method: string, others: reado
   }
 }
 
-/** Refuses the options that this kind of run would ignore. */
+/** Determines the kind of run from the options, and throws for any option that this kind would ignore. */
 function kindOf<T>(options: WarmOptions<T>): Plan<T>['kind'] {
   const kind = options.load !== undefined ? 'load' : options.key !== undefined ? 'rows' : 'read'
   if (kind === 'rows' && options.refresh === true)
@@ -152,7 +174,7 @@ function kindOf<T>(options: WarmOptions<T>): Plan<T>['kind'] {
   return kind
 }
 
-/** @throws CacheError INVALID_ARGUMENT. A string is refused, though it is iterable. */
+/** Checks that `items` is a sync or async iterable other than a string. @throws CacheError INVALID_ARGUMENT */
 export function checkItems<T>(items: Items<T>): Items<T> {
   if (
     typeof items === 'object' &&

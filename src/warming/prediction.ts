@@ -1,8 +1,10 @@
 /**
- * Predictive warming. Every process notes the keys that it reads, and after each hour adds them to the history of that hour
- * of the day: one of 24 entries in the cluster. Shortly before each hour, one process loads the keys that are likely to be read.
+ * Predictive warming. Every process records the keys that it reads. After each hour, it adds these keys to the history
+ * for that hour of the day, which is one of 24 entries in the cluster. Shortly before each hour, one process loads the
+ * keys that are likely to be read.
  *
- * Hits are noted like misses, and the loads of warming are not noted, so a prediction neither confirms nor erases itself.
+ * Hits are recorded just like misses, so a successful prediction does not erase its own evidence. The loads of warming
+ * are not recorded, so a prediction does not confirm itself either.
  */
 
 import type { Cache } from '../client/cache.ts'
@@ -25,25 +27,34 @@ import { ReadKeys } from './read-keys.ts'
 import type { Services, WarmingJob } from './services.ts'
 import { warmInBackground } from './warm-run.ts'
 
-/** Without `load`, the keys are read, which a region with a store loads. With it, `ttl` defaults to the horizon plus 15 minutes. */
+/**
+ * The options of `Warmer.predictive`. With `load`, `ttl` defaults to `predictionHorizon` plus 15 minutes. Without
+ * `load`, the predicted keys are just read, which makes a region with a store load them.
+ */
 export interface PredictiveOptions<V = unknown>
   extends Omit<WarmOptions<string, V>, 'key' | 'value' | 'refresh' | 'total'> {
-  /** Processes with the same region and name share what they learn. Give each loader its own. Default `'default'`. */
+  /**
+   * The name of the predictor. Processes with the same region and name share their read history, so use a separate name
+   * for each loader. Default `'default'`.
+   */
   readonly name?: string
   /** How long reads are remembered: 2 to 28 days. Default `'28d'`. */
   readonly analysisWindow?: Duration
   /** How far ahead keys are loaded: 1 to 24 hours. Default `'1h'`. */
   readonly predictionHorizon?: Duration
-  /** The least chance that a key is read in an hour for it to be loaded, 0 to 1. Default 0.7. */
+  /** A key is loaded if its probability of being read in an hour is at least this value, 0 to 1. Default 0.7. */
   readonly threshold?: number
-  /** Most keys that are remembered for each hour of the day, 1 to 50,000. Default 10,000. */
+  /** The maximum number of keys that are remembered for each hour of the day, 1 to 50,000. Default 10,000. */
   readonly maxKeys?: number
-  /** The time zone in which habits repeat, such as `'Europe/Berlin'`. Default UTC. */
+  /** The time zone in which the daily and weekly read patterns repeat, such as `'Europe/Berlin'`. Default UTC. */
   readonly timeZone?: string
 }
 
 export interface Predictor<V = unknown> extends WarmingJob {
-  /** The warmer's cache, which also records the keys of `get`, `getEntry`, `mget`, `getOrSet`, `getOrSetMany` and `wrap`. */
+  /**
+   * A view of the warmer's cache that records the keys passed to `get`, `getEntry`, `mget`, `getOrSet`, `getOrSetMany`
+   * and `wrap`.
+   */
   readonly cache: Cache<V>
   /** Records a read that does not go through `cache`. */
   record(key: string): void
@@ -51,10 +62,13 @@ export interface Predictor<V = unknown> extends WarmingJob {
 
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
-/** Keys are loaded so many minutes before the hour. */
+/** The number of minutes before each hour at which the predicted keys are loaded. */
 const LEAD_MINUTES = 5
 const LEAD_MS = LEAD_MINUTES * 60_000
-/** An entry that expires before the middle of the hour is loaded again. */
+/**
+ * An existing entry is reloaded if it has less time to live than this, so that it would expire before the middle of the
+ * coming hour.
+ */
 const LASTING_MS = LEAD_MS + HOUR_MS / 2
 const OPTIONS = ['name', 'analysisWindow', 'predictionHorizon', 'threshold', 'maxKeys', 'timeZone']
 
@@ -71,7 +85,7 @@ export class Prediction {
   readonly #localTime: Intl.DateTimeFormat
   #read: ReadKeys
 
-  /** @throws CacheError INVALID_ARGUMENT */
+  /** @throws CacheError INVALID_ARGUMENT for an invalid option */
   constructor(services: Services, name: string, key: string, options: PredictiveOptions) {
     planOf(options, 'predictive', OPTIONS)
     const { analysisWindow = '28d', predictionHorizon = '1h', timeZone = 'UTC', load } = options
@@ -101,7 +115,10 @@ export class Prediction {
 
   readonly record = (key: string): void => this.#read.add(key)
 
-  /** Resolves when the signal has fired and the reads of this hour are saved. */
+  /**
+   * Records reads and loads predicted keys until the signal aborts. Resolves once the reads of the current hour are
+   * saved.
+   */
   async run(signal: AbortSignal): Promise<void> {
     const name = this.#name
     const run = (plannedMs: number, lost: AbortSignal): Promise<void> =>
@@ -130,7 +147,7 @@ export class Prediction {
       this.#history(hour).then(({ keys }) => {
         read.known = new Set(keys)
       }, report)
-      // The signal ends the hour early.
+      // An abort only ends this wait early, so that the reads of the partial hour are still saved.
       await sleepUntil(this.#services, this.#hours.next(startMs) ?? startMs + HOUR_MS, signal).catch(() => {})
       this.#read = new ReadKeys(this.#limits.keysMax)
       await saving
@@ -139,7 +156,10 @@ export class Prediction {
     await saving
   }
 
-  /** Also without keys: that nothing was read in an hour is worth knowing. */
+  /**
+   * Adds an hour's keys to the stored history. An empty list is saved too, because an hour without reads is also an
+   * observation.
+   */
   async #save(hour: number, keys: readonly string[]): Promise<void> {
     const { state } = this.#services
     const key = this.#keyOf(hour)
@@ -175,7 +195,7 @@ export class Prediction {
     return `${this.#key}:hour:${hour % 24}`
   }
 
-  /** Hours since 1970 in local time. */
+  /** Converts a wall-clock time to the number of hours since 1970 in the configured time zone. */
   #hourAt(wallMs: number): number {
     const parts = this.#localTime.formatToParts(wallMs)
     const field = (type: string): number => Number(parts.find((part) => part.type === type)?.value)
@@ -183,7 +203,7 @@ export class Prediction {
   }
 }
 
-/** A duration in whole days or hours, rounded up. */
+/** Converts a duration option to whole days or hours, rounded up, and checks its range. */
 function unitsOf(duration: Duration, name: string, unitMs: number, min: number, max: number): number {
   const units = parseSpanMs(duration, name) / unitMs
   if (units >= min && units <= max) return Math.ceil(units)

@@ -1,14 +1,23 @@
-/** The keys that this process reads within one hour, in bounded memory, and the view of a cache that notes them. */
+/**
+ * Counts the keys that this process reads within one hour, in bounded memory. Also provides the cache wrapper that
+ * records these reads.
+ */
 
 import type { Cache } from '../client/cache.ts'
 import { isWellFormed } from '../client/codecs/plain-value.ts'
 import { wrap } from '../client/loading/wrap.ts'
 
-/** Longer keys are not learned, so that the number of keys bounds their memory. */
+/**
+ * The maximum length of a recorded key. Longer keys are ignored, so that the limit on the number of keys also bounds
+ * their memory.
+ */
 const KEY_LENGTH_MAX = 256
 
 export class ReadKeys {
-  /** Keys of earlier days. They always stay, so that a flood of new keys hides no habit. */
+  /**
+   * The keys in the history of earlier days. They are never dropped, so that a flood of new keys cannot hide an
+   * established pattern.
+   */
   known: ReadonlySet<string> = new Set()
   readonly #keysMax: number
   #reads = new Map<string, { count: number }>()
@@ -17,7 +26,7 @@ export class ReadKeys {
     this.#keysMax = keysMax
   }
 
-  /** The hot path: one look-up for a key that was read before. */
+  /** Counts a read of `key`. This is the hot path, and costs one map lookup for a key that was read before. */
   add(key: string): void {
     const reads = this.#reads.get(key)
     if (reads !== undefined) {
@@ -25,12 +34,13 @@ export class ReadKeys {
       return
     }
     if (typeof key !== 'string' || key === '' || key.length > KEY_LENGTH_MAX || !isWellFormed(key)) return
-    // At least a third goes, so the cost of sorting is spread over many keys.
+    // A full map is pruned to its most read keys. That removes at least a third of the keys, which amortizes the cost
+    // of sorting.
     if (this.#reads.size >= 3 * this.#keysMax) this.#reads = new Map(this.#best())
     this.#reads.set(key, { count: 1 })
   }
 
-  /** The most read first. */
+  /** Returns the recorded keys, with the most frequently read key first. */
   keys(): string[] {
     return this.#best().map(([key]) => key)
   }
@@ -46,7 +56,7 @@ export class ReadKeys {
 
 type Method = (...args: unknown[]) => unknown
 
-/** The same cache, which also gives the keys of its reads to `record`. */
+/** Wraps a cache so that it passes the key of each read to `record`. */
 export function recording<V>(cache: Cache<V>, record: (key: string) => void): Cache<V> {
   const methodOf = (name: string | symbol, method: Method): unknown => {
     if (name === 'get' || name === 'getEntry' || name === 'getOrSet')
@@ -56,7 +66,7 @@ export function recording<V>(cache: Cache<V>, record: (key: string) => void): Ca
       }
     if (name === 'mget' || name === 'getOrSetMany')
       return (keys: Iterable<string>, second: unknown, third: unknown) => {
-        // The cache refuses it with its own error.
+        // An invalid `keys` argument is passed through, so that the cache rejects it with its usual error.
         if (typeof keys !== 'object' || keys?.[Symbol.iterator] === undefined)
           return method(keys, second, third)
         const list = [...keys]
@@ -66,7 +76,7 @@ export function recording<V>(cache: Cache<V>, record: (key: string) => void): Ca
     return name === 'wrap' ? wrap.bind(undefined, view) : method
   }
   const methods = new Map<string | symbol, unknown>()
-  // A proxy, so that methods that only some regions have are there, too.
+  // A `Proxy` is used so that the view also has the methods that exist only on some regions.
   const view: Cache<V> = new Proxy(cache, {
     get(_, name) {
       const known = methods.get(name)

@@ -1,4 +1,4 @@
-/** What the parts of a warmer share. */
+/** The services that all components of a warmer share. */
 
 import type { Cache } from '../client/cache.ts'
 import type { NotStored } from '../client/connection/connection-status.ts'
@@ -9,27 +9,27 @@ import type { Scheduler } from '../kernel/scheduler.ts'
 export interface Services {
   /** The region that is warmed. */
   readonly cache: Cache
-  /** The region with the locks and records of schedules and predictions. */
+  /** The region that holds the locks and the stored state of schedules and predictions. */
   readonly state: Cache
   readonly clock: Clock
-  /** For waits within a run, which keep the process alive. */
+  /** The scheduler for waits within a run. Its timers keep the process alive. */
   readonly scheduler: Scheduler
-  /** For waits between runs, which do not. */
+  /** The scheduler for waits between runs. Its timers do not keep the process alive. */
   readonly background: Scheduler
   readonly random: Random
-  /** Batches under way that want the client's event `notStored`. */
+  /** The listeners through which running batches receive the client's `notStored` events. */
   readonly notStored: Set<(what: NotStored) => void>
-  /** Reports a failure that no caller gets. Never throws. */
+  /** Reports the failure of a background job, which has no caller to receive the error. Never throws. */
   report(error: unknown, job: string): void
 }
 
 /** Work that a warmer does in the background. */
 export interface WarmingJob {
-  /** Ends the job, and aborts its run. Resolves once that has ended. */
+  /** Stops the job and aborts its current run. Resolves once that run has ended. */
   stop(): Promise<void>
 }
 
-/** Aborts `controller` when one of the signals fires. Returns the function that ends this. */
+/** Aborts `controller` when any of the signals aborts. Returns a function that removes the listeners. */
 export function follow(
   controller: AbortController,
   signals: readonly (AbortSignal | undefined)[],

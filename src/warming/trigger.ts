@@ -1,4 +1,7 @@
-/** Warms for events. One run takes all events that wait, so that their keys share batches. A full queue drops new events. */
+/**
+ * Warms the cache in response to events. A single run handles all queued events, so that their keys share batches. New
+ * events are dropped while the queue is full.
+ */
 
 import { CacheError } from '../kernel/errors.ts'
 import { checkType, integerIn } from '../kernel/option-checks.ts'
@@ -7,9 +10,9 @@ import { type Services, type WarmingJob, whenAborted } from './services.ts'
 import { warmInBackground } from './warm-run.ts'
 
 export interface TriggerOptions<E, T, V = unknown> extends Omit<WarmOptions<T, V>, 'total'> {
-  /** The keys or rows to warm for a message, or for the first argument of an event. */
+  /** Returns the keys or rows to warm. It receives a channel's message, or the first argument of an emitted event. */
   readonly source: (event: E) => Items<T> | PromiseLike<Items<T>>
-  /** Most events that wait, 1 to 100,000. Default 1,000. */
+  /** The maximum number of queued events, 1 to 100,000. Default 1,000. */
   readonly maxQueued?: number
 }
 
@@ -30,7 +33,7 @@ export class Trigger<E, T> {
   #working: Promise<void> | undefined
   #hasReportedDrop = false
 
-  /** @throws CacheError INVALID_ARGUMENT */
+  /** @throws CacheError INVALID_ARGUMENT for an invalid option */
   constructor(
     services: Services,
     method: string,
@@ -65,7 +68,7 @@ export class Trigger<E, T> {
   }
 
   async #work(): Promise<void> {
-    // The emitter goes on first.
+    // The await defers the work, so that the code that emitted the event continues first.
     await undefined
     while (this.#queue.length > 0 && !this.#signal.aborted)
       await warmInBackground(this.#services, this.#name, this.#plan, this.#items(), this.#signal)
@@ -76,7 +79,8 @@ export class Trigger<E, T> {
   async *#items(): AsyncIterable<T> {
     while (this.#queue.length > 0 && !this.#signal.aborted) {
       try {
-        // The queue is not empty, and an event may be undefined.
+        // The cast is safe because the queue is not empty. A check for undefined would be wrong, since an event may
+        // itself be undefined.
         yield* checkItems(await this.#source(this.#queue.shift() as E))
       } catch (error) {
         this.#services.report(error, this.#name)

@@ -1,8 +1,8 @@
 /**
- * One pass over a source: cuts it into batches, paces them, and reports the progress.
+ * Runs one pass over a warming source. It splits the items into batches, limits their rate, and reports the progress.
  *
- * The source is read only as fast as batches end, so at most `concurrency` + 1 of them are in memory. The first error stops
- * the run, which ends when the batches under way have ended. It does not wait for a source that hangs.
+ * The source is read only as fast as batches finish, so at most `concurrency` + 1 batches are in memory. The first
+ * error stops the run. The run then waits for the batches in flight, but not for a source that hangs.
  */
 
 import { abortedError } from '../kernel/errors.ts'
@@ -12,10 +12,13 @@ import { BatchWriter } from './batch-writer.ts'
 import { CountedItems, checkItems, type Plan, type WarmProgress, type WarmSource } from './options.ts'
 import { follow, type Services, whenAborted } from './services.ts'
 
-/** Items of a slow source wait so long for a full batch: meanwhile they may become outdated. */
+/**
+ * The interval at which a partial batch is sent, so that the items of a slow source do not become outdated while the
+ * batch fills.
+ */
 const LINGER_MS = 50
 const PROGRESS_MS = 1000
-/** Most rows in the first batch, if it has to find out the time to live. */
+/** The maximum number of rows in the first batch, if that batch is needed to discover the default time to live. */
 const SAMPLE_SIZE = 8
 
 export class WarmRun<T> {
@@ -39,7 +42,10 @@ export class WarmRun<T> {
     this.#total = plan.options.total
   }
 
-  /** @throws CacheError ABORTED when one of the signals fires; else the first error of the source, a callback or the cache */
+  /**
+   * Warms all items of `source`, and returns the final progress.
+   * @throws CacheError ABORTED if a signal aborts, or else the first error of the source, a callback or the cache
+   */
   async run(source: WarmSource<T>, ...signals: readonly AbortSignal[]): Promise<WarmProgress> {
     const { scheduler } = this.#services
     const { signal } = this.#stop
@@ -64,7 +70,7 @@ export class WarmRun<T> {
     if (Array.isArray(items)) this.#total ??= items.length
     else if (items instanceof Set || items instanceof Map || items instanceof CountedItems)
       this.#total ??= items.size
-    // An await for each item of an array would cost as much as encoding it.
+    // Synchronous sources have their own loop, because an await per item would cost as much as encoding the item.
     if (Symbol.asyncIterator in items) {
       for await (const item of items) if (this.#add(item)) await this.#send()
     } else {
@@ -73,14 +79,17 @@ export class WarmRun<T> {
     if (this.#batch.length > 0) await this.#send()
   }
 
-  /** @returns whether the reader has to call `#send` */
+  /** Adds an item to the current batch. @returns whether the caller must now call `#send` */
   #add(item: T): boolean {
     const count = this.#batch.push(item)
     const isFull = count >= this.#plan.batchSize || (this.#isSampling && count >= SAMPLE_SIZE)
     return isFull || this.#stop.signal.aborted
   }
 
-  /** Sends the batch as soon as it may. @throws once the run is stopped, which closes the source */
+  /**
+   * Sends the current batch as soon as the concurrency and rate limits allow.
+   * @throws if the run has been stopped, which closes the source's iterator
+   */
   async #send(): Promise<void> {
     const { clock, scheduler } = this.#services
     const { concurrency, throttle } = this.#plan
@@ -91,12 +100,13 @@ export class WarmRun<T> {
     }
     if (this.#isSampling) await Promise.all(this.#underWay)
     this.#isSampling = false
-    // A node in this process answers within the turn, and the application would never get one.
+    // The run yields to the event loop here. An embedded node answers within the same event-loop turn, so the run would
+    // otherwise starve the application.
     await nextTurn(scheduler)
     signal.throwIfAborted()
   }
 
-  /** @returns whether no item waits any more */
+  /** Sends the current batch if the concurrency and rate limits allow it. @returns whether the batch is now empty */
   #sendIfFree(): boolean {
     const { concurrency, throttle } = this.#plan
     const nowMs = this.#services.clock.monotonicMs()
@@ -146,7 +156,10 @@ export class WarmRun<T> {
   }
 }
 
-/** A run that no caller waits for. It reports its error, or else that of the first item that failed. */
+/**
+ * Performs a warming run for a background job. Instead of rejecting, it reports the run's error, or else the error of
+ * the first failed item.
+ */
 export async function warmInBackground<T>(
   services: Services,
   job: string,

@@ -1,4 +1,7 @@
-/** The public face of warming. It owns the runs and jobs of one cache, and ends them when it or the client is closed. */
+/**
+ * The public API of cache warming. A `Warmer` owns the runs and jobs of one cache, and stops them when the warmer or
+ * the client is closed.
+ */
 
 import { systemClock } from '../adapters/system/clock.ts'
 import { systemRandom } from '../adapters/system/random.ts'
@@ -23,11 +26,20 @@ import { Trigger, type TriggeredJob, type TriggerOptions } from './trigger.ts'
 import { WarmRun, warmInBackground } from './warm-run.ts'
 
 export interface WarmerOptions {
-  /** Gets the failures of jobs, with the job's name, channel or event. Default: each becomes a warning of the process. */
+  /**
+   * Receives the errors of background jobs, with the job's name, channel or event. By default, each error is emitted as
+   * a process warning.
+   */
   readonly onError?: (error: unknown, job: string) => void
-  /** A region without a store, for the locks and records of schedules and predictions. Default `default`. */
+  /**
+   * The region that holds the locks and state of schedules and predictions. It must not have a store. Default
+   * `default`.
+   */
   readonly stateRegion?: string
-  /** For tests on virtual time: the client's machine, `cluster.clientHost('app')`. Default: this machine. */
+  /**
+   * The clock and scheduler to use. Tests on virtual time pass the client's machine, `cluster.clientHost('app')`. The
+   * default is real time.
+   */
   readonly host?: Clock & Scheduler
 }
 
@@ -36,7 +48,7 @@ export interface ScheduleOptions<T, V = unknown> extends WarmOptions<T, V> {
   readonly cron: string
   /** The time zone of `cron`, such as `'Europe/Berlin'`. Default UTC. */
   readonly timeZone?: string
-  /** A function that returns the rows or keys of a run, or an array of them. */
+  /** An array of rows or keys, or a function that returns the rows or keys for each run. */
   readonly source: WarmSource<T>
 }
 
@@ -48,15 +60,21 @@ export interface Emitter<N, E> {
 
 const NAME_LENGTH_MAX = 200
 
-/** Fills a cache ahead of its readers. Wrong options throw a CacheError INVALID_ARGUMENT, also those of jobs. */
+/**
+ * Fills a cache before its entries are read. Invalid options of the warmer or of a job throw a CacheError
+ * INVALID_ARGUMENT.
+ */
 export class Warmer<V = unknown> implements AsyncDisposable {
   readonly #cache: Cache<V>
   readonly #services: Services
-  /** Runs and jobs, each with its end. */
+  /** The active runs and jobs. Each task's abort controller maps to the promise of its completion. */
   readonly #tasks = new Map<AbortController, Promise<unknown>>()
-  /** The keys of the schedules and predictions. */
+  /** The state keys of the active schedules and predictions, used to reject duplicate names. */
   readonly #keys = new Set<string>()
-  /** The client has listeners only while there are tasks, so an idle warmer needs no `close`. */
+  /**
+   * The functions that remove this warmer's listeners from the client. The listeners exist only while tasks run, so an
+   * idle warmer needs no `close`.
+   */
   #listeners: (() => void)[] = []
   #isClosed = false
 
@@ -73,19 +91,19 @@ export class Warmer<V = unknown> implements AsyncDisposable {
       clock: host ?? systemClock,
       scheduler: host ?? systemScheduler,
       background: host ?? backgroundScheduler,
-      // A run on virtual time has to repeat.
+      // The seed is fixed on virtual time, so that test runs are reproducible.
       random: new SeededRandom(host === undefined ? systemRandom.uint32() : 1),
       notStored: new Set(),
       report: (error, job) => {
-        // The handler may throw, or be an async function that rejects.
+        // The promise catches both a synchronous throw of `onError` and the rejection of an async `onError`.
         new Promise((resolve) => resolve(onError(error, job))).catch((thrown: unknown) => warn(thrown, job))
       },
     }
   }
 
   /**
-   * Stores the rows of a source, or loads its keys, and never replaces a newer write. Rejects with the error of the source or
-   * loader, with ABORTED, or with the cache's error if it refuses the entries or stays unavailable.
+   * Stores the rows of a source, or loads its keys, and never replaces a newer write. Rejects with the error of the
+   * source or loader, with ABORTED, or with the cache's error if it refuses the entries or stays unavailable.
    */
   async warm<T>(source: WarmSource<T>, options: WarmOptions<T, V> = {}): Promise<WarmProgress> {
     const plan = planOf(options, 'warm')
@@ -94,10 +112,14 @@ export class Warmer<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Sends entries of this site to other sites of the region, with their expiry and tags. They replace no newer value and undo
-   * no delete. `stored` counts those that have arrived, `failed` those that a site has dropped, and `skipped` the keys without an
-   * entry here. A synchronizer must run in this site. Rejects with TIMEOUT if a link stays cut for minutes.
-   * @param to the names of the sites; or, for all sites, the synchronizer of this warmer's cache
+   * Sends entries of this site to other sites of the region, with their expiry and tags. A sent entry never replaces a
+   * newer value or undoes a delete. A synchronizer must be running in this site. Rejects with TIMEOUT if a link stays
+   * down for minutes.
+   *
+   * In the result, `stored` counts the entries that have arrived, `failed` the entries that a site has dropped, and
+   * `skipped` the keys without an entry in this site.
+   * @param to the names of the target sites. To send to all sites, pass the synchronizer of this warmer's cache
+   * instead.
    */
   async warmAcrossRegions(
     to: readonly string[] | Copier,
@@ -121,7 +143,10 @@ export class Warmer<V = unknown> implements AsyncDisposable {
     }
   }
 
-  /** Warms at the times of `cron`. Of all processes with a schedule of this name for this region, one runs each occurrence. */
+  /**
+   * Warms the cache at the times given by `cron`. If several processes schedule the same name for this region, only one
+   * process runs each occurrence.
+   */
   schedule<T>(name: string, options: ScheduleOptions<T, V>): WarmingJob {
     const key = keyOf(this.#cache, 'schedule', name)
     const plan = planOf(options, 'schedule', ['cron', 'timeZone', 'source'])
@@ -139,8 +164,8 @@ export class Warmer<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Warms for each message of a channel, and resolves once it is subscribed. Every process gets the message, but with `load`
-   * only one of them loads a key.
+   * Warms the cache for each message on a channel, and resolves once the subscription is active. Every process receives
+   * the message, but with `load`, only one process loads each key.
    */
   async onMessage<E, T = string>(
     channel: string | ChannelPattern,
@@ -159,7 +184,7 @@ export class Warmer<V = unknown> implements AsyncDisposable {
     return job
   }
 
-  /** Warms for each event of an emitter in this process. */
+  /** Warms the cache each time that `emitter` emits `event` in this process. */
   onEvent<E, T = string, N extends string | symbol = string>(
     emitter: Emitter<N, NoInfer<E>>,
     event: N,
@@ -176,7 +201,10 @@ export class Warmer<V = unknown> implements AsyncDisposable {
     return job
   }
 
-  /** Learns which keys are read at which hour and weekday, and loads them before. Read through the `cache` of the result. */
+  /**
+   * Learns which keys are read at which hour and weekday, and loads them in advance. Read through the returned
+   * predictor's `cache`, so that the reads are recorded.
+   */
   predictive(options: PredictiveOptions<V> = {}): Predictor<V> {
     const name = options?.name ?? 'default'
     const key = keyOf(this.#cache, 'predictive', name)
@@ -197,12 +225,13 @@ export class Warmer<V = unknown> implements AsyncDisposable {
     return this.close()
   }
 
-  /** @param work ends soon after `stop` is aborted */
+  /** Runs `work` as a task that `close` can stop. @param work must end soon after `stop` is aborted */
   #start<R>(stop: AbortController, signal: AbortSignal | undefined, work: () => Promise<R>): Promise<R> {
     if (this.#isClosed || this.#cache.status === 'closed') throw closedError()
     if (this.#tasks.size === 0) this.#listen()
     const unfollow = follow(stop, [signal])
-    // The task is known before any code of the application runs, which may start or close others.
+    // `work` is deferred, so that the task is registered before any application code runs. That code may start or stop
+    // other tasks.
     const end = Promise.resolve()
       .then(work)
       .finally(() => {

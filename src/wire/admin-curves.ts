@@ -1,37 +1,43 @@
-/** The sizes at which nodes sample the hit ratio of their regions, and the advice that follows from all nodes. */
+/**
+ * Defines the region sizes for which nodes estimate the hit ratio, and the sizing advice that is derived from the
+ * estimates of all nodes.
+ */
 
 import type { HitCurveMessage } from './admin.ts'
 
-/** The sizes of a curve, as multiples of the present one. */
+/** The region sizes at which the hit ratio is estimated, as multiples of the current size. */
 export const SIZE_FACTORS: readonly number[] = [0.5, 1, 2, 4]
-/** The position of the present size. */
+/** The index of the current size in SIZE_FACTORS. */
 export const PRESENT = 1
 
 export interface AdvisedSize {
-  /** 0.5, 1, 2 or 4 times the present size. */
+  /** The size as a multiple of the region's current size: 0.5, 1, 2 or 4. */
   readonly factor: number
-  /** Of one copy. 0 if only the number of entries is limited. */
+  /** The size in bytes, not counting replicas. It is 0 if only the number of entries is limited. */
   readonly bytes: number
-  /** 0 if their number is not what limits the region. */
+  /** The size in entries. It is 0 if the number of entries is not what limits the region. */
   readonly entries: number
-  /** From 0 to 1. */
+  /** The estimated hit ratio at this size, from 0 to 1. */
   readonly hitRatio: number
 }
 
 export interface RegionAdvice {
   readonly region: string
-  /** What has made the region evict lately: its own `size` or `maxEntries`, or the memory of the nodes. */
+  /** The limit that has recently caused evictions: the region's `size` or `maxEntries`, or the memory of the nodes. */
   readonly limit: HitCurveMessage['limit']
-  /** The policy that `sizes` assume: `fifo` for such a region, else `lru`. */
+  /**
+   * The eviction policy that the estimates in `sizes` assume. It is `fifo` for a FIFO region, and `lru` for all other
+   * regions.
+   */
   readonly assumedPolicy: 'lru' | 'fifo'
-  /** Recent reads at the primaries. A read counts half after five minutes. */
+  /** The number of recent reads at the primaries, decaying with a half-life of five minutes. */
   readonly reads: number
-  /** Of these reads, from 0 to 1. Null if there are none. */
+  /** The hit ratio of the recent reads, from 0 to 1, or null if there were no reads. */
   readonly hitRatio: number | null
-  /** Empty if there are too few samples. */
+  /** The estimated hit ratios at several sizes. The list is empty if there are too few samples. */
   readonly sizes: readonly AdvisedSize[]
-  /** One sentence on what more memory would buy. */
+  /** One sentence that says how much more memory would help. */
   readonly summary: string
-  /** What limits the estimate. */
+  /** Caveats about the accuracy of the estimate. */
   readonly notes: readonly string[]
 }

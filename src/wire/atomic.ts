@@ -30,7 +30,7 @@ import {
   writeTarget,
 } from './operations.ts'
 
-/** Most members of one atomic group, checks and mutations together. */
+/** The maximum number of checks plus mutations in one atomic group. */
 export const ATOMIC_MEMBERS_MAX: number = 256
 
 export type AtomicCheck =

@@ -1,6 +1,7 @@
 /**
- * The unary calls of proto/cache.proto as plain objects and functions, without gRPC; cache-streams.ts has its streams. The
- * gateway implements them; an adapter serves them. Field names are those of the proto file in camel case; enum values are their names.
+ * The unary calls of proto/cache.proto as plain objects and functions, without gRPC; cache-streams.ts has its streams.
+ * The gateway implements them; an adapter serves them. Field names are those of the proto file in camel case; enum
+ * values are their names.
  */
 
 export type EncodingName = 'BYTES' | 'MSGPACK' | 'JSON' | 'TEXT' | 'COUNTER' | 'CUSTOM' | 'ENCRYPTED'
@@ -33,7 +34,7 @@ export interface EntryMessage {
   readonly tags: readonly string[]
 }
 
-/** `when` names the member that is set. */
+/** The condition of a write. `when` says which field of the protobuf `oneof` is set. */
 export interface ConditionMessage {
   readonly when?: 'absent' | 'present' | 'version'
   readonly version?: VersionMessage | null
@@ -135,7 +136,7 @@ export interface RateLimitReply {
   readonly retryAfterMs: number
 }
 
-/** `operation` names the member that is set. */
+/** One operation of a batch. `operation` says which field of the protobuf `oneof` is set. */
 export interface BatchOperation {
   readonly operation?: keyof BatchMembers
   readonly get?: GetRequest
@@ -236,7 +237,7 @@ export interface AcquireLockReply {
   readonly fencingToken?: string
   readonly validForMs?: number
 }
-/** Of ExtendLock and ReleaseLock. */
+/** The request of the calls ExtendLock and ReleaseLock. */
 export interface HeldLockRequest {
   readonly handle: string
 }
@@ -258,13 +259,13 @@ export interface PublishReply {
 
 /** Deadline and cancellation of a call. */
 export interface CallContext {
-  /** Milliseconds left; undefined: the default. */
+  /** The time left until the call's deadline, or undefined to use the default timeout. */
   readonly timeoutMs: number | undefined
   /** Fires when the caller cancels, or else when the reply has been sent. */
   readonly signal: AbortSignal
 }
 
-/** Each throws a CacheError when it fails. */
+/** The unary calls of the cache service. Each method rejects with a CacheError when it fails. */
 export interface CacheService {
   get(request: GetRequest, call: CallContext): Promise<GetReply>
   set(request: SetRequest, call: CallContext): Promise<SetReply>
@@ -289,7 +290,7 @@ export interface CacheService {
   publish(request: PublishRequest, call: CallContext): Promise<PublishReply>
 }
 
-/** Makes one of these calls for its caller. */
+/** Invokes a method of `CacheService` on behalf of `caller`. */
 export type CacheCalls<Caller> = (
   method: keyof CacheService,
   request: object,

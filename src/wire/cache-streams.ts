@@ -1,4 +1,7 @@
-/** The server streams of proto/cache.proto, in the manner of cache-service.ts. */
+/**
+ * The server-streaming calls of proto/cache.proto as plain objects and functions, like the unary calls in
+ * cache-service.ts.
+ */
 
 import type { CallContext, ValueMessage } from './cache-service.ts'
 
@@ -39,11 +42,14 @@ export interface StreamRequests {
 }
 
 export interface StreamContext extends CallContext {
-  /** Calls `sent` once the connection has taken the reply, which is never if the caller does not read. */
+  /**
+   * Sends a reply, and calls `sent` once the connection has accepted it. If the client stops reading, `sent` is never
+   * called.
+   */
   send(reply: SubscribeReply | WatchReply, sent: () => void): void
 }
 
-/** Serves a stream for its caller. Rejects with the CacheError that ends it. */
+/** Serves a streaming call on behalf of `caller`. Rejects with the CacheError that ends the stream. */
 export type CacheStreams<Caller> = <Method extends keyof StreamRequests>(
   method: Method,
   request: StreamRequests[Method],

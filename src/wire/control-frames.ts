@@ -45,7 +45,10 @@ import {
   varint,
 } from './layouts.ts'
 
-/** Orders proposals for one slot. Proposers have unique names, and none uses a round twice. */
+/**
+ * A Paxos ballot, which orders the proposals for one slot. Proposers have unique names, and no proposer uses a round
+ * twice.
+ */
 export interface Ballot {
   readonly round: number
   readonly proposer: string
@@ -75,7 +78,7 @@ export type Vote =
       readonly voter: string
       readonly promised: Ballot
     }
-  /** The slot is decided and the proposer is behind: `epoch` is the voter's. */
+  /** The slot is already decided, so the proposer is behind. `epoch` is the voter's topology epoch. */
   | {
       readonly kind: 'decided'
       readonly slot: number
@@ -83,7 +86,7 @@ export type Vote =
       readonly voter: string
       readonly epoch: number
     }
-  /** The voter knows only `epoch`, which is before slot − 1: it must catch up first. */
+  /** The voter must catch up before it can vote, because its topology `epoch` is lower than slot − 1. */
   | {
       readonly kind: 'behind'
       readonly slot: number
@@ -109,7 +112,7 @@ export interface LoadedPosition {
   readonly sequence: number
 }
 
-/** A frame of the lane, decoded. */
+/** A decoded frame of the `control` lane. */
 export type ControlMessage =
   | { readonly kind: 'prepare'; readonly slot: number; readonly ballot: Ballot }
   | {
@@ -149,7 +152,7 @@ const VOTE = union<Vote, 'kind'>('kind', 'kind of vote', {
   behind: [4, { ...VOTED, epoch: varint }],
 })
 
-/** At most as many as a cluster has partitions. */
+/** The layout of a list of loaded positions. Its limit is the maximum number of partitions in a cluster. */
 const POSITIONS = list(
   struct<LoadedPosition>({ partition: varint, epoch: varint, sequence: uint48 }),
   'positions',
@@ -157,8 +160,9 @@ const POSITIONS = list(
 )
 
 /**
- * A new message also needs a case in `ControlDispatcher`, a feature level in control/links/message-level.ts, a line in
- * docs/internals/replication.md and golden bytes. The tests name what is missing.
+ * The layouts of all control messages. A new message also needs a case in `ControlDispatcher`, a feature level in
+ * control/links/message-level.ts, a line in docs/internals/replication.md, and golden bytes in the tests. The tests
+ * report any missing item.
  */
 const MESSAGE = union<ControlMessage, 'kind'>('kind', 'control frame', {
   prepare: [FrameType.prepare, { slot: varint, ballot: BALLOT }],
@@ -187,8 +191,9 @@ export function encodeControl(message: ControlMessage): Uint8Array {
 }
 
 /**
+ * Decodes a frame of the `control` lane.
  * @param r positioned after the type byte
- * @throws CacheError PROTOCOL_ERROR when the type is not of this lane, or the frame is not exactly one message
+ * @throws CacheError PROTOCOL_ERROR if the type belongs to another lane, or the frame is not exactly one message
  */
 export function decodeControl(type: number, r: ByteReader): ControlMessage {
   const message = MESSAGE.readFields(r, type)

@@ -1,4 +1,7 @@
-/** The JSON that a node gives to the dashboard's page. Both come from one build, so this is no public interface. */
+/**
+ * The types of the JSON that a node serves to the dashboard page. This is not a public interface, because the node and
+ * the page come from the same build.
+ */
 
 import type {
   BigKeyMessage,
@@ -17,12 +20,12 @@ import type { RegionAdvice } from './admin-curves.ts'
 import type { SiteLinkStatus } from './site-status.ts'
 
 export const STEP_MS = 5_000
-/** An hour. */
+/** The number of STEP_MS intervals in the dashboard's history, which add up to one hour. */
 export const HISTORY_STEPS = 720
 export const CHARTED_REGIONS_MAX = 6
 export const KEYS_PER_PAGE = 100
 
-/** By their path below `/dashboard/`. */
+/** The response type of each route, by its path below `/dashboard/`. */
 export interface DashboardRoutes {
   readonly overview: Overview
   readonly history: History
@@ -40,7 +43,7 @@ export interface DashboardRoutes {
 export type OnNode<Row> = Row & { readonly nodeId: string }
 
 export interface Gathered {
-  /** The nodes whose data is lacking. */
+  /** The nodes whose data is missing from this response. */
   readonly missing: readonly string[]
 }
 
@@ -48,18 +51,18 @@ export interface Rows<Row> extends Gathered {
   readonly rows: readonly Row[]
 }
 
-/** Of one step. Counts are per second. */
+/** The load of a region during one STEP_MS interval. Counts are per second. */
 export interface RegionLoad {
   readonly hits: number
   readonly misses: number
   readonly writes: number
   readonly evictions: number
-  /** The highest of all nodes. 0: no call was timed. */
+  /** The highest 99th-percentile latency of any node, or 0 if no call was timed. */
   readonly p99Ms: number
   readonly bytes: number
-  /** Reads and writes that failed. They are in none of the other counts. */
+  /** The failed reads and writes, which are not included in the other counts. */
   readonly errors: number
-  /** Reads that near caches answered, and those of them that found no entry. */
+  /** The reads that near caches answered. `nearAbsent` counts the subset that found no entry. */
   readonly nearHits: number
   readonly nearAbsent: number
 }
@@ -73,19 +76,22 @@ export interface NodeLoad {
   readonly snapshot: { readonly atMs: number; readonly bytes: number; readonly entries: number } | undefined
 }
 
-/** `stalled`: the node takes connections, or has one, but does not answer. */
+/** The reason why a node gave no answer. A `stalled` node is connected or accepts connections, but does not respond. */
 export type Silence = 'unreachable' | 'stalled'
 
 export interface NodeRow extends NodeViewMessage {
-  /** Among the partitions of which it is primary: those that lack a copy, and those that are not served. */
+  /**
+   * Among the partitions of which this node is primary, `incomplete` counts the partitions that lack a copy, and
+   * `blocked` counts the partitions that are not served.
+   */
   readonly incomplete: number
   readonly blocked: number
   readonly silence: Silence | undefined
-  /** Undefined: the node is silent, starts, or runs an older release. */
+  /** The node's load, or undefined if the node does not answer, is starting, or runs an older release. */
   readonly load: NodeLoad | undefined
-  /** Undefined: the node is silent. */
+  /** The node's release version, or undefined if the node does not answer. */
   readonly version: string | undefined
-  /** Of its dashboard. */
+  /** The URL of this node's dashboard. */
   readonly url: string | undefined
 }
 
@@ -100,29 +106,31 @@ export interface Problem {
   readonly severity: 'critical' | 'warning' | 'info'
   readonly title: string
   readonly advice: string
-  /** Quoted for a POSIX shell. */
+  /** Suggested commands for the problem, quoted for a POSIX shell. */
   readonly commands: readonly string[]
 }
 
 export interface Overview {
   readonly nowMs: number
   readonly status: StatusReply
-  /** The most severe first. */
+  /** The cluster's problems, with the most severe problem first. */
   readonly problems: readonly Problem[]
   readonly nodes: readonly NodeRow[]
-  /** The partitions whose primary answers, and can serve them. */
+  /** The number of partitions whose primary responds and can serve them. */
   readonly served: number
   readonly moves: readonly Move[]
   readonly groups: readonly GroupMessage[]
   readonly regions: readonly (RegionMessage & { readonly entries: number; readonly load: RegionLoad })[]
   readonly total: RegionLoad
-  /** What arrives from other sites. */
+  /** The status of the incoming replication links from other sites. */
   readonly siteLinks: readonly Omit<SiteLinkStatus, 'silentMs'>[]
 }
 
 export interface History extends Gathered {
   readonly regions: readonly string[]
-  /** The oldest first. `loads` has the order of `regions`; null: nothing was recorded. */
+  /**
+   * The samples, oldest first. `loads` has one element per entry of `regions`, which is null if nothing was recorded.
+   */
   readonly steps: readonly { readonly atMs: number; readonly loads: readonly (RegionLoad | null)[] }[]
 }
 
@@ -137,14 +145,17 @@ export interface StoredBackup {
 export interface Backups {
   readonly jobs: readonly JobMessage[]
   readonly runs: readonly EndedRunMessage[]
-  /** A text says why there is no list. */
+  /** The stored backups, or a message that explains why they cannot be listed. */
   readonly stored: readonly StoredBackup[] | string
 }
 
-/** One page of the keys with a prefix. */
+/** One page of the listing of keys that have a given prefix. */
 export interface ListedKeys {
   readonly keys: readonly string[]
-  /** Where the next page begins, and the share of the region that lies before it. Undefined after the last page. */
+  /**
+   * The cursor of the next page, and the fraction of the region that has been scanned so far. Undefined on the last
+   * page.
+   */
   readonly next: { readonly cursor: string; readonly share: number } | undefined
 }
 
@@ -152,7 +163,7 @@ export interface InspectedKey {
   readonly region: string
   readonly key: string
   readonly partition: number
-  /** The primary first. */
+  /** The nodes that hold the key's partition, with the primary first. */
   readonly copies: readonly string[]
   readonly entry:
     | {

@@ -14,9 +14,12 @@ export interface LevelRange {
   readonly max: number
 }
 
-/** Raise `max` with each new level. `min` never rises: every release can join a cluster of any earlier one. */
+/**
+ * The feature levels that this release supports. Raise `max` with each new level. `min` never rises, so that every
+ * release can join a cluster of any earlier release.
+ */
 export const SUPPORTED_LEVELS: LevelRange = { min: 1, max: 9 }
-/** The range of a node that announces none. */
+/** The range assumed for a node that announces no feature levels. */
 export const FIRST_LEVEL: LevelRange = { min: 1, max: 1 }
 
 const LEVEL_MAX = 65_535
@@ -27,8 +30,9 @@ export function writeLevels(w: ByteWriter, levels: LevelRange = SUPPORTED_LEVELS
 }
 
 /**
- * Ignores the bytes that follow: they are reserved for later releases. @throws CacheError PROTOCOL_ERROR when the range
- * is invalid
+ * Reads a node's range of feature levels. Any following bytes are left unread, because they are reserved for later
+ * releases.
+ * @throws CacheError PROTOCOL_ERROR if the range is invalid
  */
 export function readLevels(r: ByteReader): LevelRange {
   if (r.remaining === 0) return FIRST_LEVEL

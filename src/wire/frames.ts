@@ -15,14 +15,17 @@ export const PROTOCOL_VERSION_MIN: number = 1
 export const PROTOCOL_VERSION_MAX: number = 10
 /** From this version on, clients understand TOPOLOGY_CHANGE. */
 export const TOPOLOGY_CHANGE_VERSION: number = 3
-/** From this version on, a node tells its clients when it refuses their calls, and when it serves them again. */
+/** From this protocol version on, a node notifies its clients when it starts and stops refusing calls. */
 export const REFUSING_VERSION: number = 9
 
 /** Bytes before a frame's body: protobuf's tag and padded length. */
 export const FRAME_HEADROOM: number = 6
 /** Largest accepted body, in bytes. Larger values are sent in chunks. */
 export const FRAME_BYTES_MAX: number = 1024 * 1024
-/** The same for a RESPONSE, which may end in a medium value. */
+/**
+ * The largest accepted body of a RESPONSE frame. It exceeds FRAME_BYTES_MAX, because a response may end with a value of
+ * up to MEDIUM_VALUE_BYTES_MAX.
+ */
 export const RESPONSE_BYTES_MAX: number = 2 * 1024 * 1024
 /**
  * A request frame is closed when its body reaches this size, in bytes. It is below the 64 KiB HTTP/2 flow-control
@@ -31,25 +34,26 @@ export const RESPONSE_BYTES_MAX: number = 2 * 1024 * 1024
 export const REQUEST_FRAME_BYTES_TARGET: number = 56 * 1024
 /** A response frame is closed when its body reaches this size, in bytes. */
 export const RESPONSE_FRAME_BYTES_TARGET: number = 256 * 1024
-/** Largest value inside a request or a record of the log, in bytes. Larger ones are sent in chunks. */
+/** The largest value that is embedded in a request or a log record, in bytes. Larger values are sent in chunks. */
 export const INLINE_VALUE_BYTES_MAX: number = 64 * 1024
 /**
- * Values above INLINE_VALUE_BYTES_MAX and up to this size are medium. They share the streams of small operations, which saves a
- * round trip at each hop. Larger ones would delay those operations, and use bulk streams.
+ * The upper limit of *medium* values, which begin above INLINE_VALUE_BYTES_MAX. Medium values share the streams of
+ * small operations, which saves a round trip at each hop. Larger values would delay these operations, so they use bulk
+ * streams.
  */
 export const MEDIUM_VALUE_BYTES_MAX: number = 1024 * 1024
 /** From this version on, clients send and receive medium values on the stream of operations. */
 export const MEDIUM_VALUES_VERSION: number = 8
-/** A stream of small operations takes medium values while it has at most so many bytes under way with them. */
+/** The maximum bytes of medium-sized values that may be in flight on a stream for small operations. */
 export const MEDIUM_UNDER_WAY_BYTES_MAX: number = 2 * MEDIUM_VALUE_BYTES_MAX
 /** Chunk size of large values from client to node and between nodes, in bytes. */
 export const UPLOAD_CHUNK_BYTES: number = 60 * 1024
-/** Chunk size of large values from node to client, and of medium ones between nodes, in bytes. */
+/** The chunk size in bytes for large values from node to client, and for medium-sized values between nodes. */
 export const DOWNLOAD_CHUNK_BYTES: number = 256 * 1024
 
 /**
- * First byte of a body. Below 0x80: sent by the side that opened the stream. From 0x80: sent by the side that accepted
- * it. 0x27 and 0xa7 are reserved: no release sends them.
+ * The frame types, stored in the first byte of a body. The side that opened the stream sends the types below 0x80, and
+ * the accepting side sends the types from 0x80 on. 0x27 and 0xa7 are reserved, and no release sends them.
  */
 export const FrameType = {
   hello: 0x01,
@@ -59,10 +63,10 @@ export const FrameType = {
   uploadDrop: 0x05,
   used: 0x06,
   noticesAck: 0x07,
-  /** From protocol version 5 on. */
+  /** Replaces the client's token. Available from protocol version 5 on. */
   token: 0x08,
 
-  /** Sent by either side, and handled by the transport (adapters/grpc/stream-pings.ts). */
+  /** PING and PONG are sent by either side, and handled by the transport (adapters/grpc/stream-pings.ts). */
   ping: 0x7e,
   pong: 0x7f,
 
@@ -71,7 +75,7 @@ export const FrameType = {
   stage: 0x23,
   stageDrop: 0x24,
   peerProof: 0x25,
-  /** From feature level 7 on, as `heldInvalidationStamps`. */
+  /** This frame type and `heldInvalidationStamps` are used from feature level 7 on. */
   invalidationStamps: 0x26,
   ask: 0x28,
   fetchTail: 0x29,
@@ -82,7 +86,7 @@ export const FrameType = {
   compare: 0x2e,
   silence: 0x2f,
   verify: 0x20,
-  /** From feature level 8 on. */
+  /** Carries the medium-sized value of a log record. Used from feature level 8 on. */
   recordValue: 0x3a,
 
   prepare: 0x30,
@@ -107,9 +111,9 @@ export const FrameType = {
   topology: 0x84,
   goAway: 0x85,
   topologyChange: 0x86,
-  /** From protocol version 4 on. */
+  /** Delivers published messages to a subscriber. Available from protocol version 4 on. */
   message: 0x87,
-  /** From protocol version 9 on. */
+  /** Announces whether the node currently refuses calls. Available from protocol version 9 on. */
   refusing: 0x88,
   error: 0x8f,
 
@@ -143,7 +147,10 @@ export type FrameType = (typeof FrameType)[keyof typeof FrameType]
 
 const KNOWN_TYPES: ReadonlySet<number> = new Set(Object.values(FrameType))
 
-/** The error for a frame that is not allowed at this point. @param where such as `on the lane control` */
+/**
+ * Returns the error for a frame type that is unknown or not allowed at this point.
+ * @param where a phrase for the message, such as `on the lane control`
+ */
 export function unexpectedFrame(type: number | undefined, where: string): CacheError {
   const name = `frame type 0x${(type ?? 0).toString(16)}`
   return KNOWN_TYPES.has(type ?? 0)
@@ -155,8 +162,9 @@ export function unexpectedFrame(type: number | undefined, where: string): CacheE
 }
 
 /**
- * Whether the bytes of such a frame are valid only during the call that delivers it. These are requests, responses, the log, and the
- * chunks of large values and of partitions. Their receivers copy what they keep. The simulated network overwrites them after the call.
+ * Returns whether the bytes of this frame type are valid only during the call that delivers them, so that the receiver
+ * must copy whatever it keeps. This applies to requests, responses, the log, and the chunks of large values and of
+ * partitions. The simulated network overwrites such frames after the call.
  */
 export function isLent(type: number | undefined): boolean {
   return (
@@ -193,7 +201,7 @@ export function finishFrame(writer: ByteWriter, moreBytes = 0): Uint8Array {
 
 /**
  * Completes the frame and sends it. The writer can then be reused.
- * @returns false when the stream's buffer is above its mark
+ * @returns false if the stream's buffer is above its high-water mark
  */
 export function sendFrame(stream: FrameStream, writer: ByteWriter): boolean {
   const message = stream.copies === true ? writer.lend() : writer.take()
@@ -213,7 +221,10 @@ export function joinFrame(head: Uint8Array, parts: readonly Uint8Array[]): Uint8
   return message
 }
 
-/** Writes the envelope into the first FRAME_HEADROOM bytes of `message`, which `moreBytes` more bytes follow. */
+/**
+ * Writes the protobuf tag and length into the first FRAME_HEADROOM bytes of `message`.
+ * @param moreBytes the length of the rest of the body, which is sent after `message`
+ */
 export function sealFrame(message: Uint8Array, moreBytes = 0): void {
   const bodyBytes = message.length - FRAME_HEADROOM + moreBytes
   message[0] = 0x0a

@@ -1,9 +1,9 @@
 /**
- * Frames of the gossip lane (docs/internals/replication.md, "Membership"), in which nodes exchange liveness.
+ * The frames of the gossip lane (docs/internals/replication.md, "Membership"), with which nodes share who is alive.
  *
- * Each node opens one such stream to each other node and sends its requests on it; the accepting node answers on the
- * same stream. Every message begins with the epoch and hash of the sender's topology, so that a node with an older one
- * notices.
+ * Each node opens one gossip stream to every other node and sends its requests on it. The accepting node answers on the
+ * same stream. Every message begins with the epoch and hash of the sender's topology, so that a node notices when its
+ * own topology is outdated.
  *
  * The decoder does not trust its input: counts and strings are bounded, codes must be known, and a frame must end where
  * its fields end.
@@ -26,27 +26,35 @@ import {
   varint,
 } from './layouts.ts'
 
-/** `dead`: declared dead by other nodes. `left`: it said goodbye, which is not a failure. */
+/**
+ * The liveness of a member. `dead` means that other nodes have declared it dead. `left` means that it announced its own
+ * shutdown, which is not a failure.
+ */
 export type MemberStatus = 'alive' | 'suspect' | 'dead' | 'left'
 
-/** State of one process. */
+/** The membership state of one node process. */
 export interface MemberRecord {
   readonly nodeId: string
-  /** 16 hex digits. */
+  /** The id of this run of the node, as 16 hex digits. */
   readonly incarnation: string
-  /** Where it listens, `host:port`. */
+  /** The address on which the process listens, as `host:port`. */
   readonly address: string
-  /** Raised only by the process itself, to refute a suspicion. */
+  /** A counter that only the process itself raises, to refute the suspicion that it is dead. */
   readonly counter: number
   readonly status: MemberStatus
-  /** With `dead` and `left` only: certain, not concluded from silence. Such a process never comes back. */
+  /**
+   * Whether the status `dead` or `left` is certain, as opposed to inferred from silence. Such a process never comes
+   * back. The flag is false for other statuses.
+   */
   readonly proven: boolean
 }
 
 export type GossipUpdate =
-  /** `by`: the reporting node. Different reporters confirm a suspicion. */
+  /**
+   * Reports the state of a member. `by` is the reporting node, since reports from different nodes confirm a suspicion.
+   */
   | { readonly kind: 'member'; readonly record: MemberRecord; readonly by: string }
-  /** The stream of `by` to this process broke, and the next connection was refused. */
+  /** Reports that the stream from the node `by` to this process broke, and that the next connection was refused. */
   | {
       readonly kind: 'refused'
       readonly nodeId: string
@@ -66,23 +74,26 @@ export type GossipMessage =
       readonly updates: readonly GossipUpdate[]
     }
   | { readonly type: 'updates'; readonly updates: readonly GossipUpdate[] }
-  /** All members that the sender knows, itself first; answered by `pull`. */
+  /** Lists all members that the sender knows, beginning with the sender. The receiver answers with `pull`. */
   | { readonly type: 'push'; readonly members: readonly MemberRecord[] }
-  /** `lagMs`: recent event loop lag of the process that was pinged. */
+  /** Answers a ping. `lagMs` is the recent event-loop lag of the process that was pinged. */
   | {
       readonly type: 'ack'
       readonly sequence: number
       readonly lagMs: number
       readonly updates: readonly GossipUpdate[]
     }
-  /** The node named in a ping request has not answered so far. It shows that the helper itself is healthy. */
+  /**
+   * Reports that the target of a `ping-request` has not answered yet. This proves that the node that relays the ping is
+   * healthy.
+   */
   | { readonly type: 'nack'; readonly sequence: number; readonly updates: readonly GossipUpdate[] }
   | { readonly type: 'pull'; readonly members: readonly MemberRecord[] }
 
-/** The sender's topology; epoch 0 when it has none. */
+/** Identifies the sender's topology. The epoch is 0 if the sender has no topology. */
 export interface TopologyMark {
   readonly epoch: number
-  /** An integer 0..2^32 − 1. */
+  /** The hash of the topology, as an unsigned 32-bit integer. */
   readonly hash: number
 }
 
@@ -91,9 +102,9 @@ export interface GossipFrame {
   readonly message: GossipMessage
 }
 
-/** Most updates in one frame. */
+/** The maximum number of updates in one frame. */
 export const GOSSIP_UPDATES_MAX = 64
-/** Most members in one PUSH or PULL. */
+/** The maximum number of members in one PUSH or PULL frame. */
 export const GOSSIP_MEMBERS_MAX = 1000
 
 const LAG_MS_MAX = 2 ** 32 - 1
@@ -120,7 +131,7 @@ const NAMED = struct<Omit<MemberRecord, 'status' | 'proven'>>({
 })
 const STATE = choice(STATES, 'state of a member')
 
-/** `status` and `proven` share one byte. */
+/** The layout of a member record, in which `status` and `proven` share one byte. */
 const MEMBER: Layout<MemberRecord> = {
   write(w, record) {
     NAMED.write(w, record)
@@ -166,8 +177,9 @@ export function encodeGossip(topology: TopologyMark, message: GossipMessage): Ui
 }
 
 /**
- * @param body including its type byte
- * @throws CacheError PROTOCOL_ERROR when it is not exactly one gossip frame
+ * Decodes a gossip frame.
+ * @param body the frame's body, including its type byte
+ * @throws CacheError PROTOCOL_ERROR if the body is not exactly one gossip frame
  */
 export function decodeGossip(body: Uint8Array): GossipFrame {
   const r = new ByteReader(body)
