@@ -22,9 +22,13 @@ export interface MetricFamilies {
 
 /** The combined metrics of the nodes that answered. Counts and averages cover the time since each node started. */
 export interface Metrics extends MetricFamilies {
-  /** The percentage of reads that found an entry; 0 without reads. */
+  /** The percentage of reads at the nodes that found an entry, from 0 to 100. It is 0 if there were no reads. */
+  readonly hitPercent: number
+  /** Like `hitPercent`, but including the reads that near caches answered. */
+  readonly applicationHitPercent: number
+  /** @deprecated Use `hitPercent`, which has the same value. In `cache.stats()`, `hitRate` is a fraction instead. */
   readonly hitRate: number
-  /** Like `hitRate`, but including the reads that near caches answered. */
+  /** @deprecated Use `applicationHitPercent`, which has the same value. */
   readonly applicationHitRate: number
   readonly hits: number
   readonly misses: number
@@ -84,9 +88,13 @@ export async function metrics(link: AdminLink, options: MetricOptions): Promise<
   const duration = 'ringcache_request_duration_seconds'
   const lags = samplesOf(all, 'ringcache_replication_lag_seconds').map(({ value }) => value)
   const trips = await Promise.all(nodesIn(all).map((nodeId) => roundTripMs(link, nodeId)))
+  const hitPercent = 100 * ratio(hits, hits + misses)
+  const applicationHitPercent = 100 * (applicationHitRatio({ hits, misses, nearHits, nearAbsent }) ?? 0)
   return {
-    hitRate: 100 * ratio(hits, hits + misses),
-    applicationHitRate: 100 * (applicationHitRatio({ hits, misses, nearHits, nearAbsent }) ?? 0),
+    hitPercent,
+    applicationHitPercent,
+    hitRate: hitPercent,
+    applicationHitRate: applicationHitPercent,
     hits,
     misses,
     sets: total('ringcache_region_sets_total'),

@@ -57,8 +57,13 @@ describe('the admin client', () => {
     const metrics = await admin.getMetrics()
     const { hits, misses } = await cache.stats()
     expect([hits, misses]).toEqual([expect.toSatisfy(atLeast(90)), expect.toSatisfy(atLeast(10))])
-    const hitRate = expect.closeTo((100 * hits) / (hits + misses), 1)
-    expect(metrics).toMatchObject({ hits, misses, hitRate, sets: before.sets + 90, missing: [] })
+    const hitPercent = expect.closeTo((100 * hits) / (hits + misses), 1)
+    expect(metrics).toMatchObject({ hits, misses, hitPercent, sets: before.sets + 90, missing: [] })
+    // Without near caches, both ratios are equal.
+    expect(metrics.applicationHitPercent).toEqual(hitPercent)
+    // The deprecated fields hold the same percentages.
+    expect(metrics.hitRate).toBe(metrics.hitPercent)
+    expect(metrics.applicationHitRate).toBe(metrics.applicationHitPercent)
     expect(metrics.avgNetworkLatency).toBeGreaterThan(0)
     expect(metrics.families.find(({ name }) => name === 'ringcache_entries')?.samples).toHaveLength(4)
     const nodesWithShare = async (): Promise<string[]> =>
