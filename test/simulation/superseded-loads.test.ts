@@ -1,4 +1,7 @@
-/** A caller of `getOrSet` waits for a bounded number of loads, however often they are superseded, and gets no outdated value. */
+/**
+ * Tests that a caller of `getOrSet` waits for a bounded number of loads and gets no outdated value, however often
+ * changes to the key supersede the loads.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -9,7 +12,10 @@ import { ROUND_TRIP_MS, timedCluster } from './harness/timed-calls.ts'
 const LOAD_MS = 300
 
 interface Traffic {
-  /** Made every 100 ms, by the first client or by another one. */
+  /**
+   * A change that supersedes the running load. It is made every 100 ms, by the first client (`own`) or by another
+   * client (`other`).
+   */
   readonly supersede?: (own: Cache, other: Cache) => Promise<unknown>
   readonly options?: GetOrSetOptions
   readonly padding?: number
@@ -28,7 +34,7 @@ async function run(processes: number, { supersede, options, padding = 0 }: Traff
     await new Promise<void>((resolve) => cluster.time.after(LOAD_MS, resolve))
     return value
   }
-  /** When the last change began that has been acknowledged. A load that began before it is outdated. */
+  /** The start time of the last acknowledged change. A load that began before this time is outdated. */
   let changedMs = 0
   const values = new Set<unknown>()
   const { errors, slowestMs, ends } = await steadily(300, 10, async (i) => {
@@ -59,19 +65,19 @@ describe.each<[string, Traffic]>([
     { supersede: (_, other) => other.invalidateTags('t'), options: { returnEarly: true } },
   ],
   ['its value has 100 kB', { supersede: (_, other) => other.invalidateTags('t'), padding: 100_000 }],
-])('a key that is asked for all the time, while %s', (_, traffic) => {
+])('a key that is requested continuously while %s', (_, traffic) => {
   it.each([
     [1, 2],
     [6, 3],
   ])('keeps the callers of %d processes waiting for at most %d loads', async (processes, loadsMax) => {
     const { slowestMs, loads } = await run(processes, traffic)
     expect(slowestMs).toBeLessThan(loadsMax * (LOAD_MS + 5 * ROUND_TRIP_MS))
-    // One for each of the 30 changes, and those for the callers that are left at the end.
+    // Allow one load for each of the 30 changes, plus a few for the callers that are still waiting at the end.
     expect(loads).toBeLessThanOrEqual(33)
   })
 })
 
-it('an ordinary miss takes one load for all processes', async () => {
+it('an ordinary miss causes a single load across all processes', async () => {
   expect((await run(6, {})).loads).toBe(1)
 })
 
@@ -87,7 +93,7 @@ it('callers share the failure of a load that is new enough, even if it was super
   expect(slowestMs).toBeLessThan(2 * (LOAD_MS + 5 * ROUND_TRIP_MS))
 })
 
-it('a caller that cannot decode a passed value loads its own', async () => {
+it("a caller that cannot decode a value forwarded from another client's load runs its own loader", async () => {
   const { cluster, cache, connect, steadily } = await timedCluster()
   const other = await connect('other')
   const regions = [cache.region('default', { version: 'v1' }), other.region('default', { version: 'v2' })]
@@ -114,11 +120,11 @@ describe('a loader that finds nothing', () => {
     return slowestMs
   }
 
-  it('serves the callers of other processes too', async () => {
+  it('shares its empty result with the waiting callers of other processes', async () => {
     expect(await slowestOf(() => undefined)).toBeLessThan(3 * (LOAD_MS + 3 * ROUND_TRIP_MS))
   })
 
-  it('serves only its own process if it skips the cache', async () => {
+  it('shares its result only within its own process if it calls skip', async () => {
     expect(await slowestOf(({ skip }) => skip())).toBeGreaterThan(4 * LOAD_MS)
   })
 })
@@ -142,7 +148,7 @@ describe.each<[string, Loader<unknown>]>([
     return { cluster, cache, other, loadNew: slowly(() => 'new') }
   }
 
-  it('does not answer a call that began after a deletion, while its confirmation was on the way', async () => {
+  it("is not shared with a call that began after a delete, while the load's confirmation was in flight", async () => {
     const { cluster, cache, other, loadNew } = await startLoad()
     for (const { nodeId } of cluster.nodes) cluster.network.delay(nodeId, 'client', 4 * ROUND_TRIP_MS)
     await cluster.time.advance(LOAD_MS)
@@ -152,18 +158,18 @@ describe.each<[string, Loader<unknown>]>([
     expect(await cluster.run(cache.getOrSet('k', loadNew))).toBe('new')
   })
 
-  it('does not answer a call that began after its tag was invalidated', async () => {
+  it("is not shared with a call that began after the load's tag was invalidated", async () => {
     const { cluster, cache, other, loadNew } = await startLoad()
     await cluster.run(other.invalidateTags('t'))
     expect(await cluster.run(cache.getOrSet('k', loadNew))).toBe('new')
   })
 
-  it('does not answer a later call that asks for a fresh value', async () => {
+  it('is not shared with a later call that asks for a fresh value', async () => {
     const { cluster, cache, loadNew } = await startLoad()
     expect(await cluster.run(cache.getOrSet('k', loadNew, { fresh: true }))).toBe('new')
   })
 
-  it('answers a later call if nothing has changed', async () => {
+  it('is shared with a later call if nothing has changed', async () => {
     const { cluster, cache, loadNew } = await startLoad()
     expect(await cluster.run(cache.getOrSet('k', loadNew).catch(String))).not.toBe('new')
   })

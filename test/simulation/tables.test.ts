@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { sized } from '../support/test-size.ts'
 import { simulateTable } from './harness/table-simulation.ts'
 
-it('loses no acknowledged member of a row, and brings back no deleted one, under random faults', async () => {
+it('a table-backed region loses no acknowledged field and restores no deleted field under random faults', async () => {
   let writes = 0
   const runs = sized(1, 12)
   for (let seed = 1; seed <= runs; seed++) {

@@ -1,4 +1,7 @@
-/** The removal of invalidated entries takes seconds while clients call. Their partition may leave meanwhile. */
+/**
+ * Tests a partition that moves to another node while its invalidated entries are still being removed. The removal takes
+ * seconds while clients keep the node busy.
+ */
 
 import { expect, it } from 'vitest'
 import type { CacheClient } from '../../src/client/cache-client.ts'

@@ -1,4 +1,4 @@
-/** Invalidated tags outlast every process: they are in snapshots, too. */
+/** Tests that tag invalidations survive a restart of all nodes, because they are saved in snapshots. */
 
 import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -17,7 +17,7 @@ async function open(seed: number): Promise<Cache> {
   return cluster.connect({ timeout: 5000 })
 }
 
-/** Until every node has begun a snapshot after now, and finished it. */
+/** Waits until every node has started and finished a new snapshot. */
 async function snapshots(): Promise<void> {
   const sinceMs = cluster.time.wallMs()
   await cluster.time.advance(3100)
@@ -28,14 +28,14 @@ async function snapshots(): Promise<void> {
   await cluster.time.advance(3100)
 }
 
-/** All processes end and start again, from their snapshots. */
+/** Kills all nodes and restarts them from their snapshots. */
 async function restart(): Promise<void> {
   for (const node of cluster.nodes) cluster.killNode(node)
   for (const node of cluster.nodes) cluster.startNode(node)
   await cluster.waitFor(() => cluster.nodes.every(({ core }) => core?.status().state === 'serving'), 60_000)
 }
 
-it('what was invalidated stays so when every node starts again from its snapshot', async () => {
+it('invalidated entries stay invalidated when every node restarts from its snapshot', async () => {
   const cache = await open(11)
   for (const key of KEYS) await cluster.run(cache.set(key, 'old', { tags: key === 'k7' ? 'kept' : 't' }))
   await snapshots()
@@ -47,11 +47,11 @@ it('what was invalidated stays so when every node starts again from its snapshot
   expect(await cluster.run(cache.get('k7'))).toBe('old')
 })
 
-it('so it is for reads that name a tag which no entry carries', async () => {
+it('an invalidated tag that no entry has still hides entries from reads with that tag after a restart', async () => {
   const cache = await open(12)
   for (const key of KEYS) await cluster.run(cache.set(key, 'old'))
   await snapshots()
-  // It changes no entry.
+  // No entry has this tag, so the invalidation changes no entry.
   await cluster.run(cache.invalidateTags('page'))
   await snapshots()
   await restart()
@@ -62,7 +62,7 @@ it('so it is for reads that name a tag which no entry carries', async () => {
   expect(await cluster.run(cache.get('k1', { tags: 'page' }))).toBe('new')
 })
 
-it('so it is when the wall clocks were set back meanwhile', async () => {
+it('a tag invalidation hides restored entries even if the wall clocks were set back before the restart', async () => {
   const cache = await open(13)
   for (const key of KEYS) await cluster.run(cache.set(key, 'old'))
   await snapshots()
@@ -83,7 +83,7 @@ it('a client that is still connecting invalidates tags', async () => {
   expect(await cluster.run(cache.get('k'))).toBeUndefined()
 })
 
-it('a client far from its nodes invalidates more partitions at a time', async () => {
+it('a client with high latency to its nodes invalidates a tag in 1,024 partitions within a second', async () => {
   cluster = await createTestCluster({ node: { partitionCount: 1024 }, network: { slowShare: 0 } })
   const cache = await cluster.connect()
   await cluster.run(

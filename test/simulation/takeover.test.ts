@@ -1,4 +1,7 @@
-/** A new primary serves before it has linked its entries. Here it links none until the test lets it. */
+/**
+ * Tests that a new primary serves before it has linked its entries into the indexes for expiry, eviction and tags. In
+ * these tests, the background indexing runs only when the test calls `link`.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { BootstrapRegion } from '../../src/control/node-options.ts'
@@ -18,7 +21,7 @@ async function open(region: Partial<BootstrapRegion> = {}, options: TestClusterO
   })
   const engineOf = (node: TestNode) => cluster.plane(node).engine
   const primary = () => engineOf(cluster.replicas()[0])
-  /** Kills the primary, and waits for the next one. */
+  /** Kills the primary, and waits until another node has taken over. */
   const takeOver = async (): Promise<void> => {
     const [former, ...followers] = cluster.replicas()
     for (const node of followers) engineOf(node).buildIndexes = () => false
@@ -34,8 +37,8 @@ async function open(region: Partial<BootstrapRegion> = {}, options: TestClusterO
   return { cluster, cache: cluster.cache, primary, takeOver, link, present }
 }
 
-describe('a partition that is not linked yet', () => {
-  it('is read and written, hides what expires, and removes that once it is linked', async () => {
+describe('a partition whose new primary has not yet built its indexes', () => {
+  it('serves reads and writes, hides expired entries, and removes them once the indexes are built', async () => {
     const { cluster, cache, primary, takeOver, link, present } = await open()
     await cluster.fill(KEYS, 'old', { ttl: '20s' })
     await takeOver()
@@ -55,7 +58,7 @@ describe('a partition that is not linked yet', () => {
     expect([primary().entries(0), primary().stats.scheduled]).toEqual([2, 2])
   })
 
-  it('hides the entries of an invalidated tag, logs nothing for a tag that it lacks, and removes them later', async () => {
+  it('hides the entries of an invalidated tag and removes them later, and logs nothing for an unused tag', async () => {
     const { cluster, cache, primary, takeOver, link, present } = await open()
     await cluster.fill(KEYS, 'old', { tags: ['all'] })
     await cluster.fill(['one'], 'old', { tags: ['one'] })
@@ -75,7 +78,7 @@ describe('a partition that is not linked yet', () => {
     expect(await cluster.read(['later'])).toEqual(['new'])
   })
 
-  it('keeps its budget, and evicts old entries for new ones', async () => {
+  it("stays within its region's budget by evicting old entries for new entries", async () => {
     const { cluster, primary, takeOver, present } = await open({ maxEntries: KEYS.length })
     await cluster.fill(KEYS, 'old')
     await takeOver()
@@ -85,7 +88,7 @@ describe('a partition that is not linked yet', () => {
     expect([...primary().linkedEntries(0)].length).toBeLessThan(KEYS.length)
   })
 
-  it('makes room when the memory is full', async () => {
+  it("evicts entries when the node's memory is full", async () => {
     const { cluster, primary, takeOver, present } = await open(
       {},
       { node: { memoryLimitBytes: 16 * MIB, backlogBytes: MIB } },
@@ -103,7 +106,7 @@ describe('a partition that is not linked yet', () => {
     expect([...primary().linkedEntries(0)].length).toBeLessThan(primary().regionEntries(0, 0))
   })
 
-  it('knows its locks and its pending writes', async () => {
+  it('still enforces its locks and flushes its pending writes', async () => {
     const { cluster, cache, primary, takeOver } = await open()
     const store = memoryStore()
     const rows = cache.region('rows', { store, flushInterval: '1h' })
@@ -116,7 +119,7 @@ describe('a partition that is not linked yet', () => {
     expect([store.rows.get('row'), primary().tags.awaitIndex(0)]).toEqual([1, false])
   })
 
-  it('survives a second failover, and a handover there and back', async () => {
+  it('survives a second failover, and a handover to another node and back', async () => {
     const { cluster, cache, primary, takeOver, link, present } = await open({}, { nodes: 5 })
     const [doomed, kept] = [KEYS.slice(0, 1000), KEYS.slice(1000)]
     await cluster.fill(doomed, 'old', { tags: ['doomed'], ttl: '1h' })
@@ -140,7 +143,7 @@ describe('a partition that is not linked yet', () => {
   })
 })
 
-it('a learner that does not answer is sent few entries, however small they are', async () => {
+it('a learner that sends no acknowledgements gets a limited number of entries, however small they are', async () => {
   const { cluster } = await open()
   await cluster.fill(keysOf(6000), 0)
   const [, , learner] = cluster.replicas()
@@ -154,7 +157,7 @@ it('a learner that does not answer is sent few entries, however small they are',
   expect(cluster.plane(learner).engine.entries(0)).toBeLessThan(4000)
 })
 
-it('a learner applies few ranges before it lets its event loop turn', async () => {
+it('a learner applies only a few copied ranges per event-loop turn', async () => {
   const { cluster } = await open()
   await cluster.fill(keysOf(2000), Buffer.alloc(200))
   const [, , learner] = cluster.replicas()

@@ -1,4 +1,7 @@
-/** Clients whose tokens last five seconds, on a cluster that accepts none of them a moment longer. */
+/**
+ * Tests clients whose authentication tokens expire after five seconds, on a cluster that rejects expired tokens without
+ * any tolerance.
+ */
 
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { CacheError } from '../../src/kernel/errors.ts'
@@ -10,7 +13,7 @@ const LIFE_MS = 5000
 
 let cluster: TestCluster
 
-/** The text of a token is the time of its end. */
+/** Issues a token whose text is its own expiry time. */
 function issue(): { token: string; expiresAt: number } {
   const expiresAt = Math.floor(cluster.time.wallMs()) + LIFE_MS
   return { token: String(expiresAt), expiresAt }
@@ -27,7 +30,7 @@ beforeEach(async () => {
 })
 afterEach(() => cluster.close())
 
-it('tokens change under load without one failed call, a lost message or a lost lock', async () => {
+it('tokens are renewed under load without a failed call, a lost message or a lost lock', async () => {
   const client = await cluster.connect<number>({ auth: { token: issue } })
   const received: unknown[] = []
   await cluster.run(client.subscribe('ticks', (tick) => void received.push(tick)))
@@ -39,12 +42,12 @@ it('tokens change under load without one failed call, a lost message or a lost l
       await sleep(cluster.time, 50)
     }
   }
-  // Rejects if the lock is lost.
+  // `withLock` rejects if the lock is lost, which would fail the test.
   await cluster.run(client.withLock('work', work, { ttl: '4s' }))
   expect(received).toEqual(ticks)
 })
 
-it('a client whose token can not be renewed goes on until it expires, then fails clearly, and returns with the next one', async () => {
+it('a client that cannot renew its token works until it expires, then fails, and recovers with a new token', async () => {
   let isDown = false
   const token = (): ReturnType<typeof issue> => {
     if (isDown) throw new Error('the issuer is down')

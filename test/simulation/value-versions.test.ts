@@ -1,4 +1,4 @@
-/** The version of a value outlasts changes of the time to live, on every copy. */
+/** Tests that an entry's `valueVersion` is unaffected by changes of its time to live, on every replica. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -19,7 +19,7 @@ async function start(seed: number, withSnapshots = false): Promise<Cache> {
 
 const KEYS = Array.from({ length: 30 }, (_, i) => `session-${i}`)
 
-/** Stores entries, touches them, and returns the versions that they got first. */
+/** Stores entries and then changes their time to live. Returns the versions of the original writes. */
 async function touched(cache: Cache): Promise<Map<string, Version>> {
   const versions = new Map<string, Version>()
   for (const key of KEYS)
@@ -29,7 +29,7 @@ async function touched(cache: Cache): Promise<Map<string, Version>> {
   return versions
 }
 
-/** What each copy says. */
+/** Asserts that every replica reports the original version of each entry as its `valueVersion`. */
 async function expectOnAll(cache: Cache, versions: ReadonlyMap<string, Version>): Promise<void> {
   for (const { nodeId } of cluster.nodes)
     for (const [key, version] of versions) {
@@ -49,8 +49,8 @@ function isWhole(): boolean {
   })
 }
 
-describe('the version of a value', () => {
-  it('is a condition that a touch leaves as it is, and a write does not', async () => {
+describe('the valueVersion of an entry', () => {
+  it('still matches in a condition after a touch, but not after a write', async () => {
     const cache = await start(1)
     const first = await run(cache.set('k', 1, { ttl: '1h' }))
     await run(cache.touch('k'))
@@ -74,7 +74,7 @@ describe('the version of a value', () => {
     expect(await check(valueVersion)).toEqual({ ok: false, failedCheck: 0 })
   })
 
-  it('is the same for a counter whose time to live begins again', async () => {
+  it('is unchanged when a counter only restarts its time to live', async () => {
     const cache = await start(2)
     await run(cache.count('c', 1, { ttl: '1h' }))
     const before = await run(cache.getEntry('c'))
@@ -99,7 +99,7 @@ describe('the version of a value', () => {
     await expectOnAll(cache, versions)
   })
 
-  it('is in the snapshots from which a cluster starts again', async () => {
+  it('is restored when the cluster restarts from its snapshots', async () => {
     const cache = await start(4, true)
     const versions = await touched(cache)
     const sinceMs = cluster.time.wallMs()

@@ -1,4 +1,4 @@
-/** What nodes bring back from their snapshots, one at a time and all at once. */
+/** Tests which data nodes restore from their snapshots, when a single node restarts and when all nodes restart. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -40,7 +40,7 @@ async function fill(cache: Cache, keys = KEYS): Promise<Map<string, Version>> {
   return versions
 }
 
-/** All nodes have written what they hold. */
+/** Waits until every node has written a snapshot after `sinceMs`. */
 async function snapshots(sinceMs: number = cluster.time.wallMs()): Promise<void> {
   await cluster.waitFor(
     () => cluster.nodes.every(({ core }) => (core?.status().snapshots?.lastMs ?? 0) > sinceMs),
@@ -48,7 +48,7 @@ async function snapshots(sinceMs: number = cluster.time.wallMs()): Promise<void>
   )
 }
 
-/** Every partition has all its copies, on the processes that run. */
+/** Returns whether every partition has all its copies in sync on running nodes. */
 function isWhole(): boolean {
   return cluster.nodes.every(({ core }) => {
     const topology = core?.control.topology
@@ -91,7 +91,7 @@ async function expectAll(cache: Cache, keys = KEYS): Promise<void> {
 }
 
 describe('a node that restarts', () => {
-  /** @returns bytes that its copies cost */
+  /** @returns the number of bytes that were sent to bring the restarted node up to date */
   async function restartLast(cache: Cache, disk: 'kept' | 'empty'): Promise<number> {
     const last = cluster.nodes[2] as TestNode
     cluster.killNode(last)
@@ -103,7 +103,7 @@ describe('a node that restarts', () => {
     return sentBytes() - before
   }
 
-  it('takes only what differs from its snapshot', async () => {
+  it('is sent only the entries that differ from its snapshot', async () => {
     let cache = await start(1)
     await fill(cache)
     await snapshots()
@@ -111,7 +111,8 @@ describe('a node that restarts', () => {
     expect(logged('loaded from snapshots')).toEqual(['node-3'])
     expect(await cluster.run(cache.get('key-7', { read: 'replica' }))).toBe('changed')
     expect(entriesOf(cluster.nodes[2] as TestNode)).toBe(KEYS - 1)
-    // Whatever it is asked from now on it answers as the others do.
+    // The restarted node now has the same data as the other nodes. End this cluster, and repeat the restart with an
+    // empty disk for comparison.
     cluster.killNode(cluster.nodes[0] as TestNode)
     cluster.killNode(cluster.nodes[1] as TestNode)
     cluster.close()
@@ -123,7 +124,7 @@ describe('a node that restarts', () => {
     expect(warm).toBeLessThan(cold / 10)
   })
 
-  it('never answers with what its snapshot says', async () => {
+  it('never serves outdated values from its snapshot', async () => {
     const cache = await start(2)
     await fill(cache, 100)
     await snapshots()
@@ -141,14 +142,15 @@ describe('a node that restarts', () => {
     expect(logged('loaded from snapshots')).toEqual(['node-3'])
   })
 
-  it('gives up writes of its snapshot that the others went on without', async () => {
+  it('discards writes in its snapshot that the other replicas never received', async () => {
     const cache = await start(3, { intervalMs: 2000 })
     await fill(cache, 100)
     await snapshots()
     const [first] = cluster.nodes as [TestNode]
     const own = Array.from({ length: 100 }, (_, i) => i).filter((i) => leads(first, `key-${i}`))
     expect(own.length).toBeGreaterThan(10)
-    // Acknowledged to nobody but itself, then in its snapshot, while the others go on.
+    // Cut the node off, so that only it has the following writes. They enter its snapshot while the other nodes
+    // continue without them.
     for (const other of cluster.nodes.slice(1)) cluster.network.cut(first.nodeId, other.nodeId)
     const alone = await cluster.connect({ timeout: 300 }, 'beside')
     const writes = own.map((i) => alone.set(`key-${i}`, 'rolled back', { durability: 'one' }))
@@ -175,7 +177,7 @@ describe('a node that restarts', () => {
 })
 
 describe('a cluster all of whose processes were killed', () => {
-  it('comes back with its snapshots: values, times to live and versions, and later versions are higher', async () => {
+  it('restores values, times to live and versions from its snapshots, and gives new writes higher versions', async () => {
     const cache = await start(4, { intervalMs: 3000 })
     const versions = await fill(cache)
     await cluster.run(cache.set('short', 1, { ttl: 20_000 }))
@@ -203,7 +205,7 @@ describe('a cluster all of whose processes were killed', () => {
     }
   })
 
-  it('begins with the newest of the snapshots there are', async () => {
+  it('restores the newest of the available snapshots', async () => {
     const cache = await start(5, { intervalMs: 3000 })
     await fill(cache, 100)
     await snapshots()
@@ -216,7 +218,7 @@ describe('a cluster all of whose processes were killed', () => {
     for (let i = 0; i < 100; i++) expect(await cluster.run(cache.get(`key-${i}`))).toBe(`newer ${i}`)
   })
 
-  it('comes back with the snapshot before the one that was being written', async () => {
+  it('restores the previous snapshot if it was killed while writing a snapshot', async () => {
     const cache = await start(6, { intervalMs: 3000 })
     await fill(cache)
     await snapshots()
@@ -231,7 +233,7 @@ describe('a cluster all of whose processes were killed', () => {
     await expectAll(cache)
   })
 
-  it('comes back empty, and says so, when all there is was damaged', async () => {
+  it('restarts empty and logs the reason if all its snapshots are corrupt', async () => {
     const cache = await start(7, { intervalMs: 3000 })
     await fill(cache, 50)
     await snapshots()
@@ -249,13 +251,13 @@ describe('a cluster all of whose processes were killed', () => {
     await expectAll(cache, 50)
   })
 
-  it('takes nothing from the snapshots of another cluster', async () => {
+  it('restores nothing from the snapshots of another cluster', async () => {
     const cache = await start(8, { intervalMs: 3000 })
     await fill(cache, 50)
     await snapshots()
     killAll()
     for (const { disk } of cluster.nodes) disk.wipe()
-    // They found another cluster, of which they have no snapshots yet as they start once more.
+    // The nodes form a new cluster, and are then restarted before they have any snapshot of that cluster.
     await startAll()
     killAll()
     await startAll()
@@ -264,7 +266,7 @@ describe('a cluster all of whose processes were killed', () => {
     expect(await cluster.run(again.set('key-1', 1))).toBeDefined()
   })
 
-  it('loses nothing when all its nodes were stopped in order', async () => {
+  it('loses nothing if all its nodes were stopped gracefully instead', async () => {
     const cache = await start(9, { intervalMs: 3_600_000 })
     await fill(cache)
     const stops = cluster.nodes.map((node) => cluster.stopNode(node))

@@ -1,4 +1,7 @@
-/** Watches on a cluster whose nodes fail: every committed change is delivered, or that some are missing. */
+/**
+ * Tests watches on a cluster whose nodes fail. A watch must either deliver every committed change, or report that
+ * changes were missed.
+ */
 
 import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -18,7 +21,7 @@ interface Seen {
   missed: number
 }
 
-/** Reads until the watch ends. */
+/** Records the changes of a watch in `seen` until the watch ends. */
 async function follow(watch: Watch, seen: Seen): Promise<void> {
   for await (const change of watch as AsyncIterable<Change>) {
     if (change.type === 'missed') seen.missed++
@@ -27,7 +30,10 @@ async function follow(watch: Watch, seen: Seen): Promise<void> {
   }
 }
 
-/** Writes numbers to each key. @returns those that were acknowledged, by key */
+/**
+ * Writes the numbers from 0 to `count` − 1 to each key.
+ * @returns the acknowledged numbers of each key
+ */
 async function write(cache: Cache, count: number): Promise<Map<string, number[]>> {
   const written = new Map<string, number[]>()
   for (let n = 0; n < count; n++) {
@@ -37,7 +43,7 @@ async function write(cache: Cache, count: number): Promise<Map<string, number[]>
           await cache.set(key, n)
           written.set(key, [...(written.get(key) ?? []), n])
         } catch {
-          // Its outcome is unknown.
+          // The outcome of a failed write is unknown, so it is not recorded.
         }
       }),
     )
@@ -45,7 +51,7 @@ async function write(cache: Cache, count: number): Promise<Map<string, number[]>
   return written
 }
 
-it('says that changes are missing when the nodes no longer have them', async () => {
+it("a resumed watch reports missed changes when the nodes' backlog no longer has them", async () => {
   cluster = await createTestCluster({ nodes: 3, seed: 1, node: { backlogBytes: 64 * 1024 } })
   const cache = await cluster.connect({ timeout: 5000 })
   const first = await cluster.run(cache.watch({ pattern: 'key-*' }))
@@ -73,7 +79,7 @@ const SEEDS_AND_COPIES = [
 ] as const
 
 it.each(SEEDS_AND_COPIES.slice(0, sized(1, 6)))(
-  'a watch that goes on after takeovers lacks nothing (seed %i, %i copies)',
+  'a watch misses no change across takeovers and resumptions (seed %i, %i copies)',
   async (seed, replicationFactor) => {
     const random = new SeededRandom(seed)
     cluster = await createTestCluster({ nodes: 3, seed, node: { replicationFactor } })
@@ -88,7 +94,7 @@ it.each(SEEDS_AND_COPIES.slice(0, sized(1, 6)))(
       await cluster.time.advance(integerBetween(random, 0, 40))
       if (round % 2 === 0) cluster.killNode(node)
       const written = await cluster.run(writing)
-      // A new watch, as of another process, goes on from the cursor.
+      // Resume from the cursor with a new watch, as another process would.
       if (round % 2 === 1) {
         const { cursor } = watch
         await cluster.run(watch.close())
@@ -99,7 +105,8 @@ it.each(SEEDS_AND_COPIES.slice(0, sized(1, 6)))(
       for (const key of KEYS) {
         const delivered = seen.values.get(key) ?? []
         const acknowledged = written.get(key) ?? []
-        // A write whose answer was lost may be delivered as well, and is in its place.
+        // Compare only the acknowledged writes, because a write whose response was lost may also be delivered, in its
+        // proper order.
         expect(delivered.filter((n) => acknowledged.includes(n as number))).toEqual(acknowledged)
         seen.values.delete(key)
       }
@@ -113,7 +120,7 @@ it.each(SEEDS_AND_COPIES.slice(0, sized(1, 6)))(
   },
 )
 
-it('a cursor from before a takeover leads to every change since', async () => {
+it('a watch that resumes from a cursor taken before a takeover delivers every later change', async () => {
   cluster = await createTestCluster({ nodes: 3, seed: 2 })
   const cache = await cluster.connect({ timeout: 5000 })
   const first = await cluster.run(cache.watch({ pattern: 'key-*' }))
@@ -127,7 +134,7 @@ it('a cursor from before a takeover leads to every change since', async () => {
   expect(seen).toEqual({ missed: 0, values: new Map(KEYS.map((key) => [key, [0, 1, 2, 0, 1]])) })
 })
 
-it('says that changes are missing after the loss of a majority, but not to a watch that begins later', async () => {
+it('an open watch reports missed changes after a partition loses its majority, but a later watch does not', async () => {
   cluster = await createTestCluster({ nodes: 5, seed: 2 })
   const cache = await cluster.connect({ timeout: 5000 })
   const early = new Map(KEYS.map((key): [string, Seen] => [key, { values: new Map(), missed: 0 }]))

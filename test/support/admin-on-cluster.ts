@@ -1,4 +1,6 @@
-/** The admin client on a test cluster, with the calls for the cluster, its nodes, regions and groups. */
+/**
+ * Connects the admin client to a test cluster. It supports the calls for the cluster, its nodes, regions and groups.
+ */
 
 import { Admin } from '../../src/admin/admin.ts'
 import { EveryNode } from '../../src/admin/every-node.ts'
@@ -11,7 +13,10 @@ import type { NodeCore } from '../../src/node/node-core.ts'
 import type { TestCluster, TestNode } from '../../src/testing/test-cluster.ts'
 import type { AdminApi } from '../../src/wire/admin.ts'
 
-/** @param asksOthers whether checks include the reports of other nodes. Time must then pass for a call to end. */
+/**
+ * @param asksOthers whether checks include the reports of other nodes. If so, virtual time must advance for a call to
+ * complete.
+ */
 export function apiOf(
   { admin: control, conditions, options, ports }: NodeCore,
   asksOthers = false,
@@ -27,7 +32,7 @@ export function apiOf(
   return router.api
 }
 
-/** @param asked the first of them that runs answers */
+/** @param asked the nodes to ask, of which the first running node answers */
 export function adminOf(
   cluster: TestCluster,
   asked: readonly TestNode[] = cluster.nodes,

@@ -1,6 +1,9 @@
 import type { SimulatedHost } from '../../src/testing/simulated-host.ts'
 
-/** Gives a host `tryAfterRead`, as a real node with little input has it. Its tasks overtake those of `endOfTurn`. */
+/**
+ * Adds `tryAfterRead` to a simulated host, behaving as on a real node with little input. Tasks scheduled this way run
+ * before the tasks of `endOfTurn`.
+ */
 export function runTasksAfterReads(host: SimulatedHost): void {
   const receive = host.receive.bind(host)
   let accepted: (() => void)[] | undefined

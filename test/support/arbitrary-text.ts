@@ -1,9 +1,15 @@
-/** Texts as people and hostile peers write them, for properties: any graphemes, within the bytes a field may take. */
+/**
+ * Generates strings for property tests, as users or hostile peers might send them: arbitrary graphemes, within the byte
+ * limit of a field.
+ */
 
 import fc from 'fast-check'
 
 const utf8 = new TextEncoder()
-/** The longest grapheme that fast-check draws: three characters outside the basic plane. */
+/**
+ * The UTF-8 size of the longest grapheme that fast-check generates, which is three characters outside the Basic
+ * Multilingual Plane.
+ */
 const GRAPHEME_BYTES_MAX = 12
 
 /** A string of at most `maxBytes` bytes in UTF-8. */

@@ -1,11 +1,16 @@
-/** Hides the AWS settings of this machine from a test, so that the SDK contacts only servers that the test has started. */
+/**
+ * Hides the AWS settings of this machine from a test, so that the SDK contacts only servers that the test has started.
+ */
 
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { onTestFinished, vi } from 'vitest'
 
-/** Until the test ends, the home directory is empty, the metadata service is off, and the environment has these keys. */
+/**
+ * Until the test ends, uses an empty home directory, disables the EC2 metadata service, and sets the given AWS
+ * credentials in the environment.
+ */
 export function isolateAws(key: string | undefined, secret: string | undefined): void {
   const home = mkdtempSync(join(tmpdir(), 'ringcache-home-'))
   mkdirSync(join(home, '.aws'))
@@ -25,7 +30,10 @@ export function routeAwsTo(endpoint: string): void {
   vi.stubEnv('AWS_ENDPOINT_URL', endpoint)
 }
 
-/** Writes a file into `~/.aws` of a test that has called `isolateAws`. @returns its path */
+/**
+ * Writes a file into `~/.aws` of a test that has called `isolateAws`.
+ * @returns the path of the file
+ */
 export function writeAwsFile(name: string, content: string): string {
   const path = join(process.env['HOME'] ?? '', '.aws', name)
   if (!path.includes('ringcache-home-')) throw new Error('call isolateAws first')

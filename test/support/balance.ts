@@ -2,11 +2,13 @@ import { ObservedNode } from './observed-node.ts'
 import { until } from './patience.ts'
 
 /**
- * Waits until each node leads and holds its share, in the view of all of them. A safe cluster need not be balanced: a node
- * that stood still for a second, as one may while it starts, leads nothing for the next five seconds (R69).
+ * Waits until all nodes agree that each node has its share of primaries and copies. Waiting for a safe cluster is not
+ * enough: a node that stalled for a second, which can happen at startup, is not made primary for the next five seconds
+ * (R69).
  */
 export async function untilBalanced(addresses: readonly string[]): Promise<void> {
-  // A node loads its admin service at the first call, or soon after its start. On a busy machine it stands still that long.
+  // Ask each node once first. A node loads its admin service at the first call or soon after its start, and on a busy
+  // machine that can stall it long enough to lose its primaries.
   for (const address of addresses) await seesBalance(address)
   await until(async () => (await Promise.all(addresses.map(seesBalance))).every(Boolean), 200)
 }

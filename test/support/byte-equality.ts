@@ -1,10 +1,13 @@
-/** Lets `toEqual` compare equal bytes in one step. It takes a second for some hundred kilobytes otherwise. */
+/**
+ * Makes `toEqual` compare equal byte arrays in one step. The default comparison takes a second for a few hundred
+ * kilobytes.
+ */
 
 import { expect } from 'vitest'
 
 function areSameBytes(a: unknown, b: unknown): true | undefined {
   const areBytes = a instanceof Uint8Array && b instanceof Uint8Array && a.constructor === b.constructor
-  // All other cases are left to the usual comparison.
+  // Returning undefined leaves all other cases to Vitest's default comparison.
   return areBytes && Buffer.compare(a, b) === 0 ? true : undefined
 }
 

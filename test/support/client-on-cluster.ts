@@ -16,21 +16,21 @@ const DEFAULTS: TestClusterOptions = {
 export interface ClientOnCluster {
   readonly cluster: TestCluster
   readonly time: VirtualTime
-  /** Runs on the host `app`. */
+  /** The client under test, which runs on the host `app`. */
   readonly cache: Cache
-  /** For each request frame of `cache` that has arrived, the node that received it. */
+  /** The id of the receiving node for each request frame of `cache` that has been delivered. */
   readonly requests: string[]
   /** Runs virtual time until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T>
-  /** Like `run`, for a promise that must reject: returns the error. */
+  /** Runs virtual time until the promise rejects, and returns the error. */
   failure(promise: Promise<unknown>): Promise<unknown>
   /** Connects another client, on the host `other`. */
   connect(options?: ConnectOptions): Promise<Cache>
 }
 
 /**
- * Starts one cluster for all tests of a file, and returns the function with which a test connects to it. After each test the
- * network is healed and the regions are cleared.
+ * Starts one cluster for all tests of a file, and returns the function with which a test connects to it. After each
+ * test the network is healed and the regions are cleared.
  */
 export function shareCluster(
   options: TestClusterOptions = {},

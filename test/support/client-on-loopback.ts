@@ -15,7 +15,7 @@ export interface Bench {
   readonly cache: CacheClient
   /** Runs virtual time until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T>
-  /** As `run`, for what must reject: returns the error. */
+  /** Runs virtual time until the promise rejects, and returns the error. */
   failure(promise: Promise<unknown>): Promise<unknown>
   connect(options?: ConnectOptions): Promise<CacheClient>
 }
@@ -29,7 +29,7 @@ export async function openBench(
   return { ...bench, cache }
 }
 
-/** A cluster without a client yet. */
+/** Creates a cluster of fake nodes without connecting a client. */
 export function makeBench(options: FakeClusterOptions = {}): Omit<Bench, 'cache'> {
   const time = new VirtualTime()
   const network = new LoopbackNetwork(time)

@@ -1,4 +1,4 @@
-/** A cluster on virtual time with raw clients, for tests of what nodes do together. */
+/** A cluster on virtual time with frame-level clients (`RawClient`), for tests of how nodes work together. */
 
 import { ByteReader } from '../../src/kernel/bytes.ts'
 import { encodeKey, partitionOf } from '../../src/kernel/key.ts'
@@ -36,7 +36,9 @@ export class ClusterBench {
     return node
   }
 
-  /** A client's stream to a node; `session` of 16 hex digits, else one of its own. */
+  /**
+   * Opens a client stream to node `at`. `session` is a session id of 16 hex digits, and defaults to a new unique id.
+   */
   async client(at: number, session?: string, lane: 'operations' | 'bulk' = 'operations'): Promise<RawClient> {
     const name = session ?? `5e55${String(++this.#clients).padStart(12, '0')}`
     const client = new RawClient(
@@ -50,12 +52,12 @@ export class ClusterBench {
     return client
   }
 
-  /** What the call comes to, on virtual time. */
+  /** Runs virtual time until the promise settles, and returns its result. */
   run<T>(promise: Promise<T>, limitMs = 20_000): Promise<T> {
     return this.cluster.time.until(promise, limitMs)
   }
 
-  /** A key whose partition has node `at` as its primary; another for each `n`. */
+  /** Returns a key whose partition has node `at` as its primary. Each `n` gives a different key. */
   keyOf(at: number, n = 0, prefix = 'key'): string {
     for (let i = 0, left = n; ; i++) {
       const key = `${prefix}-${i}`
@@ -64,7 +66,7 @@ export class ClusterBench {
     }
   }
 
-  /** Which node is primary of the partition. */
+  /** Returns the index of the node that is the partition's primary. */
   primaryOf(partition: number): number {
     const topology = this.cluster.nodes.find((node) => node.core?.dataPlane !== undefined)?.core?.dataPlane
       ?.topology
@@ -79,7 +81,7 @@ export class ClusterBench {
     return replica
   }
 
-  /** Reads a key from every node's copy: its bytes, or 'absent', or an error's code. */
+  /** Reads a key from every running node's copy. Each result is the value as text, 'absent', or an error code. */
   async copies(key: string): Promise<string[]> {
     const found: string[] = []
     for (let at = 0; at < this.cluster.nodes.length; at++) {
@@ -108,7 +110,7 @@ export function partitionOfKey(key: string, partitions: number = PARTITIONS, reg
   return partitionOf(bytes, 0, encodeKey(key, bytes, 0), regionId, partitions)
 }
 
-/** A get's result as text. */
+/** Formats the result of a get as the value's text, 'absent', or an error code. */
 export function shown(result: RawResult): string {
   if (result.error !== undefined) return result.error.code
   if (result.status === 1) return 'absent'
@@ -118,7 +120,7 @@ export function shown(result: RawResult): string {
   return Buffer.from(r.blob()).toString()
 }
 
-/** What a set came to: its version's sequence, or an error's code, or 'condition failed'. */
+/** Returns the result of a set: the sequence number of the new version, an error code, or 'condition failed'. */
 export function written(result: RawResult): number | string {
   if (result.error !== undefined) return result.error.code
   if (result.status === 2) return 'condition failed'

@@ -1,8 +1,9 @@
 /**
- * Thousands of entries of every kind that are written once and then left alone, and a model of them. A busy key hides
- * a faulty copy, because its next write repairs it. These entries keep the damage until they are compared.
+ * Writes thousands of "cold" entries of every kind, which are then left alone, and keeps a model of their expected
+ * state. A busy key hides a faulty replica, because its next write repairs the damage. Cold entries keep the damage
+ * until they are compared with the model.
  *
- * It uses only the public client, so simulations and runs with real processes share it.
+ * This module uses only the public client, so both simulations and runs with real processes can use it.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -10,21 +11,21 @@ import type { Cache } from '../../src/client/cache.ts'
 import type { SetOptions } from '../../src/client/options/client-options.ts'
 
 export const COLD: string = 'cold'
-/** A write-behind region whose database never takes a row, so that all its writes stay pending. */
+/** The name of a write-behind region whose database never accepts a row, so that all its writes stay pending. */
 export const COLD_ROWS: string = 'cold-rows'
-/** Both, as `regions` of cluster.yaml. */
+/** The `regions` section of cluster.yaml that defines `COLD` and `COLD_ROWS`. */
 export const COLD_CONFIG: object = { [COLD]: {}, [COLD_ROWS]: { write: 'behind' } }
 
-/** What a reader sees. Undefined: no entry. */
+/** The state of an entry as a reader sees it, or undefined if there is no entry. */
 type State =
   | { readonly value: unknown; readonly tags: string[]; readonly expires: boolean; readonly stale: boolean }
   | undefined
 
 interface Model {
   readonly region: string
-  /** More than one after a write whose outcome is unknown. */
+  /** The states that the entry may have now. There are several after a write whose outcome is unknown. */
   possible: State[]
-  /** What a partition that has started over may go back to. */
+  /** The earlier states to which the entry may revert if its partition starts over. */
   readonly earlier: State[]
 }
 
@@ -47,7 +48,7 @@ export class ColdEntries {
     this.#count = count
   }
 
-  /** Must run without faults, on a client without compression. */
+  /** Writes all cold entries. This must run without faults, on a client without compression. */
   async write(client: Cache): Promise<void> {
     const cache = client.region(COLD)
     await inGroups([...Array(this.#count).keys()], (i) => this.#writeOne(cache, i))
@@ -58,15 +59,16 @@ export class ColdEntries {
       const key = `row:${i}`
       const value = textOf(key, i < 2 ? LARGE_BYTES : 50)
       await rows.set(key, value)
-      // Then only the pending record has the value.
+      // Delete the cached entry of every second row, so that only its pending record has the value.
       if (i % 2 === 1) await client.region(COLD_ROWS).delete(key)
       this.#models.set(key, { region: COLD_ROWS, possible: [plain(value)], earlier: [] })
     })
   }
 
   /**
-   * Changes a few entries, so that a copy which misses this is outdated. No value is replaced twice. The latest
-   * replacements get a new expiry, which gives an old value a new version if a replica still has one. Faults may occur.
+   * Changes a few entries, so that a replica which misses these changes is outdated. No value is replaced twice.
+   * Recently replaced entries also get a new expiry, which would give a new version to an old value that a replica
+   * still has. This method tolerates faults.
    */
   async change(client: Cache): Promise<void> {
     const cache = client.region(COLD)
@@ -90,8 +92,9 @@ export class ColdEntries {
   }
 
   /**
-   * Reads every entry. @returns how they differ from the model
-   * @param isLost whether the key's partition has started over, so that it may have any earlier state
+   * Reads every entry and compares it with the model.
+   * @param isLost returns whether the key's partition has started over, so that the entry may have any earlier state
+   * @returns a description of each difference
    */
   async differences(
     client: Cache,
@@ -103,7 +106,7 @@ export class ColdEntries {
       const entry = await cache.getEntry(key, { read: 'linearizable', allowStale: true })
       if (entry === undefined) return undefined
       const { value, tags, expiresAt } = entry
-      // Unlike `entry.stale`, this does not depend on the client's clock.
+      // Detect staleness with `has`, because `entry.stale` depends on the client's clock.
       const stale = expiresAt !== undefined && !(await cache.has(key))
       return { value, tags: [...tags], expires: expiresAt !== undefined, stale }
     }
@@ -112,7 +115,8 @@ export class ColdEntries {
       const found = await read(model.region, key)
       const isFound = (state: State): boolean => isDeepStrictEqual(state, found)
       if (model.possible.some(isFound)) return
-      // A retry that spans the loss may count twice.
+      // After a data loss, a counter may have any value, because an increment that is retried across the loss may count
+      // twice.
       const isExcused = [undefined, ...model.earlier].some(isFound) || key.startsWith('counted:')
       if (isExcused && isLost(model.region, key)) model.possible = [found]
       else differences.push(`${key} is ${shown(found)} instead of ${model.possible.map(shown).join(' or ')}`)

@@ -1,6 +1,7 @@
 /**
- * Runs the built `ringcache` command in the test's own process, which saves the start of Node.js. Commands run one at a
- * time. One that follows something, gets a signal, reads a pipe or starts nodes needs a process: scripts/harness/launch.ts.
+ * Runs the built `ringcache` command in the test's own process, which avoids the startup time of Node.js. Commands run
+ * one at a time. Use scripts/harness/launch.ts for a command that needs its own process because it streams output,
+ * receives a signal, reads a pipe or starts nodes.
  */
 
 import { Readable } from 'node:stream'
@@ -14,15 +15,19 @@ const { createProgram, run } = await fromDist<typeof import('../../src/cli/progr
   THIS_BUILD,
   'lib/program.js',
 )
-// Loading the commands blocks the event loop, for seconds on a busy machine. During a test that would stall its clients and nodes.
+// Load the commands before any test runs. Loading blocks the event loop, for seconds on a busy machine, which would
+// stall a test's clients and nodes.
 await createProgram()
 
-/** Thrown in place of the end of the process. */
+/** The error that the mocked `process.exit` throws instead of ending the process. */
 class Exited extends Error {}
 
 let previous: Promise<unknown> = Promise.resolve()
 
-/** @param env further variables @param input for stdin, which is never a terminal */
+/**
+ * @param env additional environment variables
+ * @param input the content of stdin, which is never a terminal
+ */
 export function runCommand(
   words: readonly string[],
   env: NodeJS.ProcessEnv = {},
@@ -33,7 +38,7 @@ export function runCommand(
   return printed
 }
 
-/** As `runCommand`, but stdin and stderr pass for a terminal. */
+/** Runs a command like `runCommand`, but makes stdin and stderr appear to be a terminal. */
 export function runInTerminal(words: readonly string[], typed: string): Promise<Printed> {
   const printed = previous.then(async () => {
     const { isTTY } = process.stderr
@@ -53,7 +58,7 @@ export function ask(addresses: readonly string[], ...words: readonly string[]): 
   return runCommand(asking(addresses, words))
 }
 
-/** @throws when it does not exit with 0 */
+/** @throws if the command does not exit with code 0 */
 export async function resultOf<T>(addresses: readonly string[], ...words: readonly string[]): Promise<T> {
   return JSON.parse(outputOf(await ask(addresses, ...words, '-o', 'json'))) as T
 }

@@ -8,11 +8,11 @@ import { stringify } from 'yaml'
 export interface Configured extends Disposable {
   readonly folder: string
   readonly addresses: readonly string[]
-  /** Arguments that start a node, counted from 1. */
+  /** Returns the command-line arguments that start the given node. Nodes are numbered from 1. */
   start(node: number): string[]
 }
 
-/** A configuration of nodes that keep nothing on the disk. */
+/** Writes a cluster.yaml for `count` nodes without data directories. */
 export function configure(firstPort: number, count: number, more: object = {}): Configured {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-command-'))
   const file = join(folder, 'cluster.yaml')

@@ -8,7 +8,10 @@ const PERIOD_MS = 100
 const QUOTA_MS = 10
 const CGROUPS = '/sys/fs/cgroup'
 
-/** Holds until the process has ended. Without the right to create a cgroup, signals stop and continue the process. */
+/**
+ * Limits the process's CPU time until it exits. If no cgroup can be created, the process is throttled with SIGSTOP and
+ * SIGCONT instead.
+ */
 export function limitToTenthOfCore(child: ChildProcess): void {
   try {
     limitByCgroup(child)
@@ -22,7 +25,7 @@ function limitByCgroup(child: ChildProcess): void {
   const folder = join(CGROUPS, isVersion2 ? '' : 'cpu', `ringcache-test-${child.pid}`)
   mkdirSync(folder)
   child.once('exit', () => rmdirSync(folder))
-  // `r+` creates no file where the folder is not a cgroup.
+  // The flag `r+` makes the write fail, instead of creating a file, if the folder is not a cgroup.
   const set = (name: string, value: unknown): void =>
     writeFileSync(join(folder, name), String(value), { flag: 'r+' })
   if (isVersion2) set('cpu.max', `${QUOTA_MS * 1000} ${PERIOD_MS * 1000}`)

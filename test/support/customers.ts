@@ -1,4 +1,7 @@
-/** The load of a drill. Each customer reads a page and fills a cart, and every fifth one buys it, which takes a lock. */
+/**
+ * Generates traffic for the example shop while an operator's procedure is tested. Each customer reads a page and fills
+ * a cart, and every fifth customer checks out, which takes a lock.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { until } from './patience.ts'
@@ -14,7 +17,7 @@ const PAUSE_MS = 25
 const PRODUCTS = 50
 
 export class Customers {
-  /** In the order of their acknowledgement. */
+  /** The carts that the shop has acknowledged, in the order of their acknowledgement. */
   readonly carts: Cart[] = []
   /** Visits that ended with an error. */
   readonly failures: string[] = []
@@ -28,13 +31,13 @@ export class Customers {
     this.#lanes = Array.from({ length: LANES }, () => this.#run())
   }
 
-  /** Resolves once so many further carts are acknowledged. */
+  /** Resolves once `count` more carts have been acknowledged. */
   async served(count = 40): Promise<void> {
     const wanted = this.carts.length + count
     await until(() => this.carts.length >= wanted, 20)
   }
 
-  /** Those of the carts that the shop shows without their product. Default: of all so far. */
+  /** Returns the given carts that the shop now shows as empty. By default, all carts so far are checked. */
   async lost(carts: readonly Cart[] = [...this.carts]): Promise<Cart[]> {
     const lost: Cart[] = []
     const waiting = [...carts]
@@ -68,7 +71,10 @@ export class Customers {
     else this.carts.push({ customer, cookie })
   }
 
-  /** A form makes it a POST. Each customer has an address of its own, and so a rate limit of its own. */
+  /**
+   * Sends a request to the shop, as a POST if `form` is given. Each customer has a different IP address, and therefore
+   * a separate rate limit.
+   */
   async #request(
     { customer, cookie }: Cart,
     path: string,

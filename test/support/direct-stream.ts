@@ -1,6 +1,6 @@
 /**
- * The near end of a stream whose other end is the test itself: what a session sends is kept, what it is to receive the test
- * hands over. No time passes and nothing is delivered behind the test's back.
+ * A stream whose remote end is the test itself. Frames that a session sends are recorded, and the test passes incoming
+ * frames to the handler directly. No time passes, and nothing is delivered automatically.
  */
 
 import { ByteReader } from '../../src/kernel/bytes.ts'
@@ -10,20 +10,20 @@ import { decodeError } from '../../src/wire/handshake.ts'
 import type { FrameHandler, FrameStream } from '../../src/wire/transport.ts'
 
 export class DirectStream implements FrameStream {
-  /** Whoever the stream belongs to; set by the test once it knows. */
+  /** The handler that receives the stream's events. The test sets it once the handler exists. */
   handler: FrameHandler | undefined
-  /** Frames' bodies that were sent and not looked at, the newest last. */
+  /** The bodies of the frames that were sent since the last `take`, oldest first. */
   sent: Uint8Array[] = []
-  /** Keep only what matters to a fuzzer: ERROR frames. */
+  /** Whether only ERROR frames are recorded, which is all that a fuzzer needs. */
   readonly #onlyErrors: boolean
-  /** While set, nothing drains: the other side does not read. */
+  /** Whether the remote end has stopped reading, so that sent bytes accumulate in `queuedBytes`. */
   stuck = false
   /** Above this many queued bytes `send` returns false. */
   readonly markBytes: number
   queuedBytes = 0
   paused = false
   closed = false
-  /** The ERROR frame it was ended with. */
+  /** The error from the ERROR frame that ended the stream, if there was one. */
   error: CacheError | undefined
 
   constructor(options: { readonly onlyErrors?: boolean; readonly markBytes?: number } = {}) {
@@ -59,19 +59,19 @@ export class DirectStream implements FrameStream {
     this.closed = true
   }
 
-  /** The other side reads everything. */
+  /** Simulates the remote end reading all queued bytes. */
   drain(): void {
     this.queuedBytes = 0
     this.handler?.drained()
   }
 
-  /** The other side hangs up. */
+  /** Simulates the remote end closing the stream. */
   hangUp(): void {
     this.closed = true
     this.handler?.closed(undefined)
   }
 
-  /** Takes what was sent so far. */
+  /** Returns the frames sent so far, and clears the list. */
   take(): Uint8Array[] {
     const { sent } = this
     this.sent = []

@@ -1,7 +1,8 @@
 /**
- * Carries out a Dockerfile's own steps in folders instead of containers: each stage is a folder that stands for its root, COPY
- * copies what .dockerignore lets through, RUN runs with the stage's environment. Enough to see that the steps work from a
- * clean checkout; what only an engine does (users, mounts, the base image) is not imitated.
+ * Executes the steps of a Dockerfile in folders instead of containers. Each stage gets a folder as its root, COPY
+ * copies the files that .dockerignore allows, and RUN runs with the stage's environment. This is enough to show that
+ * the steps work from a clean checkout. Features of a container engine, such as users, mounts and the base image, are
+ * not imitated.
  */
 
 import { execFileSync } from 'node:child_process'
@@ -25,7 +26,10 @@ interface Step {
   readonly rest: string
 }
 
-/** Reads the steps; joined lines are one. @throws Error for a line that is no step */
+/**
+ * Parses a Dockerfile into steps, joining continuation lines.
+ * @throws Error if a line is not an instruction
+ */
 function parseDockerfile(text: string): Step[] {
   const lines = text
     .split('\n')
@@ -41,9 +45,10 @@ function parseDockerfile(text: string): Step[] {
 }
 
 /**
- * Builds in `into` and returns the last stage.
+ * Builds the stages in the folder `into`, and returns the last stage.
  *
- * @param built a checkout whose packages and program are taken in place of what npm and npx would make
+ * @param built an already built checkout, whose `node_modules` and `dist` are linked instead of running the npm and npx
+ * steps
  */
 export function buildStages(context: string, into: string, built?: string): Stage {
   const included = ignoreRules(path.join(context, '.dockerignore'))
@@ -73,7 +78,10 @@ export function buildStages(context: string, into: string, built?: string): Stag
   return stages.at(-1) as Stage
 }
 
-/** A word of a command, with a path below /app turned into that of the stage's folder. */
+/**
+ * Maps a command argument that is a path below /app to the matching path in the stage's folder. Other arguments are
+ * unchanged.
+ */
 export function inImage(stage: Stage, word: string): string {
   return word.startsWith('/app/') ? stage.root + word : word
 }
@@ -107,7 +115,7 @@ function perform(stage: Stage, keyword: string, rest: string, around: Surroundin
       execFileSync('sh', ['-c', rest], {
         cwd: inside(stage, '.'),
         env: { ...process.env, ...stage.env },
-        // The compiler writes its errors to stdout.
+        // Forward stdout to stderr, because the compiler writes its errors to stdout.
         stdio: ['ignore', process.stderr.fd, 'inherit'],
       })
       return
@@ -160,7 +168,10 @@ function inside(stage: Stage, file: string): string {
   return path.join(stage.root, path.posix.resolve(stage.workdir, file))
 }
 
-/** Knows a list that starts with `*` and then lets single paths through. */
+/**
+ * Returns a filter for the files that a .dockerignore allows. The only supported format is `*` followed by `!path`
+ * exceptions.
+ */
 function ignoreRules(file: string): (name: string) => boolean {
   const lines = readFileSync(file, 'utf8')
     .split('\n')

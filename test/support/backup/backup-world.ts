@@ -1,6 +1,6 @@
 /**
- * Three nodes that back up one cluster, on virtual time: they share an engine, and each is primary of some of its partitions. A node can be
- * killed, and its partitions given to another.
+ * Simulates three nodes that back up one cluster, on virtual time. The nodes share one storage engine, and each node is
+ * the primary of some partitions. A test can kill a node and give its partitions to another node.
  */
 
 import type { BackupManifest } from '../../../src/backup/backup-manifest.ts'
@@ -31,18 +31,18 @@ export const STALL_MS = 30_000
 export class BackupWorld {
   readonly snapshots: SnapshotWorld
   readonly store: MemoryStore = new MemoryStore()
-  /** Where a node writes, if not to `store`. */
+  /** The stores of the nodes that do not write to the shared `store`, keyed by node name. */
   readonly ownStores: Map<string, MemoryStore> = new Map()
-  /** By partition: the node that is its primary. */
+  /** The name of each partition's primary, indexed by partition. */
   readonly primaries: string[]
   readonly nodes: readonly string[] = ['a', 'b', 'c']
   readonly #agents = new Map<string, PartAgent>()
-  /** Of the nodes, and of whoever reads. */
+  /** The compression that the nodes use to write backups, and that readers use to read them. */
   compression: Compression
   epoch = 5
-  /** By partition: the epoch in which it started over. */
+  /** The epoch in which each partition last started over, indexed by partition. */
   readonly recoveredAt: number[] = []
-  /** No majority confirms what the run knows. */
+  /** Whether the node that runs the backup is cut off, so that no majority of the voters confirms its topology. */
   isCutOff = false
 
   constructor(
@@ -91,7 +91,10 @@ export class BackupWorld {
     )
   }
 
-  /** What it was writing is lost; another node takes its partitions, in a later epoch. */
+  /**
+   * Kills a node, which loses the parts that it was writing. If `newPrimary` is given, that node takes over the
+   * partitions in a new epoch.
+   */
   kill(node: string, newPrimary?: string): void {
     this.#agents.get(node)?.close()
     this.#agents.delete(node)
@@ -107,7 +110,7 @@ export class BackupWorld {
     return WatchedStore.open(Promise.resolve(store), this.snapshots.host, STALL_MS, signal)
   }
 
-  /** A run as it goes on in some node. */
+  /** Starts a backup run, as the node that leads the backup would. */
   async begin(
     spec: Partial<BackupSpec> = {},
     options: RunOptions<BackupProgress> = {},
@@ -136,7 +139,7 @@ export class BackupWorld {
     return this.time.until(this.begin(spec, options), LIMIT_MS)
   }
 
-  /** What the backup has, by partition. */
+  /** Reads a backup, and returns its entries by partition. */
   async read(name = 'one'): Promise<Map<number, Content>> {
     const found = new Map<number, Content>()
     const reader = await this.#reader(name)
@@ -175,7 +178,7 @@ export class BackupWorld {
       primary: this.nodes.indexOf(primary),
     }))
     const nodes = this.nodes.map((nodeId) => ({ nodeId, address: nodeId, state: 'active' }))
-    // A run looks at nothing else of it.
+    // This partial topology is enough, because a backup run reads no other fields.
     return {
       clusterId: CLUSTER_ID,
       clusterName: 'test',

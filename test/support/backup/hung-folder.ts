@@ -1,8 +1,8 @@
 /**
- * A process whose backup folder hangs, while its register and name look-up have to go on. A named pipe without a writer stands for an
- * object on a file server that hangs: opening it blocks in the system call.
+ * A test process whose backup folder hangs, while its consensus database and DNS lookups must keep working. A named
+ * pipe without a writer imitates a file on a hung file server, because opening the pipe blocks in the system call.
  *
- * Prints, as JSON, what became of it all, and exits while calls still hang.
+ * The process prints a report as JSON, and exits while some calls still hang.
  */
 
 import { execFileSync } from 'node:child_process'
@@ -13,15 +13,15 @@ import { LevelStore } from '../../../src/adapters/level/level-store.ts'
 import { makeStepsPatient } from './patient-steps.ts'
 
 export interface HungFolderReport {
-  /** Codes of the calls that hung until they were given up. */
+  /** The error codes of the calls that hung until their timeout. */
   readonly givenUp: readonly string[]
-  /** How many ended of those that were to hang still. */
+  /** How many of the calls that should still be hanging have ended. */
   readonly ended: number
   readonly written: boolean
   readonly address: string
 }
 
-/** More than libuv has threads, unless it is told to have more. */
+/** The number of hanging calls, which exceeds the default size of libuv's thread pool. */
 const CALLS = 6
 const MAKE_PIPE = 'mkfifo'
 

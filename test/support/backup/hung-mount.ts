@@ -1,16 +1,16 @@
 /**
- * A folder whose file system takes requests and never answers them, as a server behind FUSE that hangs: who waits for it can't even be killed.
- * Only root may mount one.
+ * Mounts a FUSE file system that accepts requests and never answers them, like a hung file server. A process that waits
+ * for it cannot even be killed. Mounting requires root.
  */
 
 import { spawnSync } from 'node:child_process'
 import { openSync, read, writeSync } from 'node:fs'
 
-/** Of the kernel's protocol (include/uapi/linux/fuse.h). */
+/** The message sizes of the kernel's FUSE protocol (include/uapi/linux/fuse.h). */
 const REQUEST_BYTES_MAX = 1024 * 1024 + 4096
 const INIT_ANSWER_BYTES = 80
 
-/** @returns what ends it; undefined where it can't be mounted */
+/** @returns a function that unmounts the folder, or undefined if the folder cannot be mounted */
 export function hangFolder(folder: string): (() => void) | undefined {
   let device: number
   try {
@@ -27,10 +27,10 @@ export function hangFolder(folder: string): (() => void) | undefined {
   let isFirst = true
   const next = (): void =>
     read(device, request, 0, request.length, null, (error) => {
-      // It was unmounted.
+      // A read error means that the file system was unmounted.
       if (error !== null) return
       if (isFirst) {
-        // The kernel introduces itself, and sends the rest only after an answer.
+        // Answer the kernel's INIT request, because the kernel sends no other requests until then.
         const answer = Buffer.alloc(INIT_ANSWER_BYTES)
         answer.writeUInt32LE(INIT_ANSWER_BYTES, 0)
         request.copy(answer, 8, 8, 16)

@@ -1,4 +1,4 @@
-/** A place for backups in memory, which can be told to hang, to fail and to lose bits. */
+/** An in-memory backup store, which a test can make hang, fail or corrupt data. */
 
 import { CacheError, throwIfAborted } from '../../../src/kernel/errors.ts'
 import { checkObjectName } from '../../../src/kernel/object-name.ts'
@@ -12,10 +12,10 @@ import type {
 export class MemoryStore implements BackupStore {
   readonly where: string = 'memory'
   readonly objects: Map<string, Uint8Array> = new Map()
-  /** What a step that names this object ends with. */
+  /** Decides the result of an operation on the named object: an error, `hang`, or undefined for success. */
   failing: (what: 'put' | 'get' | 'list' | 'delete', name: string) => CacheError | 'hang' | undefined = () =>
     undefined
-  /** Each step that succeeds waits for this. */
+  /** The delay that every successful operation waits for. */
   delay: () => Promise<void> = () => Promise.resolve()
 
   async put(
@@ -43,7 +43,7 @@ export class MemoryStore implements BackupStore {
     const bytes = this.objects.get(name)
     if (bytes === undefined) throw new CacheError('INVALID_ARGUMENT', `there is no ${name}`)
     const wanted = bytes.subarray(from, to)
-    // Cut where nothing else is.
+    // Use an odd chunk size, so that chunks do not end at any boundary of the backup format.
     for (let at = 0; at < wanted.length; at += 70_001) yield wanted.subarray(at, at + 70_001)
   }
 
@@ -62,7 +62,7 @@ export class MemoryStore implements BackupStore {
 
   async close(): Promise<void> {}
 
-  /** Turns one bit of an object. */
+  /** Flips one bit of a stored object. */
   damage(name: string, at: number): void {
     const bytes = this.objects.get(name)
     if (bytes === undefined) throw new Error(`there is no ${name}`)

@@ -2,8 +2,8 @@ import { FolderProcess } from '../../../src/adapters/backup/folder-process.ts'
 import { PATIENT } from '../patience.ts'
 
 /**
- * A `DirectoryStore` has one timeout for all its steps. Until the returned function is called, steps get a long one instead, so
- * that a short timeout applies only to the step that must exceed it.
+ * Gives every step of a `DirectoryStore` a long timeout until the returned function is called. A store has a single
+ * timeout for all its steps, so this lets a test apply a short timeout only to the step that must exceed it.
  */
 export function makeStepsPatient(): () => void {
   const { prototype } = FolderProcess

@@ -1,11 +1,11 @@
-/** Entries of every kind in several regions, and whether a cluster holds them. */
+/** Writes entries of every kind to several regions, and checks that a cluster holds them. */
 
 import { randomBytes } from 'node:crypto'
 import { expect } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 
-/** Of cluster.yaml. */
+/** The `regions` section of cluster.yaml that these entries need. */
 export const REGIONS: object = {
   sessions: { ttl: '1h', size: '64mb' },
   products: { policy: 'fifo', maxEntries: 500_000 },
@@ -18,7 +18,7 @@ interface Known {
   readonly key: string
   readonly value: unknown
   readonly tags: readonly string[]
-  /** Undefined: it does not expire. */
+  /** The entry's expiry time, or undefined if it does not expire. */
   readonly expiresAt: number | undefined
 }
 
@@ -57,7 +57,7 @@ export async function writeVaried(cache: Root, count: number): Promise<Known[]> 
   return known
 }
 
-/** Every entry is there, with value, time to live, tags and region. */
+/** Asserts that every known entry exists in its region, with the expected value, time to live and tags. */
 export async function expectVaried(cache: Root, known: readonly Known[], withinMs = 3000): Promise<void> {
   for (let from = 0; from < known.length; from += 500) {
     await Promise.all(
