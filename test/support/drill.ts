@@ -1,6 +1,7 @@
 /**
- * An operator's drill: node processes in a folder with a cluster.yaml, the shop under load on them, and the commands of
- * the guide, run as they are written. The shop is started once.
+ * Rehearses an operator's procedure. Node processes run in a folder with a cluster.yaml, the example shop runs on them
+ * under load, and the commands of the user guide are executed exactly as written. The shop is started once and never
+ * restarted.
  */
 
 import { execFile } from 'node:child_process'
@@ -17,27 +18,28 @@ import { PATIENT_COMMAND, until, WAIT_MS_MAX } from './patience.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 
-/** Options of cluster.yaml. They replace those of the shop's file, section by section. */
+/** Options of cluster.yaml. Each given section replaces that section of the example shop's cluster.yaml. */
 export interface DrillConfig {
   /** How many nodes the file lists: `node1` and so on, with their data in `data/node1`. */
   readonly nodes: number
-  /** Beside those of the shop. */
+  /** Regions to create in addition to the shop's own regions. */
   readonly moreRegions?: object
   readonly [option: string]: unknown
 }
 
 export class Drill implements AsyncDisposable {
-  /** Where cluster.yaml is, and where commands run. */
+  /** The folder that contains cluster.yaml, and in which commands run. */
   readonly folder: string = mkdtempSync(join(tmpdir(), 'ringcache-drill-'))
   readonly customers: Customers = new Customers()
   readonly #firstPort: number
-  /** By the id of the node, or `shop`: all its processes, the present one last. */
+  /** All processes started so far, keyed by node id or by `shop`. The current process is last in each list. */
   readonly #processes = new Map<string, readonly Recorded[]>()
 
   private constructor(firstPort: number) {
     this.#firstPort = firstPort
     mkdirSync(join(this.folder, 'bin'))
-    // A command that creates something cannot be repeated after a timeout.
+    // Give `group` and `region` commands a long timeout, because a command that creates something cannot be repeated
+    // after a timeout.
     const patience = `case $1 in group|region) set -- "$@" ${PATIENT_COMMAND.join(' ')};; esac`
     const script = `#!/bin/sh\n${patience}\nexec "${process.execPath}" "${MAIN}" "$@"\n`
     writeFileSync(join(this.folder, 'bin/ringcache'), script, { mode: 0o755 })
@@ -45,7 +47,7 @@ export class Drill implements AsyncDisposable {
 
   /**
    * Starts the nodes and the shop, and resolves once customers are served. Each node takes one port.
-   * @param release the built checkout whose nodes run at first
+   * @param release the path of the built checkout from which the nodes are initially run
    */
   static async start(firstPort: number, config: DrillConfig, release: string = ROOT): Promise<Drill> {
     const drill = new Drill(firstPort)
@@ -82,8 +84,8 @@ export class Drill implements AsyncDisposable {
   }
 
   /**
-   * Runs each line of an `sh` block of the guide, such as `operation: Restarting nodes 1`, and returns what they printed.
-   * `ringcache start` runs in the background, as if on another machine.
+   * Runs each line of an `sh` block of the guide, such as `operation: Restarting nodes 1`, and returns what they
+   * printed. `ringcache start` runs in the background, as if on another machine.
    * @throws Error if a command fails
    */
   async follow(block: string): Promise<string> {
@@ -101,14 +103,17 @@ export class Drill implements AsyncDisposable {
     return printed
   }
 
-  /** Like `run`, and returns what it printed. @throws Error with that if it fails */
+  /**
+   * Runs a shell command line, and returns its output.
+   * @throws Error containing the output if the command fails
+   */
   async succeed(line: string): Promise<string> {
     const { code, stdout, stderr } = await this.run(line)
     if (code !== 0) throw new Error(`${line} ended with ${code}:\n${stdout}${stderr}`)
     return stdout + stderr
   }
 
-  /** Runs a line of the shell to its end, with `ringcache` on the PATH. */
+  /** Runs a shell command line to completion, with `ringcache` on the PATH. */
   run(line: string): Promise<Printed> {
     return new Promise((done) => {
       execFile('sh', ['-c', line], { ...this.#shell(), timeout: WAIT_MS_MAX }, (error, stdout, stderr) =>
@@ -134,7 +139,7 @@ export class Drill implements AsyncDisposable {
     rmSync(join(this.folder, 'data', nodeId), { recursive: true, force: true })
   }
 
-  /** What all processes of this node have printed. */
+  /** Returns the combined output of all processes of the node. */
   log(nodeId: string): string {
     return (this.#processes.get(nodeId) ?? []).map(({ output }) => output).join('')
   }
@@ -151,7 +156,10 @@ export class Drill implements AsyncDisposable {
     return { cwd: this.folder, env: { ...process.env, PATH } }
   }
 
-  /** One answer does not show that all nodes are up. One that has ended, as over a taken port, is reported. */
+  /**
+   * Waits until the cluster answers a health check. One answer does not prove that all nodes are up, so this also
+   * throws if any node has exited, for example because its port was taken.
+   */
   async #whenServing(): Promise<void> {
     await until(async () => {
       const { code } = await this.run('ringcache health --member')

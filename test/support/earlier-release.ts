@@ -1,6 +1,7 @@
 /**
- * Earlier releases of this repository, built: what runs in a cluster while that is upgraded. Each is taken from git and built
- * once, into a folder that git ignores. scripts/build-releases.ts builds all of them, so that no build computes beside a test.
+ * Builds earlier releases of this repository, for tests of rolling upgrades. Each release is extracted from git and
+ * built once, into a folder that git ignores. scripts/build-releases.ts builds all releases in advance, so that no
+ * build competes with a test for CPU time.
  */
 
 import { spawnSync } from 'node:child_process'
@@ -8,15 +9,18 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, s
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-/** The commits of the releases in docs/reference/compatibility.md. Each costs a build, and has something that no other has. */
+/**
+ * The commits of the releases in docs/reference/compatibility.md. Each release costs a build, so each differs from the
+ * others in some feature.
+ */
 export const RELEASES = {
-  /** It has neither feature levels nor TLS. */
+  /** A release with neither feature levels nor TLS. */
   first: 'a558e5e',
-  /** It invalidates tags, but without invalidation stamps. */
+  /** A release that invalidates tags without invalidation stamps. */
   withoutMarks: '4118814',
-  /** It has sites and stores for existing tables, at feature level 7. */
+  /** A release at feature level 7, which has sites and stores for existing tables. */
   atLevel7: '69b17bb',
-  /** It has no direct path. */
+  /** A release without the direct path, the transport that bypasses node:http2. */
   withoutDirectPath: '1e9fb64',
   /** Version 1.0.0, from which users upgrade. */
   last: '1b9b76b',
@@ -32,11 +36,14 @@ interface LockedPackage {
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const BUILDS = join(ROOT, '.ringcache', 'releases')
 const COMPILER = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc')
-/** The types of a release were checked when it was committed, and no test reads its declarations. */
+/**
+ * Compiler flags that skip type checks and declarations. A release was type-checked when it was committed, and no test
+ * reads its declarations.
+ */
 const ONLY_JAVASCRIPT = ['--noCheck', '--declaration', 'false', '--isolatedDeclarations', 'false']
 const ONLY_TO_RUN = ['--omit=dev', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund']
 
-/** Whether the history that is here holds the commit: a shallow clone or an archive of the files does not. */
+/** Returns whether the local git history contains the commit. A shallow clone or a source archive does not. */
 export function hasCommit(commit: Release): boolean {
   return spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: ROOT }).status === 0
 }
@@ -46,8 +53,8 @@ export function isBuilt(commit: Release): boolean {
 }
 
 /**
- * Builds the release unless it is built. Several processes may do so at a time: each has a draft of its own, and the first
- * that is finished becomes the release.
+ * Builds the release unless it is already built. Several processes may build at once: each uses its own temporary
+ * folder, and the first finished build becomes the release.
  * @returns the folder of the checkout, with its `dist`.
  */
 export function buildRelease(commit: Release): string {
@@ -66,7 +73,10 @@ export function buildRelease(commit: Release): string {
   return folder
 }
 
-/** Makes only the ECMAScript modules. The development packages are those of this checkout, which lies above the folder. */
+/**
+ * Builds only the ECMAScript modules of a release. Development dependencies are resolved from this checkout, which is
+ * an ancestor of `folder`.
+ */
 function buildIn(folder: string, commit: Release): void {
   const archive = join(folder, 'files.tar')
   run('git', ['archive', '--format=tar', '-o', archive, commit], ROOT)
@@ -79,7 +89,7 @@ function buildIn(folder: string, commit: Release): void {
   if (existsSync(bundler)) run(process.execPath, [bundler], folder)
 }
 
-/** Whether this checkout has each package that the release needs to run, in its version. */
+/** Returns whether this checkout has every runtime dependency of the release, in exactly the release's version. */
 function hasPackagesOf(release: string): boolean {
   const own = packagesOf(ROOT)
   return Object.entries(packagesOf(release)).every(
@@ -93,7 +103,7 @@ function packagesOf(folder: string): Record<string, LockedPackage> {
 
 function run(command: string, args: readonly string[], cwd: string): void {
   const { status, error, stdout, stderr } = spawnSync(command, args, { cwd, encoding: 'utf8' })
-  // The compiler writes its errors to stdout.
+  // Include stdout in the error, because the compiler writes its errors there.
   if (status !== 0)
     throw new Error(`${command} ${args.join(' ')} failed: ${error?.message ?? stdout + stderr}`)
 }

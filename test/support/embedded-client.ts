@@ -14,7 +14,7 @@ import { LoopbackNetwork } from '../../src/wire/loopback.ts'
 
 const ADDRESS = 'embedded:0'
 
-/** Passes reads on to a node, and counts those that it answered. */
+/** Forwards reads to a local node, and counts the reads that the node answers directly. */
 export class CountingNode implements LocalNode {
   answered = 0
   readonly #node: LocalNode
@@ -39,7 +39,7 @@ export interface EmbeddedClient {
   run<T>(promise: Promise<T>): Promise<T>
 }
 
-/** @param isDirect whether the node answers reads without frames */
+/** @param isDirect whether the client reads from the node by direct function calls instead of sending frames */
 export async function openEmbedded(options: ConnectOptions = {}, isDirect = true): Promise<EmbeddedClient> {
   const time = new VirtualTime()
   const network = new LoopbackNetwork(time)

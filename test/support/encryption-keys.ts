@@ -1,4 +1,4 @@
-/** Master keys for tests, and codecs and rings that have them. */
+/** Provides master keys for tests, and the codecs and key rings that use these keys. */
 
 import { createHash } from 'node:crypto'
 import { systemScheduler } from '../../src/adapters/system/scheduler.ts'
@@ -12,7 +12,7 @@ import { KeyRing } from '../../src/security/key-ring.ts'
 import { StorageKeys } from '../../src/security/storage-keys.ts'
 import { type Compression, immediateCompression, withKeys } from '../../src/snapshot/compression.ts'
 
-/** A key that follows from its id. */
+/** Returns a key that is derived deterministically from its id. */
 export function keyNamed(id: string): EncryptionKey {
   return { id, key: createHash('sha256').update(id).digest() }
 }
@@ -43,7 +43,7 @@ export interface CodecParts extends Partial<EncryptionSettings> {
   readonly keys?: KeyRing
 }
 
-/** A codec of a process that has these keys; the first one encrypts. */
+/** Returns an encrypting codec that has the keys with the given ids. The first key is used for encryption. */
 export async function codecWith(
   ids: readonly string[],
   { nowMs = () => 0, form = FORM, keys, ...settings }: CodecParts = {},
@@ -55,7 +55,9 @@ export async function codecWith(
   )
 }
 
-/** What a node with these keys does to records of snapshots and backups. */
+/**
+ * Returns the compression and encryption that a node with these keys applies to the records of snapshots and backups.
+ */
 export async function compressionWith(ids: readonly string[], time: Clock & Scheduler): Promise<Compression> {
   const options = { provider: () => ids.map(keyNamed), timeoutMs: 1000, refreshMs: 60_000 }
   const keys = await KeyRing.open(options, { clock: time, scheduler: time, failed: () => {} })

@@ -1,6 +1,6 @@
 /**
- * Adds the longest delay of the event loop to each failure. A delay of seconds in a test on real time shows that the machine
- * stalled. A test on virtual time computes without a pause, so its delay means nothing.
+ * Adds the longest event-loop delay to the message of each test failure. In a test on real time, a delay of seconds
+ * shows that the machine stalled. A test on virtual time computes without yielding, so its delay is meaningless.
  */
 
 import { monitorEventLoopDelay } from 'node:perf_hooks'
@@ -9,19 +9,20 @@ import { afterAll, beforeEach, type TestError } from 'vitest'
 
 const RESOLUTION_MS = 20
 
-// Tests often share a cluster, so a stall before a test can matter too. The histogram covers the whole file.
+// The histogram of delays for the whole test file. Tests often share a cluster, so a stall before a test can matter
+// too.
 const delays = monitorEventLoopDelay({ resolution: RESOLUTION_MS })
 delays.enable()
 
 async function annotate(errors: readonly TestError[] = []): Promise<void> {
   const [first] = errors
   if (first === undefined) return
-  // A delay is recorded when the timer of the histogram runs again.
+  // Wait briefly, because a delay is recorded only when the histogram's timer next runs.
   await sleep(2 * RESOLUTION_MS)
   const delayMs = Math.max(0, Math.round(delays.max / 1e6) - RESOLUTION_MS)
   const note = `[longest delay of the event loop in this file: ${delayMs} ms] `
   first.message = note + first.message
-  // The JSON report has only the stack.
+  // Annotate the stack too, because the JSON report contains only the stack.
   if (first.stack !== undefined) first.stack = note + first.stack
 }
 
@@ -29,7 +30,7 @@ beforeEach(({ onTestFailed }) => onTestFailed(({ task }) => annotate(task.result
 
 // biome-ignore lint/correctness/noEmptyPattern: Vitest reads the names of fixtures from this pattern.
 afterAll(async ({}, file) => {
-  // These are the failures of hooks, such as a cluster that did not start.
+  // Annotate the errors of the suites themselves. These come from hooks, for example when a cluster did not start.
   const suites = [file]
   for (const suite of suites) {
     await annotate(suite.result?.errors)

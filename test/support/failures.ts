@@ -1,8 +1,8 @@
-/** The errors of calls that a test expects to fail. */
+/** Helpers that capture the errors of calls that a test expects to fail. */
 
 import { CacheError, type ErrorCode } from '../../src/kernel/errors.ts'
 
-/** The CacheError that `run` must throw. */
+/** Calls `run`, which must throw a `CacheError`, and returns that error. */
 export function thrownBy(run: () => unknown): CacheError {
   try {
     run()
@@ -13,14 +13,17 @@ export function thrownBy(run: () => unknown): CacheError {
   throw new Error('nothing was thrown')
 }
 
-/** The message of the CacheError that `run` must throw with this code. */
+/** Calls `run`, which must throw a `CacheError` with the given code, and returns the error's message. */
 export function messageOf(code: ErrorCode, run: () => unknown): string {
   const error = thrownBy(run)
   if (error.code !== code) throw new Error(`expected ${code}, not ${error.code}`, { cause: error })
   return error.message
 }
 
-/** The code of the CacheError that `run` throws, the text of any other error, or 'ok'. */
+/**
+ * Calls `run`, and returns the code of a thrown `CacheError`, the text of any other error, or 'ok' if nothing is
+ * thrown.
+ */
 export function codeOf(run: () => unknown): string {
   try {
     run()
@@ -30,7 +33,7 @@ export function codeOf(run: () => unknown): string {
   }
 }
 
-/** The error with which the promise must reject. */
+/** Awaits a promise that must reject, and returns its error. */
 export function rejectionOf(promise: Promise<unknown>): Promise<unknown> {
   return promise.then(
     (value) => Promise.reject(new Error(`expected a failure, not ${String(value)}`)),
@@ -38,7 +41,7 @@ export function rejectionOf(promise: Promise<unknown>): Promise<unknown> {
   )
 }
 
-/** The CacheError with which the promise must reject. */
+/** Awaits a promise that must reject with a `CacheError`, and returns that error. */
 export async function cacheErrorOf(promise: Promise<unknown>): Promise<CacheError> {
   const error = await rejectionOf(promise)
   if (error instanceof CacheError) return error

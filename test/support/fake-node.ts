@@ -1,7 +1,7 @@
 /**
- * Fake nodes, for tests of how the client handles protocol faults. A test can inspect what arrived, hold answers back, fail
- * them, or replace their bytes. The nodes share their entries and give well-formed answers, but they ignore conditions, tags,
- * glob patterns and operation ids. Features are tested on real nodes (client-on-cluster.ts).
+ * Fake nodes, for tests of how the client handles protocol faults. A test can inspect what arrived, hold answers back,
+ * fail them, or replace their bytes. The nodes share their entries and give well-formed answers, but they ignore
+ * conditions, tags, glob patterns and operation ids. Features are tested on real nodes (client-on-cluster.ts).
  */
 
 import { ByteReader, ByteWriter } from '../../src/kernel/bytes.ts'
@@ -24,7 +24,7 @@ import { Codec, Opcode, Operation, readOperation } from '../../src/wire/operatio
 import { Status, writeEntryMeta, writeErrorResult, writeResult } from '../../src/wire/results.ts'
 import type { FrameHandler, FrameStream, StreamService } from '../../src/wire/transport.ts'
 
-/** The bucket with which a scan of a partition ends. */
+/** The bucket number that marks the end of a partition's scan. */
 const SCAN_END = 64
 
 export interface FakeClusterOptions {
@@ -46,7 +46,7 @@ export interface Received {
   readonly counter: number
   readonly session: string
   readonly timeoutMs: number
-  /** −1: none given. */
+  /** The operation's time to live, or −1 if it has none. */
   readonly ttlMs: number
   readonly requestId: number
   readonly firstIncomplete: number
@@ -56,7 +56,7 @@ export class FakeCluster {
   readonly nodes: FakeNode[] = []
   readonly options: Required<FakeClusterOptions>
   topology: Topology
-  /** Per partition: primary and replicas hold the same. */
+  /** The entries of each partition. The primary and the followers share the same map. */
   readonly #stores: Map<string, Stored>[]
   readonly #network: LoopbackNetwork
   sequence = 0
@@ -92,12 +92,12 @@ export class FakeCluster {
     return this.#stores[partition] as Map<string, Stored>
   }
 
-  /** The node is killed: its streams are reset and connections refused. */
+  /** Simulates the death of a node: its streams are reset and new connections are refused. */
   kill(index: number): void {
     this.#network.unlisten(this.addresses[index] as string)
   }
 
-  /** It listens again, at the same address. */
+  /** Makes a killed node listen again at the same address. */
   revive(index: number): void {
     const node = this.node(index)
     this.#network.listen(this.addresses[index] as string, (service, stream) => node.accept(service, stream))
@@ -127,21 +127,27 @@ export class FakeNode {
   readonly hellos: Hello[] = []
   readonly received: Received[] = []
   readonly cancelled: number[] = []
-  /** Values uploaded on the newest bulk stream that no write has named. */
+  /** The number of values uploaded on the newest bulk stream that no write has referred to yet. */
   uploadsHeld = 0
-  /** Request frames that arrived, by number of operations. */
+  /** The number of operations in each request frame that has arrived. */
   readonly frames: number[] = []
   /** Streams that are open. */
   readonly streams: Set<FrameStream> = new Set()
-  /** `hold`: no answer. An error code: answered with it. Undefined: answered as it should be. */
+  /**
+   * Decides how an operation is answered. Return `hold` for no answer, an error code for that error, or undefined for
+   * the normal answer.
+   */
   behave: ((op: Received) => 'hold' | ErrorCode | undefined) | undefined
-  /** While true nothing at all is answered, not even frames. */
+  /** Whether the node sends no responses at all, not even to acknowledge a frame. */
   silent = false
-  /** Sends WELCOME without a topology. */
+  /** Whether the node sends its WELCOME frame without a topology, as a node that is not ready does. */
   notReady = false
-  /** Of the process, when it is another than the topology names: it has no role. */
+  /**
+   * Overrides the node's incarnation. If it differs from the incarnation in the topology, the node answers with
+   * NO_ROLE.
+   */
   incarnation: string | undefined
-  /** May replace a response frame on its way out. */
+  /** A hook that can replace an outgoing response frame, or drop it by returning undefined. */
   tamper: ((message: Uint8Array) => Uint8Array | undefined) | undefined
 
   constructor(cluster: FakeCluster, index: number, nodeId: string) {
@@ -339,7 +345,7 @@ class FakeSession {
     this.#one(r, op, partition, requestId, out, after)
   }
 
-  /** Status and payload of one keyed operation. */
+  /** Executes one operation on a key, and writes its status and payload to `out`. */
   #one(
     r: ByteReader,
     op: Operation,
@@ -483,7 +489,7 @@ function writeHead(out: ByteWriter, entry: Stored): void {
     expiresAtMs: 0,
     staleAtMs: 0,
   })
-  out.varint(0) // tags
+  out.varint(0) // number of tags
 }
 
 function writeVersion(out: ByteWriter, entry: Stored): void {

@@ -1,10 +1,13 @@
-/** A forwarded port that can lose its connections without a sign, as a NAT or a dead machine does. */
+/** A forwarded port that can silently drop its connections, as a NAT or a dead machine does. */
 
 import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
 
 export interface ForgetfulPort extends Disposable {
-  /** Swallows all that is sent on the present connections, also their ends. New connections work. */
+  /**
+   * Discards everything that is sent on the current connections from now on, including their closing. New connections
+   * still work.
+   */
   forget(): void
 }
 

@@ -1,15 +1,21 @@
-/** Fills the nodes of a cluster, as a cache is filled after some time in use. It imports nothing from src. */
+/**
+ * Fills the memory of a cluster's nodes, as happens to a cache after some time in use. This module imports nothing from
+ * src.
+ */
 
-/** What `fillNodes` needs of a cache. */
+/** The methods of a cache that `fillNodes` uses. */
 export interface Filled {
   set(key: string, value: Uint8Array): Promise<unknown>
   get(key: string): Promise<unknown>
   stats(): Promise<{ readonly evictions: number }>
 }
 
-/** Bytes that are written at one time. */
+/** The number of bytes that are written concurrently in one round. */
 const ROUND_BYTES = 512 * 1024
-/** Every so many entries are read again. They outlive their neighbours, which leaves holes in the record log. */
+/**
+ * One earlier entry is read for every `READ_EVERY` writes. These entries are evicted later than their neighbours, which
+ * leaves holes in the record log.
+ */
 const READ_EVERY = 7
 
 /** Writes entries until a third of them has been evicted. The client must not compress them. */

@@ -1,4 +1,4 @@
-/** Finds out whether something is still in memory. */
+/** Checks whether objects have been garbage-collected. */
 
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -6,15 +6,15 @@ import { runInNewContext } from 'node:vm'
 export class Garbage {
   readonly #watched: WeakRef<object>[] = []
 
-  /** Returns the object. The test must not keep it in a variable. */
+  /** Starts to track an object, and returns it. The test must not keep the object in a variable. */
   watch<T extends object>(object: T): T {
     this.#watched.push(new WeakRef(object))
     return object
   }
 
-  /** For each watched object, whether it survives a collection. */
+  /** Runs the garbage collector, and returns for each tracked object whether it has survived. */
   async kept(): Promise<boolean[]> {
-    // A WeakRef keeps its object until the end of the turn.
+    // Wait for the next event-loop turn, because a WeakRef keeps its object alive until the current turn ends.
     await new Promise((resolve) => setImmediate(resolve))
     setFlagsFromString('--expose-gc')
     runInNewContext('gc')()

@@ -46,7 +46,7 @@ const gossip = new WatchedGossip(
   },
 )
 process.on('message', () => {
-  // Nothing runs in this process until a byte arrives on its standard input.
+  // Block the whole process until a byte arrives on its standard input.
   readSync(0, Buffer.alloc(1))
 })
 process.on('disconnect', () => process.exit())

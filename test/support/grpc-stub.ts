@@ -1,4 +1,7 @@
-/** Calls through a stub that is made of proto/cache.proto alone, which is what any other language has. */
+/**
+ * Makes gRPC calls through a stub that is generated only from the .proto files, such as proto/cache.proto, as a client
+ * in another language would.
+ */
 
 import {
   type Client,
@@ -42,12 +45,12 @@ export class Stub {
     })
   }
 
-  /** Resolves with the first reply. */
+  /** Starts a server-streaming call, and resolves once the first reply has arrived. */
   async open(method: string, request: object, timeoutMs: number = 10 * PATIENT.timeout): Promise<OpenStream> {
     const call: ClientReadableStream<Reply> = this.#client[method](request, this.#metadata, {
       deadline: Date.now() + timeoutMs,
     })
-    // It can end while nobody reads.
+    // Ignore error events, because the stream can fail while the test is not reading it.
     call.on('error', () => {})
     const replies = call[Symbol.asyncIterator]()
     const next = async (): Promise<Reply> => (await replies.next()).value
@@ -59,13 +62,13 @@ export class Stub {
   }
 }
 
-/** It is read only as far as `next` is called. Disposing cancels it. */
+/** A stream of replies, which is read only when `next` is called. Disposing of the stream cancels the call. */
 export interface OpenStream extends Disposable {
   readonly first: Reply
   next(): Promise<Reply>
 }
 
-/** The trailer `ringcache-code` of a call that fails, else `OK`. */
+/** Returns the `ringcache-code` trailer of a failed call, or `OK` if the call succeeds. */
 export function codeOf(answer: Promise<unknown>): Promise<string> {
   return answer.then(
     () => 'OK',

@@ -1,4 +1,4 @@
-/** A cluster on virtual time that asks its clients who they are, and has access rules. */
+/** A cluster on virtual time that authenticates its clients and enforces access rules. */
 
 import type { Cache } from '../../src/client/cache.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
@@ -10,7 +10,7 @@ import {
 } from '../../src/testing/test-cluster.ts'
 import type { AccessRule } from '../../src/topology/security-record.ts'
 
-/** A rule in short: what is left out is empty. */
+/** An access rule in which the omitted fields default to empty. */
 export type GivenRule = Partial<AccessRule> & Pick<AccessRule, 'permissions' | 'roles'>
 
 export function rule(given: GivenRule): AccessRule {
@@ -24,11 +24,11 @@ export class GuardedCluster {
     this.cluster = cluster
   }
 
-  /** Waits until the cluster can have rules. */
+  /** Starts a cluster, and waits until its feature level supports access rules. */
   static async open(options: TestClusterOptions = {}): Promise<GuardedCluster> {
     const cluster = await createTestCluster({
       ...options,
-      // The machine of a client is named for its roles.
+      // A client's roles are taken from the name of its machine, split at `+`.
       authenticator: {
         identify: ({ address }): Identity => ({ name: address, roles: address.split('+'), proof: 'token' }),
       },
@@ -40,7 +40,7 @@ export class GuardedCluster {
     return new GuardedCluster(cluster)
   }
 
-  /** A client with these roles, separated by `+`. */
+  /** Connects a client that has the given roles, which are separated by `+`. */
   connect<V = unknown>(roles: string, options: ConnectOptions = {}): Promise<Cache<V>> {
     return this.cluster.connect<V>({ timeout: 2000, ...options }, roles)
   }
@@ -63,7 +63,7 @@ export class GuardedCluster {
     )
   }
 
-  /** The code of the error with which a call ends; '' if it has none. */
+  /** Returns the error code with which the call fails, or '' if the call succeeds. */
   async codeOf(call: Promise<unknown>): Promise<string> {
     const settled = call.then(
       () => '',

@@ -1,4 +1,7 @@
-/** A counter on HTTP that refuses tokens lower than the highest it has seen, in reads, too. */
+/**
+ * An HTTP counter that is protected by fencing tokens. It refuses reads and writes whose token is lower than the
+ * highest token that it has seen.
+ */
 
 import { once } from 'node:events'
 import { createServer } from 'node:http'
@@ -9,11 +12,11 @@ export class GuardedCounter implements AsyncDisposable {
   /** Called when a process has read the counter, before it learns the value. */
   onRead: ((user: string) => void) | undefined
   value = 0
-  /** Accepted writes. Each adds one, unless two processes have read the same value. */
+  /** The number of accepted writes. Each write adds one to `value`, unless two processes have read the same value. */
   writes = 0
-  /** Requests with an old token. */
+  /** The number of requests that were refused for an outdated token. */
   refused = 0
-  /** Whether users are told to stop once there are enough writes. */
+  /** Whether the server tells its clients to stop, with status 410, once enough writes have been accepted. */
   mayEnd = false
   #newest = 0n
   readonly #enough: number
@@ -27,7 +30,7 @@ export class GuardedCounter implements AsyncDisposable {
     this.#enough = enough
   }
 
-  /** @param enough how many writes there have to be */
+  /** @param enough the number of accepted writes after which the clients may stop */
   static async open(enough: number): Promise<GuardedCounter> {
     const counter = new GuardedCounter(enough)
     counter.#server.listen(0, '127.0.0.1')
@@ -45,7 +48,7 @@ export class GuardedCounter implements AsyncDisposable {
     this.#server.closeAllConnections()
   }
 
-  /** @returns the status of the answer */
+  /** @returns the HTTP status of the response */
   #use(user: string, token: bigint, value: number | undefined): number {
     if (token < this.#newest) {
       this.refused++

@@ -1,7 +1,9 @@
 import { MESSAGE_FORMAT, SECTION, SITE_MESSAGE } from '../../src/wire/site-changes.ts'
 import { encode } from '../../src/wire/site-requests.ts'
 
-/** The message of an idle site with 1,024 partitions, in which each stream has its own position. */
+/**
+ * Builds the heartbeat message of an idle site with 1,024 partitions, in which each stream has its own log position.
+ */
 export function heartbeat(asOfMs: number, firstSequence = 0): Uint8Array {
   const sections = Array.from({ length: 1025 }, (_, stream) => {
     const at = {

@@ -1,6 +1,6 @@
 /**
- * Hostile input made of valid input: flipped bits, cut ends, repeated and exchanged pieces, extreme numbers. What is valid
- * up to the header and wrong behind it reaches further into a decoder than noise does.
+ * Derives malformed input from valid input by flipping bits, truncating, repeating and replacing pieces, and inserting
+ * extreme numbers. Input with a valid header and a corrupt body gets further into a decoder than random bytes do.
  */
 
 import { integerBetween, type Random } from '../../src/kernel/random.ts'
@@ -24,7 +24,7 @@ export function mutated(random: Random, valid: Uint8Array, keep = 0): Uint8Array
         bytes = bytes.slice(0, at)
         break
       case 3: {
-        // A piece stands twice.
+        // Duplicate a short piece.
         const end = integerBetween(random, at, Math.min(bytes.length, at + 16))
         bytes = Uint8Array.from([
           ...bytes.subarray(0, end),
@@ -34,7 +34,7 @@ export function mutated(random: Random, valid: Uint8Array, keep = 0): Uint8Array
         break
       }
       case 4:
-        // A long run of continuation bytes: a number that doesn't end.
+        // Write a run of continuation bytes, which reads as a varint that does not end.
         bytes.fill(0xff, at, Math.min(bytes.length, at + integerBetween(random, 1, 10)))
         break
       default:
@@ -44,7 +44,7 @@ export function mutated(random: Random, valid: Uint8Array, keep = 0): Uint8Array
   return bytes
 }
 
-/** Noise of up to `bytesMax` bytes. */
+/** Returns up to `bytesMax` random bytes. */
 export function noise(random: Random, bytesMax: number): Uint8Array {
   return Uint8Array.from({ length: integerBetween(random, 0, bytesMax) }, () =>
     integerBetween(random, 0, 255),

@@ -1,4 +1,7 @@
-/** A proxy that answers the pings of HTTP/2 itself, and carries all streams on one connection to the node, as Envoy does. */
+/**
+ * A proxy that answers the pings of HTTP/2 itself, and carries all streams on one connection to the node, as Envoy
+ * does.
+ */
 
 import { once } from 'node:events'
 import {
@@ -13,7 +16,7 @@ import {
 
 /** One direction of a stream. */
 export class Way {
-  /** Passed on so far. */
+  /** The number of bytes forwarded so far. */
   bytes = 0
   readonly #from: Http2Stream
   readonly #to: Http2Stream
@@ -26,7 +29,7 @@ export class Way {
     from.on('readable', () => this.#pass())
   }
 
-  /** Passes on so many more bytes, and holds the rest. */
+  /** Forwards up to `bytes` more bytes, and holds back the rest. */
   allow(bytes: number): void {
     this.#allowedBytes = bytes
     this.#pass()
@@ -44,10 +47,10 @@ export class Way {
 }
 
 export class Http2Proxy {
-  /** The ends of these streams are not passed on. */
+  /** The streams that the proxy has forwarded. The proxy does not forward the closing of a stream. */
   readonly streams: { readonly toNode: Way; readonly toDialler: Way }[] = []
   readonly toNode: ClientHttp2Session
-  /** A header of requests that is not passed on. */
+  /** The name of a request header that the proxy removes. */
   droppedHeader = ''
   readonly #server = createServer()
   readonly #sessions: Http2Session[] = []
@@ -71,12 +74,12 @@ export class Http2Proxy {
     return proxy
   }
 
-  /** Sends GOAWAY and goes on serving the open streams, as nginx does when it is reloaded. */
+  /** Sends GOAWAY and keeps serving the open streams, as nginx does when it is reloaded. */
   goAway(): void {
     for (const session of this.#sessions) session.goaway()
   }
 
-  /** Lets what is under way arrive, for tests that advance fake timers. */
+  /** Waits a few round trips so that data in flight arrives. Tests that advance fake timers need this. */
   async settle(): Promise<void> {
     for (let trips = 0; trips < 8; trips++) await new Promise((resolve) => this.toNode.ping(resolve))
   }

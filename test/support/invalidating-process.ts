@@ -1,4 +1,7 @@
-/** An application in a process of its own: it changes prices, serves cached pages of them, and runs an invalidator. */
+/**
+ * A test application that runs in its own process. It changes product prices in PostgreSQL, serves cached pages with
+ * these prices, and runs a `postgresInvalidator`.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
@@ -10,7 +13,7 @@ import { PATIENT } from './patience.ts'
 export interface InvalidatingMethods {
   /** @returns the id of the process */
   start: { params: { nodes: readonly string[]; url: string; products: number }; result: number }
-  /** Stops the changes and reads. The invalidator goes on. */
+  /** Stops the changes and reads. The invalidator keeps running. */
   rest: { params: null; result: null }
   work: { params: null; result: null }
 }
@@ -20,7 +23,7 @@ let isWorking = false
 let loops: Promise<unknown> = Promise.resolve()
 
 async function loop(): Promise<void> {
-  // Failures are what the test causes. The pause leaves CPU time to the nodes.
+  // Errors are ignored because the test causes them on purpose. The pause leaves CPU time for the nodes.
   while (isWorking)
     await step()
       .catch(() => {})

@@ -1,6 +1,6 @@
 /**
- * A process that asks rate limits whether calls pass: `limited-process.ts ADDRESS…`. Its parent names the limits, and is told of each
- * answer. With an empty list the calls end.
+ * A child process that repeatedly calls `rateLimit`, started as `limited-process.ts ADDRESS…`. The parent sends a list
+ * of rate limits, and receives each result. Sending an empty list stops the calls.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -10,7 +10,7 @@ import { PATIENT } from './patience.ts'
 
 export interface NamedLimit extends RateLimitOptions {
   readonly key: string
-  /** The most calls that the process makes for it. Default: no limit. */
+  /** The maximum number of calls that the process makes for this rate limit. By default there is no maximum. */
   readonly callsMax?: number
 }
 
@@ -18,18 +18,21 @@ export interface LimitedAnswer {
   readonly key: string
   readonly allowed: boolean
   readonly remaining: number
-  /** By the monotonic clock of the machine, in milliseconds. */
+  /** When the call was sent, in milliseconds of the machine's monotonic clock. `receivedMs` uses the same clock. */
   readonly sentMs: number
   readonly receivedMs: number
 }
 
-/** Without an answer: the process has ended the calls of before, and waits for limits. */
+/**
+ * A message to the parent process. An empty report means that all earlier calls have ended and the process is waiting
+ * for new limits.
+ */
 export interface LimitedReport {
   readonly answer?: LimitedAnswer
   readonly error?: string
 }
 
-/** Between two calls for one limit. */
+/** The pause between two calls for the same rate limit. */
 const PACE_MS = 20
 
 const cache = await connect({ nodes: process.argv.slice(2), ...PATIENT })

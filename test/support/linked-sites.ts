@@ -26,9 +26,12 @@ export class LinkedSite {
   readonly cluster: TestCluster
   readonly cache: Cache
   readonly errors: unknown[] = []
-  /** Sites that get nothing from this one at present. Their messages wait. */
+  /** The names of the sites that this site currently cannot reach. Messages to these sites wait. */
   readonly cut: Set<string> = new Set()
-  /** Sites whose messages from this one are lost, or arrive twice. */
+  /**
+   * The names of the sites to which this site's messages are dropped. `sent` holds functions that deliver an earlier
+   * message a second time.
+   */
   readonly losing: Set<string> = new Set()
   readonly sent: (() => Promise<void>)[] = []
   readonly #peers: Record<string, Cache> = {}
@@ -89,7 +92,7 @@ export class LinkedSite {
 
 export interface Linked {
   run<T>(promise: Promise<T>): Promise<T>
-  /** Lets everything arrive that can, heartbeats included. */
+  /** Advances time until all deliverable messages, including heartbeats, have arrived. */
   settle(): Promise<void>
   /** Cuts or heals all links. */
   cut(isCut: boolean): void
@@ -120,7 +123,7 @@ export async function linkedSites<Name extends string>(
     },
   }
   await linked.settle()
-  // Object.fromEntries forgets the names.
+  // The cast is needed because `Object.fromEntries` loses the types of the keys.
   return {
     ...linked,
     ...(Object.fromEntries(sites.map((site) => [site.name, site])) as Record<Name, LinkedSite>),

@@ -1,4 +1,7 @@
-/** An application in a process of its own that loads through the cache; `serveMethods` runs it, tests steer it. */
+/**
+ * A test application that loads values through the cache in its own process. Tests control it through the methods that
+ * `serveMethods` exposes.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type CallOutcome, OpenLoop } from '../../scripts/harness/open-loop.ts'
@@ -9,25 +12,25 @@ import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 import { connect } from './built-client.ts'
 
 export interface Asked {
-  /** Each different value or error that the callers got. */
+  /** The distinct values and errors that the callers got. */
   readonly ends: readonly string[]
 }
 
 export interface Served {
   readonly requests: number
   readonly failed: number
-  /** Messages of failed requests, and how many had each. */
+  /** The number of failed requests for each error message. */
   readonly errors: Readonly<Record<string, number>>
 }
 
 export interface LoadingMethods {
   connect: { params: ConnectOptions; result: null }
-  /** Callers that ask for one key at the same time. */
+  /** Makes several concurrent `getOrSet` calls for one key. */
   ask: {
     params: { name: string; database: string; key: string; callers: number; options: GetOrSetOptions }
     result: Asked
   }
-  /** Sends requests at a steady rate from then on. */
+  /** Starts to send requests at a steady rate, until `stop` is called. */
   serve: {
     params: { perSecond: number; keys: number; loadMs: number; options: GetOrSetOptions }
     result: null

@@ -1,4 +1,7 @@
-/** A process that adds to a guarded counter under a lock until it is told to stop: `locking-process.ts NAME URL ADDRESS…`. */
+/**
+ * A child process that increments a `GuardedCounter` under a lock until the counter tells it to stop. It is started as
+ * `locking-process.ts NAME URL ADDRESS…`.
+ */
 
 import { connect } from './built-client.ts'
 import { PATIENT } from './patience.ts'
@@ -21,7 +24,7 @@ while (!isDone) {
     const value = await ask(String(token))
     isDone = value === undefined || (await ask(`${token}/${value + 1}`)) === undefined
   }
-  // What fails is tried again: the lock was lost, or a node.
+  // Ignore errors and try again. A call fails when the lock was lost or a node has died.
   await cache
     .withLock('counter', ({ fencingToken }) => add(fencingToken), { ttl: 2000, waitTimeout: '30s' })
     .catch(() => {})

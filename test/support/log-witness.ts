@@ -1,12 +1,15 @@
-/** A log that remembers what must never be written to it. */
+/** A logger that records the log lines that indicate a bug. */
 
 import type { Log } from '../../src/kernel/log.ts'
 
-/** Errors that failing disks and networks explain. */
+/** Matches the logged errors that are expected when disks and networks fail. */
 const EXPLAINED =
   /cannot be written|could not be stored|cannot continue.*(disk|failed|code":"(?!INTERNAL))|process dead|was removed|not saved|no (HELLO|handshake) within/
 
-/** Whether the line shows a bug, in a cluster whose nodes, disks and connections fail but send nothing false. */
+/**
+ * Returns whether a log line indicates a bug, given that nodes, disks and connections may fail but never send corrupt
+ * data.
+ */
 export function isInternalError(level: string, message: string, fields: object | undefined): boolean {
   if (level === 'debug' || level === 'info') return false
   const line = message + JSON.stringify(fields)
@@ -16,7 +19,7 @@ export function isInternalError(level: string, message: string, fields: object |
 }
 
 export class LogWitness {
-  /** Lines at level error, and any that report INTERNAL: each is a bug. */
+  /** The logged lines that indicate a bug: lines at level error, and lines with the code INTERNAL. */
   readonly bugs: string[] = []
   readonly log: Log = {
     debug: (message, fields) => this.#line('debug', message, fields),

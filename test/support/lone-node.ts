@@ -1,6 +1,6 @@
 /**
- * One node of a cluster whose other nodes are the test: it plays both their streams to it and its streams to them, frame by
- * frame.
+ * Runs one real node of a cluster whose other nodes are played by the test. The test handles the node's incoming and
+ * outgoing streams frame by frame.
  */
 
 import { DEFAULT_REGION, type NodeOptions, SINGLE_NODE } from '../../src/control/node-options.ts'
@@ -28,14 +28,14 @@ export interface Dialed {
   readonly stream: DirectStream
 }
 
-/** The second of the three nodes a, b and c. */
+/** The real node `b` of a cluster with the three nodes `a`, `b` and `c`. */
 export class LoneNode {
   readonly time: VirtualTime = new VirtualTime()
   readonly core: NodeCore
-  /** Streams it opened, in turn. */
+  /** The streams that the node has opened, in order. */
   readonly dialed: Dialed[] = []
   readonly topology: Topology
-  /** The topology as nodes get it. */
+  /** The topology in the encoding that is sent to nodes. */
   readonly encoded: Uint8Array
   readonly #hellos = new Map<string, Uint8Array>()
   readonly #random = new SeededRandom(10)
@@ -68,7 +68,7 @@ export class LoneNode {
     this.core.start()
   }
 
-  /** One that has opened its disk: it can be talked to. */
+  /** Creates a node, and waits until it has opened its disk and accepts streams. */
   static async open(
     options: Partial<NodeOptions> = {},
     log: Log = silentLog,
@@ -79,7 +79,7 @@ export class LoneNode {
     return node
   }
 
-  /** One that was told the topology. */
+  /** Creates a node and sends it the topology, so that it serves. */
   static async serving(
     options: Partial<NodeOptions> = {},
     log: Log = silentLog,
@@ -90,7 +90,10 @@ export class LoneNode {
     return node
   }
 
-  /** Node a tells it a topology. @returns the stream on which it did */
+  /**
+   * Sends the node a topology in the name of node `a`.
+   * @returns the stream on which the topology was sent
+   */
   async learn(topology: Uint8Array): Promise<DirectStream> {
     const stream = this.fromA('control')
     stream.handler?.frame(encodeControl({ kind: 'record', topology }).slice(FRAME_HEADROOM))
@@ -98,7 +101,7 @@ export class LoneNode {
     return stream
   }
 
-  /** A stream on which node a says who it is. */
+  /** Opens a stream to the node, and sends the handshake of node `a` on it. */
   fromA(lane: Lane = 'operations'): DirectStream {
     const stream = new DirectStream()
     stream.handler = this.core.accept('cluster', stream, { address: 'a' })
@@ -107,8 +110,8 @@ export class LoneNode {
   }
 
   /**
-   * A stream on which somebody says that he is node a, and proves it as `access` does.
-   * @param remote where it comes from
+   * Opens a stream whose sender claims to be node `a`, and authenticates it with the secrets of `access`.
+   * @param remote the origin of the stream
    */
   claiming(lane: Lane, access: PeerAccess, remote: Remote): DirectStream {
     const stream = new DirectStream()
@@ -125,7 +128,10 @@ export class LoneNode {
     return stream
   }
 
-  /** The usual greeting, encoded once: streams are opened by the hundred thousand. */
+  /**
+   * Returns the standard handshake frame of node `a`. The frame is encoded only once per lane, because tests open
+   * hundreds of thousands of streams.
+   */
   #helloAgain(lane: Lane): Uint8Array {
     let hello = this.#hellos.get(lane)
     if (hello === undefined) {

@@ -1,4 +1,4 @@
-/** Keeps the lines of an audit log in memory. The test decides whether the disk takes them. */
+/** Keeps the lines of an audit log in memory. The test decides whether writes succeed, fail or hang. */
 
 import { CHAIN_START, type ChainEnd } from '../../src/security/audit-chain.ts'
 import type { AuditMedium, OpenedAudit } from '../../src/security/audit-log.ts'
@@ -6,7 +6,7 @@ import type { AuditMedium, OpenedAudit } from '../../src/security/audit-log.ts'
 export class MemoryAudit implements AuditMedium {
   text = ''
   opened: OpenedAudit
-  /** Why writes fail. */
+  /** If set, every write fails with this error message. */
   error: string | undefined
   isHanging = false
   isClosed = false
@@ -33,7 +33,7 @@ export class MemoryAudit implements AuditMedium {
     return { isInterrupted: false }
   }
 
-  /** The disk answers again. */
+  /** Ends the simulated hang, and lets the blocked writes continue. */
   release(): void {
     this.isHanging = false
     for (const resolve of this.#held.splice(0)) resolve()

@@ -1,27 +1,30 @@
-/** A server on 127.0.0.1 that speaks as much of S3's protocol as small objects need, in one of the ways that servers differ in. */
+/**
+ * An in-memory server on 127.0.0.1 that implements enough of the S3 protocol for small objects. It can imitate the ways
+ * in which real servers differ on bulk deletes.
+ */
 
 import { createHash } from 'node:crypto'
 import { createServer, type IncomingMessage, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 
 /**
- * What becomes of a request to remove many objects. `wants-md5`: refused without Content-MD5, as older servers do; `not-implemented`:
- * refused in any case.
+ * How the server handles a request to delete many objects. `taken` accepts it, `wants-md5` refuses it without a
+ * Content-MD5 header as older servers do, and `not-implemented` always refuses it.
  */
 export type ManyDeletes = 'taken' | 'wants-md5' | 'not-implemented'
 
 interface Answer {
   readonly status: number
   readonly body?: string | Buffer
-  /** Which part of an object the body is. */
+  /** The Content-Range header, if the body is only a part of an object. */
   readonly range?: string
 }
 
 export class MemoryS3 {
   readonly objects: Map<string, Buffer> = new Map()
-  /** Names that nobody may remove. */
+  /** The names of the objects that the server refuses to delete. */
   readonly locked: Set<string> = new Set()
-  /** `METHOD path`, and the region that each was signed for. */
+  /** The received requests, each as `METHOD path` together with the AWS region in its signature. */
   readonly requests: { readonly what: string; readonly region: string | undefined }[] = []
   readonly #manyDeletes: ManyDeletes
   readonly #server: Server
@@ -75,7 +78,7 @@ export class MemoryS3 {
     }
   }
 
-  /** @param range `bytes=0-99`, `bytes=100-` */
+  /** @param range the Range header, such as `bytes=0-99` or `bytes=100-` */
   #content(name: string, range: string | undefined): Answer {
     const object = this.objects.get(name)
     if (object === undefined) return refusal(404, 'NoSuchKey')

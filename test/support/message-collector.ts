@@ -1,6 +1,6 @@
 import { MessageReader } from '../../src/adapters/grpc/message-reader.ts'
 
-/** Keeps a `slice` of each gRPC message in the chunks that it is given. */
+/** Parses gRPC messages from chunks of bytes, and keeps a `slice` of each message. */
 export class MessageCollector extends MessageReader {
   readonly messages: Uint8Array[] = []
   /** Reading pauses at this number of messages. */

@@ -1,16 +1,16 @@
-/** The everyday calls of an application, repeated on real time. Each result is checked. */
+/** Repeats the typical calls of an application in real time, and checks each result. */
 
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../src/client/cache.ts'
 import { until } from './patience.ts'
 
-/** Between two rounds of one kind, so that nodes that start find time, too. */
+/** The pause between two rounds of one kind of call, which leaves CPU time for nodes that are starting. */
 const PAUSE_MS = 25
-/** Keys of each kind, so that every node is the primary of some. */
+/** The number of keys for each kind of call, enough that every node is the primary of some of them. */
 const KEYS = 16
 
-/** A few calls with one of the keys. The number of the round is new each time, and serves as the value. */
+/** Makes a few calls on one key. The round number is different each time, and is used as the value. */
 type Round = (key: string, round: number) => Promise<void>
 
 export class MixedLoad {
@@ -62,7 +62,8 @@ function roundsOf(cache: Cache, near: Cache): Record<string, Round> {
       const options = { tags: [key], ttl: '1h', cacheTimeout: 20_000 } as const
       await cache.invalidateTags(key)
       assert.equal(await cache.getOrSet(key, () => round, options), round)
-      // getOrSet hides a failure of the cache, and a load that overlaps a handover need not be stored.
+      // Repeat until the value is really stored. `getOrSet` hides cache failures, and a load that overlaps a handover
+      // may not be stored.
       await until(async () => (await cache.getOrSet(key, () => round, options)) === (await cache.get(key)))
     },
 

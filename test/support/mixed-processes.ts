@@ -24,21 +24,24 @@ export class MixedProcesses extends NodeProcesses {
     return child
   }
 
-  /** Runs `ringcache` of that release and returns what it prints as JSON. @throws Error when it fails */
+  /**
+   * Runs a `ringcache` command of the given release, and returns its parsed JSON output.
+   * @throws Error if the command fails
+   */
   async command(release: string, ...words: string[]): Promise<unknown> {
     const args = [...words, '-o', 'json', '-c', this.configFile, ...PATIENT_COMMAND]
     return JSON.parse(outputOf(await launchCommand(args, { main: mainOf(release) }).ended))
   }
 
-  /** Waits until any one node may stop. */
+  /** Waits until the cluster can safely lose any single node. */
   async safe(): Promise<void> {
     await this.command(THIS_BUILD, 'cluster', 'safe', '--wait')
   }
 
-  /** Whether the nodes could do more than the cluster lets them. */
+  /** Returns whether the nodes support a higher feature level than the cluster currently uses. */
   async isHeldBack(): Promise<boolean> {
     const check = () => this.command(THIS_BUILD, 'cluster', 'check') as Promise<{ findings: Finding[] }>
-    // The warnings of a restart must pass.
+    // Retry the check until the temporary warnings after a restart have gone.
     const { findings } = await vi.waitFor(check, { timeout: WAIT_MS_MAX, interval: 500 })
     return findings.some(({ code }) => code === 'feature-level')
   }

@@ -1,4 +1,4 @@
-/** For `node --import`: appends each module that the process loads to the file MODULE_LIST. */
+/** Appends the URL of each loaded module to the file named by MODULE_LIST. Load this script with `node --import`. */
 
 import { appendFileSync } from 'node:fs'
 import { createRequire, register } from 'node:module'
@@ -11,6 +11,6 @@ export async function load(url, context, next) {
 }`
 register(`data:text/javascript,${encodeURIComponent(hook)}`)
 
-// What CommonJS modules require does not pass the hook.
+// List the `require` cache at exit too, because modules that CommonJS code requires bypass the hook.
 const { cache } = createRequire(import.meta.url)
 process.on('exit', () => appendFileSync(list, Object.keys(cache).join('\n')))

@@ -1,4 +1,7 @@
-/** msgpackr with the options of the client: the reference for its own reader and writer. */
+/**
+ * A msgpackr instance with the client's options. Tests use it as the reference for the client's own MessagePack reader
+ * and writer.
+ */
 
 import { Packr } from 'msgpackr'
 

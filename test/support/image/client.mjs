@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from 'ringcache'
 
 const VALUE_BYTES = 16 * 1024
-/** Their values take 768 MiB. */
+/** The number of keys that `fill` writes. Their values total 768 MiB. */
 const FILL_KEYS = 48 * 1024
 const WRITERS = 16
 const COUNTERS = 50

@@ -1,6 +1,6 @@
 /**
- * A Podman that needs neither a daemon nor an image registry. Its images, volumes and settings are in a temporary folder.
- * Its networks, mounts and processes are in namespaces of its own, which end with this process.
+ * Runs an isolated Podman that needs neither a daemon nor an image registry. Its images, volumes and settings are in a
+ * temporary folder. Its networks, mounts and processes are in separate Linux namespaces, which end with this process.
  */
 
 import { execFileSync } from 'node:child_process'
@@ -21,25 +21,30 @@ import { Recorded, THIS_BUILD } from '../../../scripts/harness/processes.ts'
 const DEBIAN = join(THIS_BUILD, '.ringcache/services/bookworm.tar')
 const NODE_RELEASE = '24.24.0'
 const BASE_IMAGE = 'node:24-bookworm-slim'
-/** Where the build finds the user's settings of npm. */
+/** The path at which the user's npm settings are mounted during the image build. */
 const NPM_SETTINGS = '/etc/npmrc'
-/** The certificate authorities that Node.js trusts on this machine, which the build needs to reach a private registry. */
+/**
+ * The certificate authorities that Node.js trusts on this machine, which the build needs to reach a private registry.
+ */
 const { NODE_EXTRA_CA_CERTS: EXTRA_AUTHORITIES } = process.env
 
-/** `scripts/install-services.sh podman` installs it. */
+/** Whether Podman can be used here. `scripts/install-services.sh podman` installs it. */
 export const hasPodman: boolean = process.getuid?.() === 0 && existsSync(DEBIAN)
 
 export class Podman {
   readonly #folder = mkdtempSync(join(tmpdir(), 'ringcache-podman-'))
   readonly #env = writeSettings(this.#folder)
-  /** A relative name puts the cgroups below those of this process, or beside them with cgroup v2. */
+  /**
+   * Sets the parent cgroup of the containers. The name is relative, which puts the cgroup below this process's cgroup,
+   * or beside it with cgroup v2.
+   */
   readonly #cgroupFlag = `--cgroup-parent=${basename(this.#folder)}`
   readonly #namespaces = new Recorded('unshare', [
     ...['--net', '--pid', '--mount-proc', '--kill-child'],
     ...['sh', '-c', 'ip link set lo up && echo ready && exec catatonit -P'],
   ])
 
-  /** Builds the Dockerfile. Only this step has the machine's network, and its settings of npm. */
+  /** Builds the Dockerfile. This is the only step that uses the machine's network and npm settings. */
   async build(tag: string): Promise<void> {
     await this.#namespaces.printed(/ready/)
     const variables = ['PATH=/usr/local/bin:/usr/sbin:/usr/bin', `NPM_CONFIG_USERCONFIG=${NPM_SETTINGS}`]
@@ -50,7 +55,10 @@ export class Podman {
     await this.#enter(['podman', 'build', ...flags, ...npmMounts(), '--tag', tag, '.'], 'machine')
   }
 
-  /** Returns what the command printed. @throws with that text unless it exits with 0 */
+  /**
+   * Runs a Podman command, and returns its output.
+   * @throws Error containing the output unless the command exits with 0
+   */
   call(...words: readonly string[]): Promise<string> {
     return this.#enter(['podman', ...words])
   }
@@ -59,7 +67,9 @@ export class Podman {
     return this.call('run', this.#cgroupFlag, ...words)
   }
 
-  /** podman-compose 1.0.3 exits with 0 whatever happens, so the caller has to check the containers. */
+  /**
+   * Runs podman-compose. Version 1.0.3 exits with 0 even after a failure, so the caller has to check the containers.
+   */
   compose(...words: readonly string[]): Promise<string> {
     return this.#enter([
       'podman-compose',
@@ -95,17 +105,18 @@ export class Podman {
   }
 }
 
-/** Returns the variables that lead Podman to the settings. */
+/** Writes Podman's configuration files, and returns the environment variables that point Podman to them. */
 function writeSettings(folder: string): NodeJS.ProcessEnv {
   const write = (name: string, text: string): string => {
     writeFileSync(join(folder, name), text)
     return join(folder, name)
   }
-  // Podman's own defaults may exceed what this process is allowed.
+  // Use this process's hard limit on open files for the containers, because Podman's default may exceed it.
   const filesMax = printedBy('sh', '-c', 'ulimit -Hn')
   return {
     TMPDIR: folder,
-    // Timers for health checks would belong to the machine's systemd, so the tests run the checks themselves.
+    // Disable the timers for health checks, which would be created in the machine's systemd. The tests run the checks
+    // themselves.
     DISABLE_HC_SYSTEMD: 'true',
     CONTAINERS_REGISTRIES_CONF: write('registries.conf', ''),
     CONTAINERS_STORAGE_CONF: write(
@@ -149,7 +160,7 @@ function writeBaseImage(folder: string): string {
     symlinkSync(`../lib/node_modules/npm/bin/${name}-cli.js`, join(local, 'bin', name))
   const archive = join(folder, 'base.tar')
   cpSync(DEBIAN, archive)
-  // Podman refuses an archive that has a folder twice.
+  // Append only the new paths, because Podman refuses an archive that contains a folder twice.
   const added = ['bin/node', 'bin/npm', 'bin/npx', 'lib/node_modules'].map((name) => `usr/local/${name}`)
   execFileSync('tar', ['--append', '--file', archive, '--directory', folder, ...added])
   return archive

@@ -24,7 +24,7 @@ export class ApiServer {
   readonly #token = randomUUID()
   readonly #servers: ServerProcess[] = []
 
-  /** etcd takes the two ports after this one. */
+  /** @param port the port of the API server. etcd uses the next two ports. */
   constructor(port: number) {
     this.port = port
   }
@@ -76,7 +76,7 @@ export class ApiServer {
     for (const server of this.#servers) await server.stop()
   }
 
-  /** Reads an object, or creates or replaces one. */
+  /** Sends a request to the API server that reads, creates or replaces an object. */
   call(path: string, created?: object, method: string = created ? 'POST' : 'GET'): Promise<ApiObject> {
     const headers = { authorization: `Bearer ${this.#token}`, 'content-type': 'application/json' }
     const options = { method, headers, ca: this.certificate }
@@ -92,7 +92,7 @@ export class ApiServer {
     })
   }
 
-  /** @returns what Helm printed */
+  /** @returns the output of Helm */
   async helm(...args: string[]): Promise<string> {
     const env = { HOME: this.#folder, KUBECONFIG: join(this.#folder, 'kubeconfig') }
     const { stdout, stderr } = await promisify(execFile)(HELM, args, { env })

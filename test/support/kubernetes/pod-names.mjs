@@ -1,6 +1,6 @@
 /**
- * Stands in for the DNS of a Kubernetes cluster (`node --import`): the pod NAME-N in the domain POD_DOMAIN is at
- * 127.0.32.(N + 1). Every other name is unknown, so that no query leaves the process.
+ * Imitates the DNS of a Kubernetes cluster when loaded with `node --import`. The pod NAME-N in the domain POD_DOMAIN
+ * resolves to 127.0.32.(N + 1). Every other name is unknown, so that no query leaves the process.
  */
 
 import dns from 'node:dns'

@@ -1,6 +1,7 @@
 /**
- * Runs a pod of a StatefulSet as processes. The commands, variables, volumes and probes are those that the API server
- * holds, and the program is the image's. A folder stands for the pod's file system, and a loopback address for its network.
+ * Runs a pod of a StatefulSet as local processes. The commands, variables, volumes and probes come from the API server,
+ * and the program comes from the image. A folder represents the pod's file system, and a loopback address represents
+ * its network.
  */
 
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
@@ -23,7 +24,7 @@ export interface Site {
 
 const NAMES = new URL('./pod-names.mjs', import.meta.url).href
 
-/** The variables with which a process finds the pods by their names. */
+/** Returns the environment variables that let a process resolve the names of the pods. */
 export function podNetwork({ set, namespace }: Site): Record<string, string> {
   return { NODE_OPTIONS: `--import=${NAMES}`, POD_DOMAIN: `${set}.${namespace}.svc.cluster.local` }
 }
@@ -49,7 +50,7 @@ export class Pod {
     this.ip = `127.0.32.${ordinal + 1}`
   }
 
-  /** Creates the Pod object, which has to pass the admission of its namespace. */
+  /** Creates the Pod object, which has to pass the admission control of its namespace. */
   async schedule(nodeName: string): Promise<void> {
     const { metadata, spec } = await this.#template()
     const data = { name: 'data', persistentVolumeClaim: { claimName: `data-${this.name}` } }
@@ -75,7 +76,10 @@ export class Pod {
     this.#child = spawn(program, args, { ...this.#options, stdio: ['ignore', 'ignore', 'inherit'] })
   }
 
-  /** Waits for a Job, runs its container, and reports the outcome as the controller would. @returns what it printed */
+  /**
+   * Waits for a Job, runs its container, and reports the outcome as the Job controller would.
+   * @returns the output of the container
+   */
   async runJob(name: string): Promise<string> {
     const { api, namespace } = this.#site
     const path = `/apis/batch/v1/namespaces/${namespace}/jobs/${name}`
@@ -112,7 +116,7 @@ export class Pod {
     rmSync(this.#mounted('/var/lib/ringcache'), { recursive: true })
   }
 
-  /** As `kubectl exec`. Rejects unless the exit code is 0. */
+  /** Runs a command in the pod, like `kubectl exec`. Rejects unless the exit code is 0. */
   async exec(...command: string[]): Promise<string> {
     const [program = '', ...args] = command.map((word) => this.#mounted(word))
     return (await promisify(execFile)(program, args, this.#options)).stdout
@@ -126,7 +130,7 @@ export class Pod {
         () => false,
       )
     const port = this.#container.ports.find(({ name }: ApiObject) => name === httpGet.port).containerPort
-    // The kubelet does not verify certificates either.
+    // Skip certificate verification, as the kubelet does for its probes.
     const status = await statusOf(`${httpGet.scheme}://${this.ip}:${port}${httpGet.path}`, {
       rejectUnauthorized: false,
     })
@@ -203,7 +207,7 @@ export class Pod {
   }
 }
 
-/** 0: no answer. */
+/** Returns the HTTP status of a GET request, or 0 if there is no response. */
 export function statusOf(url: string, options: object): Promise<number> {
   return new Promise((done) => {
     get(url, { ...options, agent: false }, (response) => done(response.resume().statusCode ?? 0)).on(
