@@ -11,8 +11,9 @@ export interface NodeCluster extends AsyncDisposable {
 }
 
 /**
- * Several nodes have `PATIENT_REPLICATION`, unless `more` names a network. A single node keeps the default.
- * @param more options of the configuration besides name and nodes
+ * Starts `count` nodes on consecutive ports. A cluster of several nodes uses `PATIENT_REPLICATION`, unless `more` sets
+ * `replication.network`. A single node keeps the default.
+ * @param more configuration options other than the name and the nodes
  */
 export async function startNodeCluster(
   firstPort: number,
@@ -29,7 +30,8 @@ export async function startNodeCluster(
       zone: `zone${index + 1}`,
       dataDir: 'none',
     })),
-    // Each counts the whole process, the test runner and the other nodes included: far from where it would evict.
+    // Set a high limit so that no node evicts. Each node measures the memory of the whole process, including the test
+    // runner and the other nodes.
     memory: { limit: '1gb' },
     ...more,
     replication: { ...(count > 1 ? PATIENT_REPLICATION : {}), ...replication },

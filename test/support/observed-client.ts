@@ -1,4 +1,7 @@
-/** A client of a test cluster that publishes on the diagnostics channels, as those of `connect` do. */
+/**
+ * Connects a client to a test cluster that publishes its calls on the diagnostics channels, as a client created by
+ * `connect` does.
+ */
 
 import { onTestFinished } from 'vitest'
 import { channelObserver } from '../../src/adapters/system/diagnostics-channels.ts'

@@ -1,4 +1,4 @@
-/** What a node tells operators about itself, asked over the network as their commands do. */
+/** Queries the events, metrics and status of a node over the network, as the operator's commands do. */
 
 import { AdminChannel } from '../../src/adapters/grpc/admin-channel.ts'
 import { adminServiceOf, loadProtos } from '../../src/adapters/grpc/proto.ts'
@@ -7,7 +7,7 @@ import type { AdminApi, EventMessage, GetMetricsReply, ListEventsReply } from '.
 import { PATIENT } from './patience.ts'
 
 export class ObservedNode implements Disposable {
-  /** For polling, which costs half a second of a core each time with a command. */
+  /** The node's admin API. Use it for polling, because running a command costs half a second of CPU time each time. */
   readonly admin: AdminApi
   readonly #channel: AdminChannel
 
@@ -16,14 +16,14 @@ export class ObservedNode implements Disposable {
     this.admin = adminClient([this.#channel], PATIENT.timeout)
   }
 
-  /** @param kinds none: all */
+  /** @param kinds the kinds of events to list. All events are listed if no kind is given. */
   async events(...kinds: string[]): Promise<readonly EventMessage[]> {
     const request = { afterId: 0, withinMs: 0, kinds }
     const reply = (await this.#channel.call('listEvents', request, PATIENT.timeout)) as ListEventsReply
     return reply.events
   }
 
-  /** Undefined: there is no such series. */
+  /** Returns the value of a metric, or undefined if there is no such series. */
   async figure(name: string, labels: Readonly<Record<string, string>> = {}): Promise<number | undefined> {
     const { families } = (await this.#channel.call('getMetrics', {}, PATIENT.timeout)) as GetMetricsReply
     const samples = families.find((family) => family.name === name)?.samples ?? []

@@ -1,20 +1,21 @@
 /**
- * What a key may hold that only one client writes, if that client's calls take effect in the order in which they were made.
- * A write with an unknown outcome may take effect at any time before the next write that succeeds, or never.
+ * Models the possible values of a key that only one client writes, assuming that the client's calls take effect in the
+ * order in which they were made. A write with an unknown outcome may take effect at any time before the next successful
+ * write, or never.
  */
 
-/** Undefined: no entry. */
+/** The value of the key, or undefined if it has no entry. */
 export type Held = number | undefined
 
 export interface Change {
   after(held: Held): Held
-  /** What the call returns. Missing if that tells nothing. */
+  /** Returns the expected result of the call. It is omitted if the result reveals nothing about the previous value. */
   result?(held: Held): unknown
 }
 
 interface State {
   readonly held: Held
-  /** The first unknown write that may still take effect. */
+  /** The index of the first write with an unknown outcome that may still take effect. */
   readonly next: number
 }
 
@@ -26,7 +27,7 @@ export class OrderModel {
     return [...new Set(this.#states.map(({ held }) => held))]
   }
 
-  /** @returns false if no state explains the result */
+  /** @returns false if no possible value of the key explains the result */
   wrote(change: Change, told?: { readonly result: unknown }): boolean {
     const fitting = this.possible.filter(
       (held) => !told || !change.result || change.result(held) === told.result,
@@ -43,7 +44,10 @@ export class OrderModel {
       this.#states.push({ held, next })
   }
 
-  /** A linearizable read has found the value. @returns false if that is not possible */
+  /**
+   * Records that a linearizable read has returned `value`.
+   * @returns false if the key cannot have that value
+   */
   read(value: Held): boolean {
     const fitting = this.#states.filter(({ held }) => held === value)
     if (fitting.length === 0) return false

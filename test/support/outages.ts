@@ -1,4 +1,7 @@
-/** The ways in which a cluster of three nodes can fail the client on the machine `app`. The first node is the one that is left. */
+/**
+ * Defines the outages that make a three-node cluster unusable for the client on the machine `app`. If a single node
+ * remains, it is the first node.
+ */
 
 import type { TestCluster } from '../../src/testing/index.ts'
 
@@ -16,7 +19,7 @@ export function cutOff({ network }: TestCluster, some: readonly string[], others
     }
 }
 
-/** What a call returns or throws, and how long it takes. */
+/** Runs a call, and returns its result or error together with its duration. */
 export async function timed(
   cluster: TestCluster,
   call: () => Promise<unknown>,

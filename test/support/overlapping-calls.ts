@@ -1,6 +1,6 @@
 /**
- * A client that makes calls on keys of its own without awaiting them, with values of all sizes, and requires that they took
- * effect in the order in which it made them. The simulation and the chaos run both use it.
+ * A client that makes calls on its own keys without awaiting them, with values of all sizes. It checks that the calls
+ * took effect in the order in which they were made. Both the simulation and the chaos run use it.
  */
 
 import type { Cache } from '../../src/client/cache.ts'
@@ -11,7 +11,7 @@ export interface OverlappingCallsPorts {
   readonly name: string
   readonly cache: Cache
   readonly random: SeededRandom
-  /** Of values in bytes. Each is a third as likely as the one before. */
+  /** The possible value sizes in bytes. Each size is a third as likely as the previous size. */
   readonly sizes: readonly number[]
   sleep(ms: number): Promise<void>
   violation(key: string, what: string): void
@@ -21,7 +21,7 @@ interface Made {
   readonly key: string
   readonly text: string
   readonly kind: Change | 'linearizable' | 'primary'
-  /** `outcome` is that of the error, if it failed. */
+  /** Resolves to the call's `result`, or to the `outcome` of its error if the call failed. */
   readonly end: Promise<{ readonly result?: unknown; readonly outcome?: string }>
 }
 
@@ -31,12 +31,12 @@ const TAKE: Change = { after: () => undefined, result: (held) => held }
 const INCREMENT: Change = { after: (held) => (held ?? 0) + 1, result: (held) => (held ?? 0) + 1 }
 
 export class OverlappingCalls {
-  /** Calls that succeeded. */
+  /** The number of calls that succeeded. */
   answers = 0
   readonly #ports: OverlappingCallsPorts
   /**
-   * By key. A read from the primary may show a write that a failover undoes, so it is checked by a model that learns nothing
-   * from results.
+   * The two models of each key. A read from the primary may show a write that a failover later undoes, so such reads
+   * are checked against the `loose` model, which draws no conclusions from results.
    */
   readonly #models = new Map<string, { readonly exact: OrderModel; readonly loose: OrderModel }>()
   /** Bytes that do not compress. */
@@ -60,7 +60,7 @@ export class OverlappingCalls {
     }
   }
 
-  /** The two keys share a partition, and the name of their group is also their tag. */
+  /** The hash tag that puts the client's two keys in one partition. It is also used as the tag of their entries. */
   get #tag(): string {
     return `{order-${this.#ports.name}-${this.#generation}}`
   }
@@ -80,9 +80,11 @@ export class OverlappingCalls {
     const ends = await Promise.all(this.#made.map(({ end }) => end))
     const lines = this.#made.map(({ key, text }, i) => `${key} ${text} -> ${JSON.stringify(ends[i])}`)
     for (const [i, made] of this.#made.entries()) {
-      // An invalidation runs at once, so it may also remove the value before any call that it overtakes.
+      // Treat the invalidation as possibly applied before each call, because it is sent at once and may overtake
+      // earlier calls.
       if (removal?.key === made.key) this.#fits(removal, { outcome: 'unknown' })
-      // Reads do not wait for each other, so a retried one may see the invalidation although a later one has not.
+      // Accept a miss of a linearizable read. Reads do not wait for each other, so a retried read may see the
+      // invalidation although a later read has not.
       const isOvertaken =
         removal?.key === made.key && made.kind === 'linearizable' && ends[i]?.result === undefined
       if (isOvertaken || this.#fits(made, ends[i] ?? {})) continue
@@ -90,7 +92,7 @@ export class OverlappingCalls {
       this.#generation++
       return
     }
-    // An invalidation that failed may remove later values.
+    // Switch to new keys after a failed invalidation, because it may still remove later values.
     if ((await removal?.end)?.outcome !== undefined || this.#chance(0.05)) this.#generation++
   }
 
@@ -149,7 +151,7 @@ export class OverlappingCalls {
       const last = call.then((outcomes) =>
         'code' in (outcomes.get(key) ?? {}) ? Promise.reject(outcomes.get(key)) : 0,
       )
-      // The call reports only the last outcome of a key.
+      // Record the outcome of the first write as unknown, because `mset` reports only the last outcome of a key.
       this.#note(key, `mset ${text}`, { after: () => id }, Promise.reject({ outcome: 'unknown' }))
       this.#note(key, `mset ${laterId} (${later.length} bytes)`, { after: () => laterId }, last)
     } else if (dice < 0.95) {
@@ -184,7 +186,7 @@ export class OverlappingCalls {
       this.#note(key, 'linearizable get', 'linearizable', cache.get(key, { read: 'linearizable' }).then(idOf))
   }
 
-  /** Some writes time out or are aborted while they are under way. */
+  /** Returns random call options that occasionally make a write time out or be aborted while it is in flight. */
   #patience(): { timeout?: number; signal?: AbortSignal } {
     if (this.#chance(0.08)) return { timeout: this.#between(1, 10) }
     if (!this.#chance(0.05)) return {}

@@ -1,18 +1,18 @@
-/** A reverse proxy that publishes a local port below a path, and asks for a password by basic authentication. */
+/** A reverse proxy that serves a local port under a URL path, and requires HTTP basic authentication. */
 
 import { once } from 'node:events'
 import { createServer, get } from 'node:http'
 
 export interface PasswordProxy extends Disposable {
   readonly url: string
-  /** With the user and the password. */
+  /** The proxy's URL including the user name and the password. */
   readonly urlWithPassword: string
 }
 
 const PATH = '/cache/node1'
 const CREDENTIALS = 'operator:for-the-proxy'
 
-/** It passes all headers on, as nginx does with Authorization. */
+/** Starts the proxy. It forwards all headers, including Authorization, as nginx does. */
 export async function startPasswordProxy(port: number, targetPort: number): Promise<PasswordProxy> {
   const server = createServer(({ url = '', headers }, response) => {
     if (headers.authorization !== `Basic ${btoa(CREDENTIALS)}`)

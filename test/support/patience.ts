@@ -1,22 +1,29 @@
-/** For tests on real time. They wait for states, and their time limits only end a test that hangs. */
+/**
+ * Provides generous timeouts for tests on real time. Such tests wait for conditions, and their time limits serve only
+ * to end a test that hangs.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 
-/** The longest wait for a state, also of `expect.poll`. */
+/** The longest time that a test waits for a condition, including with `expect.poll`. */
 export const WAIT_MS_MAX = 120_000
 
 /** Options of a client whose timeouts are not the subject of the test. */
 export const PATIENT = { timeout: 30_000, connectTimeout: 60_000 } as const
 
-/** The same for a `ringcache` command. */
+/** Arguments of a `ringcache` command whose timeout is not the subject of the test. */
 export const PATIENT_COMMAND = ['--timeout', '30s'] as const
 
-/** Part of `replication` for a cluster whose failure times are not the subject of the test: a node may be silent for 3 s. */
+/**
+ * The `replication` options of a cluster whose failure detection is not the subject of the test. They let a node be
+ * unresponsive for 3 s.
+ */
 export const PATIENT_REPLICATION = { network: 'wan' } as const
 
 /**
- * For `expect.toSatisfy`. A read that is under way during a stall is sent again, and the nodes count it twice. The exact counts are
- * asserted on virtual time, in simulation/figures.test.ts.
+ * Returns a predicate for `expect.toSatisfy` that checks a minimum count. Counts on real time can be too high, because
+ * a read that is in flight during a stall is sent again and counted twice. simulation/figures.test.ts asserts the exact
+ * counts on virtual time.
  */
 export function atLeast(least: number): (count: number) => boolean {
   return (count) => count >= least

@@ -1,4 +1,7 @@
-/** Partitions dealt out in turn: partition p on nodes p, p + 1, …, so that a test can tell who holds what. */
+/**
+ * Places partitions round-robin, with partition p on the nodes p, p + 1, …, so that a test can easily tell which nodes
+ * hold a partition.
+ */
 
 import { firstPartitions } from '../../src/topology/placement/placement.ts'
 import type { GroupRecord, PartitionRecord } from '../../src/topology/topology.ts'

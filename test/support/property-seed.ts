@@ -1,11 +1,12 @@
 /**
- * Which cases the properties of a run are tried with. A run is repeatable: the same code gets the same verdict. Other cases are
- * tried with `PROPERTY_SEED=random npm test`, or with a number to have a run of those again.
+ * Sets the seed of the property tests. The seed is fixed by default, so the same code always gets the same result. Run
+ * `PROPERTY_SEED=random npm test` to try other cases, or give a number to repeat such a run.
  */
 
 import fc from 'fast-check'
 
-// Reports that keep only an error's message would lose the cause.
+// Include the underlying error in fast-check's message, because reports that keep only the message would otherwise lose
+// the cause.
 fc.configureGlobal({ includeErrorInReport: true })
 
 const PINNED = 20_240_607

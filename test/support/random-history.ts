@@ -1,18 +1,24 @@
-/** Histories for tests of the checker: recorded from one real copy of the data, and checked by trying everything. */
+/**
+ * Helpers for testing the linearizability checker: histories that are recorded from a single copy of the data, and a
+ * brute-force checker to compare with.
+ */
 
 import type { HistoryInput, HistoryOp, HistoryOperation, HistoryValue } from '../../src/testing/history.ts'
 import { EMPTY_KEY, type KeyState, step } from '../../src/testing/key-model.ts'
 
-/** What a generator draws for one operation. */
+/** The randomly generated parameters of one operation. */
 export interface DrawnOperation {
   readonly op: HistoryOp
   readonly value: number
   readonly choice: number
-  /** When it takes effect, and how long before and after it is called and returns. */
+  /** The time at which the operation takes effect. It is called `before` earlier, and returns `behind` later. */
   readonly at: number
   readonly before: number
   readonly behind: number
-  /** unknown: nobody hears of it; lost: nor does it happen. */
+  /**
+   * How the operation ends. With `unknown`, it takes effect but the client gets no response. With `lost`, it neither
+   * takes effect nor gets a response.
+   */
   readonly fate: 'ok' | 'unknown' | 'lost'
 }
 
@@ -21,7 +27,10 @@ interface Copy {
   sequence: number
 }
 
-/** What clients of one atomic register see: its operations happen in the order of `at`. */
+/**
+ * Returns the history that the clients of one atomic register would record if the operations took effect in the order
+ * of `at`.
+ */
 export function recordFromRegister(drawn: readonly DrawnOperation[], key = 'k'): HistoryOperation[] {
   const copy: Copy = { value: null, sequence: 0 }
   const versions: string[] = []
@@ -81,7 +90,10 @@ function perform(copy: Copy, op: HistoryOp, input: HistoryInput): HistoryOperati
   return { applied: true, version: `1.${copy.sequence}` }
 }
 
-/** Tries every order of the answered operations with every choice and place of the unknown ones. */
+/**
+ * Returns whether a history is linearizable, by trying every order of the answered operations with every subset and
+ * position of the operations whose outcome is unknown.
+ */
 export function bruteForce(history: readonly HistoryOperation[]): boolean {
   const operations = history.filter((one) => one.outcome !== 'fail')
   const search = (left: readonly HistoryOperation[], state: KeyState): boolean => {

@@ -1,5 +1,6 @@
 /**
- * A client reduced to frames: what a test needs to say exactly which bytes go to which node, with which operation id.
+ * A minimal frame-level client, which lets a test control exactly which bytes go to which node, and with which
+ * operation id.
  */
 
 import { ByteReader, ByteWriter } from '../../src/kernel/bytes.ts'
@@ -21,7 +22,7 @@ import type { Dialer, FrameStream } from '../../src/wire/transport.ts'
 export interface RawResult {
   readonly status: number
   readonly error: CacheError | undefined
-  /** Stands behind the status. */
+  /** A reader positioned at the result's payload, just after the status byte. */
   readonly reader: ByteReader
 }
 
@@ -44,7 +45,10 @@ export class RawClient {
   error: CacheError | undefined
   ended = false
   readonly #waiting = new Map<number, (result: RawResult) => void>()
-  /** Opcodes of what was asked: late results of several operations may share a frame. */
+  /**
+   * The opcode of each pending request. It is needed to find the end of a result, because delayed results of several
+   * operations may share a frame.
+   */
   readonly #opcodes = new Map<number, number>()
   readonly #opened: ((ok: boolean) => void)[] = []
 
@@ -64,7 +68,7 @@ export class RawClient {
         ...(connectTimeout === undefined ? {} : { connectTimeoutMs: connectTimeout }),
       },
       {
-        // Results keep views of their frames, and those are only lent.
+        // Copy the frame, because results keep views into it and its buffer is valid only during this callback.
         frame: (body) => this.#frame(body.slice()),
         drained: () => {},
         closed: (error) => {
@@ -106,7 +110,7 @@ export class RawClient {
     this.#stream.close()
   }
 
-  /** Sends one operation in a frame of its own; `write` appends it. */
+  /** Sends one operation in its own frame. The callback `write` appends the operation to the frame. */
   request(write: (w: ByteWriter) => void): Promise<RawResult> {
     const w = new ByteWriter(256)
     const requestId = ++this.#requestId
@@ -199,7 +203,10 @@ export class RawClient {
   }
 }
 
-/** Moves past the payload; reads come alone in their frames. */
+/**
+ * Advances the reader past the payload of a result. The result of a read is alone in its frame, so its payload extends
+ * to the end.
+ */
 function skipPayload(r: ByteReader, status: number, opcode: number): void {
   if (status === Status.absent || status === Status.again) return
   if (opcode === Opcode.lease || opcode === Opcode.invalidate) return

@@ -1,4 +1,7 @@
-/** A client that writes HTTP/2 frames by hand (RFC 9113), so that it can do what no library does. */
+/**
+ * A client that writes HTTP/2 frames by hand (RFC 9113), so that tests can send frame sequences that no library would
+ * produce.
+ */
 
 import { connect, type Socket } from 'node:net'
 
@@ -49,10 +52,12 @@ export class RawHttp2 {
   readonly socket: Socket
   /** Types of the frames that arrived. */
   readonly received: number[] = []
-  /** The reason in a GOAWAY. */
+  /** The error code and debug text of the received GOAWAY frame, if there was one. */
   goAway: { readonly code: number; readonly text: string } | undefined
   closed = false
-  /** Otherwise a node takes it for dead after some seconds. */
+  /**
+   * Whether the client answers PING frames. If it does not, a node considers the connection dead after a few seconds.
+   */
   answersPings = false
   #rest = Buffer.alloc(0)
   #nextStream = 1
@@ -66,7 +71,7 @@ export class RawHttp2 {
     })
   }
 
-  /** @param opening its first bytes. Default: those of an ordinary client. */
+  /** @param opening the first bytes to send. The default is the preface and SETTINGS frame of an ordinary client. */
   static async open(port: number, localAddress = '127.0.0.1', opening?: Uint8Array): Promise<RawHttp2> {
     const socket = connect({ port, host: '127.0.0.1', localAddress, noDelay: true })
     const raw = new RawHttp2(socket)

@@ -1,4 +1,4 @@
-/** The operations for loading and tags, as frames of a raw client. */
+/** Sends the operations for loading entries and invalidating tags through a `RawClient`. */
 
 import type { ByteWriter } from '../../src/kernel/bytes.ts'
 import {
@@ -12,7 +12,10 @@ import {
 import { Status } from '../../src/wire/results.ts'
 import { type RawClient, type RawResult, target } from './raw-client.ts'
 
-/** Asks for an entry. @returns the token, if this client may load it */
+/**
+ * Requests an entry, or the lease to load it.
+ * @returns the lease token if this client may load the entry
+ */
 export async function fetchLease(client: RawClient, key: string): Promise<number | undefined> {
   const { status, reader } = await client.request((w) => {
     writeOperationStart(w, Opcode.fetch, ReadCode.primary << 2, 100)
@@ -34,7 +37,7 @@ export async function renewFillLease(client: RawClient, key: string, token: numb
   return status === Status.ok
 }
 
-/** Stores what was loaded. */
+/** Stores a loaded value under the given lease token. */
 export function fill(
   client: RawClient,
   key: string,
@@ -55,7 +58,7 @@ export function fill(
   })
 }
 
-/** @param graceMs 0: nobody sees the entries any more */
+/** @param graceMs how long the entries stay readable as stale. 0 hides them at once. */
 export function invalidate(
   client: RawClient,
   tags: readonly string[],

@@ -1,4 +1,4 @@
-/** The operations of locks, as frames of a raw client. */
+/** Sends lock operations through a `RawClient`. */
 
 import { type LockToken, NO_TOKEN, writeAttempt, writeToken } from '../../src/wire/locks.ts'
 import { Opcode, writeOperationStart } from '../../src/wire/operations.ts'
@@ -6,7 +6,7 @@ import { Status } from '../../src/wire/results.ts'
 import { type RawClient, type RawResult, target } from './raw-client.ts'
 
 export interface LockFields {
-  /** Names the attempt. */
+  /** The number that identifies this attempt to acquire the lock. */
   readonly attempt: number
   readonly ttlMs?: number
   readonly waitMs?: number
@@ -53,7 +53,7 @@ export function releaseLock(
   })
 }
 
-/** @returns whether the lock is still held by this grant */
+/** @returns whether the lock is still held with this token */
 export async function extendLock(
   client: RawClient,
   key: string,

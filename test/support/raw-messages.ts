@@ -1,4 +1,4 @@
-/** The operations of messages, as frames of a raw client. */
+/** Sends publish and subscribe operations through a `RawClient`. */
 
 import type { ByteWriter } from '../../src/kernel/bytes.ts'
 import { NameKind, Opcode, writeOperationStart } from '../../src/wire/operations.ts'

@@ -1,4 +1,7 @@
-/** Searches, and what depends on their invalidation stamps, as frames of a raw client. */
+/**
+ * Sends searches (requests that visit whole partitions) through a `RawClient`, as well as operations that depend on
+ * their invalidation stamps.
+ */
 
 import { Flag, Opcode, ReadCode, writeOperationId, writeOperationStart } from '../../src/wire/operations.ts'
 import { writeAsked } from '../../src/wire/searches.ts'
@@ -10,7 +13,7 @@ export interface InvalidationFields {
   readonly timeoutMs?: number
 }
 
-/** INVALIDATE_TAGS of one partition. */
+/** Sends an INVALIDATE_TAGS request for one partition. */
 export function invalidateTags(
   client: RawClient,
   partitionEpoch: number,
@@ -27,7 +30,9 @@ export function invalidateTags(
   })
 }
 
-/** The first page of partition 0, as a client asks that deletes the keys. */
+/**
+ * Scans the first page of partition 0, with the flags that a client uses when it is going to delete the matching keys.
+ */
 export function scanToDelete(client: RawClient, pattern: string): Promise<RawResult> {
   return client.request((w) => {
     writeOperationStart(w, Opcode.scan, Flag.stale | (ReadCode.linearizable << 2), 300)
@@ -36,7 +41,9 @@ export function scanToDelete(client: RawClient, pattern: string): Promise<RawRes
   })
 }
 
-/** Stores a value in another form, if its entry has this version. */
+/**
+ * Sends a REWRITE request, which stores an entry's value in another encoding if the entry still has the given version.
+ */
 export function rewrite(client: RawClient, key: string, epoch: number, sequence: number): Promise<RawResult> {
   return client.request((w) => {
     writeOperationStart(w, Opcode.rewrite, Flag.condition, 1000)

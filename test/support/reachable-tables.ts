@@ -1,6 +1,7 @@
 /**
- * Finds every map, set and array that an object refers to, directly or through other objects. Private fields are read with
- * the inspector, so a new table is found without a change to its class. What only a closure refers to is not found.
+ * Finds every map, set and array ("table") that an object refers to, directly or through other objects. Private fields
+ * are read with the inspector, so a new table is found without a change to its class. Tables that are reachable only
+ * through a closure are not found.
  */
 
 import { type Runtime, Session } from 'node:inspector'
@@ -21,7 +22,7 @@ export interface Reachable {
   readonly fields: ReadonlyMap<unknown, readonly Field[]>
 }
 
-/** @param isOutside whether the search leaves out an object, and what it refers to */
+/** @param isOutside returns whether the search skips an object and does not follow its references */
 export function reachableTables(root: object, isOutside: (object: object) => boolean): Reachable {
   const tables: Table[] = []
   const fields = new Map<object, Field[]>()
@@ -49,10 +50,13 @@ export function reachableTables(root: object, isOutside: (object: object) => boo
   return { tables, fields }
 }
 
-/** Relies on the fact that the inspector of the current thread calls back before `post` returns. */
+/**
+ * Reads the private fields of objects through the inspector. This works synchronously, because the inspector of the
+ * current thread calls back before `post` returns.
+ */
 class PrivateFields {
   readonly #session = new Session()
-  /** Passes objects to the inspector and back. */
+  /** A shared object through which values are passed to the inspector and back. */
   readonly #exchange: { object?: object; values: unknown[] } = { values: [] }
   #exchangeId = ''
   readonly #classesWithoutAny = new Set<unknown>()
@@ -84,7 +88,10 @@ class PrivateFields {
     this.#session.disconnect()
   }
 
-  /** Calls a function on the exchange. @returns the inspector's id of the result */
+  /**
+   * Makes the inspector call a function with `#exchange` as `this`.
+   * @returns the inspector's id of the result
+   */
   #call(functionDeclaration: string, values: Runtime.CallArgument[]): string {
     let resultId = ''
     const call: Runtime.CallFunctionOnParameterType = {

@@ -1,6 +1,6 @@
 /**
- * A cluster reduced to its record: whatever is proposed is committed, primaries settle, promote whoever they bring up and hand
- * over as the ring wants. Time passes in steps of 100 ms.
+ * Models a cluster by its topology alone, for tests of rebalancing. Every proposal is committed. Primaries settle their
+ * in-sync sets, promote their learners, and hand partitions over as the ring requires. Time passes in steps of 100 ms.
  */
 
 import { expect } from 'vitest'
@@ -20,9 +20,9 @@ export class RebalanceCluster {
   topology: Topology
   nowMs = 0
   driver: RebalanceDriver
-  /** Learners promoted so far. */
+  /** The number of learners promoted so far. */
   copies = 0
-  /** Primaries that bring nobody up. */
+  /** Whether copying is stalled, so that no learner is promoted. */
   stalled = false
   readonly #options: Partial<RebalanceOptions>
   #starts = 1
@@ -31,12 +31,15 @@ export class RebalanceCluster {
     const topology = makeTopology(shape)
     const ring = firstRing(topology.ring.nodes, topology.groups)
     this.topology = { ...topology, ring, partitions: firstPartitions(ring.placement) }
-    // Small limits, so that a rebalance of few partitions takes several steps.
+    // Use small limits, so that even a rebalance of few partitions takes several steps.
     this.#options = { movesPerNodeMax: 2, repairsPerNodeMax: (shape.partitions ?? 8) / 2, ...options }
     this.driver = new RebalanceDriver(this.#options)
   }
 
-  /** The driver dies; another one takes over, knowing nothing but the record. */
+  /**
+   * Replaces the rebalance driver with a new instance that knows only the topology, as after a crash of the
+   * coordinator.
+   */
   replaceDriver(): void {
     this.driver = new RebalanceDriver(this.#options)
   }
@@ -52,7 +55,10 @@ export class RebalanceCluster {
     this.#handOver()
   }
 
-  /** Steps until nothing has happened for a while. @returns how long it took */
+  /**
+   * Runs steps for `forMs`, or by default until the topology has not changed for a while.
+   * @returns the elapsed time in milliseconds
+   */
   run(forMs?: number): number {
     const startMs = this.nowMs
     for (let quiet = 0; forMs === undefined ? quiet < 30 : this.nowMs < startMs + forMs; ) {
@@ -96,13 +102,13 @@ export class RebalanceCluster {
     this.commit({ kind: 'NodeRestarted', old: this.process(name), node })
   }
 
-  /** Copies in sync on a node. */
+  /** Returns the number of in-sync copies on a node. */
   held(name: string): number {
     const at = this.topology.nodes.indexOf(this.node(name))
     return this.topology.partitions.filter(({ inSync }) => inSync.includes(at)).length
   }
 
-  /** Whether the table is what the ring wants. */
+  /** Whether every partition has exactly the primary and the replicas that the ring assigns to it. */
   get isDone(): boolean {
     const wanted = wantedPlacement(this.topology)
     return this.topology.partitions.every(

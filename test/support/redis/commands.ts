@@ -1,4 +1,7 @@
-/** Random commands and scripts for which the proxy must reply as Redis does. Their results do not depend on the speed of the machine. */
+/**
+ * Random commands and scripts for which the proxy must reply as Redis does. Their results do not depend on the speed of
+ * the machine.
+ */
 
 import fc from 'fast-check'
 
@@ -49,7 +52,7 @@ function hashCommand(name: fc.Arbitrary<string>): Words {
     words('HINCRBY', name, field, integer),
     words('HINCRBYFLOAT', name, 'float', '1 0.5 -2.25 3e2 x +inf nan'),
     words('HSCAN', name, cursor, some(fc.oneof(words('MATCH', pattern), words('COUNT TYPE', index)))),
-    // These counts leave nothing to chance.
+    // With these counts, HRANDFIELD returns no field, all fields or an error, so its reply is deterministic.
     words('HRANDFIELD', name, '0 100 x 9223372036854775807 -9223372036854775808', some(one('WITHVALUES x'))),
   )
 }
@@ -136,12 +139,15 @@ const transaction = fc
   .tuple(fc.array(queueable, { maxLength: 5 }), one('EXEC EXEC EXEC DISCARD'))
   .map(([commands, end]) => [['MULTI'], ...commands, [end]])
 
-/** The watched key exists, since the proxy does not notice an absent one that is created and deleted again. */
+/**
+ * Generates a transaction with WATCH. The watched key is set first, because the proxy does not notice if an absent key
+ * is created and deleted again.
+ */
 const watched = fc
   .tuple(fc.array(dataCommand(tagged), { maxLength: 2 }), transaction)
   .map(([between, rest]) => [['SET', '{t}a', '1'], ['WATCH', '{t}a'], ...between, ...rest])
 
-/** Scattered commands seldom meet a field that exists. */
+/** Generates a series of commands on one hash, because commands on random keys rarely hit an existing field. */
 const onOneHash = fc
   .tuple(value, fc.array(hashCommand(one('{t}a')), { maxLength: 8 }))
   .map(([first, rest]) => [['DEL', '{t}a'], ['HSET', '{t}a', 'a', first], ...rest, ['EXISTS', '{t}a']])

@@ -1,13 +1,14 @@
 /**
- * What applications send to Redis, according to their source. The scripts are our own, and make the same calls with the same kinds of
- * arguments as the originals. A command is a line with spaces between its words, or an array of words.
+ * The command sequences that real applications send to Redis, according to their source code. The Lua scripts are our
+ * own, but make the same calls with the same kinds of arguments as the originals. A command is either a string of
+ * space-separated words or an array of words.
  */
 
 export type Replay = readonly (string | readonly string[])[]
 
-/** Not UTF-8, and larger than a value in an atomic change of several keys may be. */
+/** A value that is not valid UTF-8, and is too large for an atomic change of several keys. */
 const PAGE = '\x00\xff\x80page'.repeat(20_000)
-/** Enough for every partition, and for several pages of a scan. */
+/** Enough ids to put keys in every partition, and to fill several pages of a scan. */
 const IDS = Array.from({ length: 300 }, (_, i) => i)
 
 const STORE_ENTRY = `
@@ -30,7 +31,10 @@ const CLEAR_NAMESPACE = `
   local found = redis.call('KEYS', 'api:users:*')
   for at = 1, #found do redis.call('DEL', found[at]) end`
 
-/** As in WordPress, the cursor is a number, and KEYS holds no keys but the names of the groups to keep. */
+/**
+ * Returns a script that deletes the keys matching `pattern`. As in WordPress, the cursor is a number, and KEYS holds
+ * the names of the groups to keep instead of keys.
+ */
 const flush = (pattern: string): string => `
   local function isKept(key)
     for _, group in ipairs(KEYS) do if key:find(group, 2) then return true end end
@@ -45,7 +49,10 @@ const flush = (pattern: string): string => `
   end
   return deleted`
 
-/** The tokens do not depend on the time here, because the two servers get the commands in different seconds. */
+/**
+ * A token bucket script. Its token count does not depend on the time, because Redis and the proxy may receive the
+ * commands in different seconds.
+ */
 const TAKE_TOKENS = `
   redis.replicate_commands()
   local perSecond, burst, givenSecond, wanted = unpack(ARGV)
@@ -59,7 +66,9 @@ const TAKE_TOKENS = `
   end
   return {left < 0 and 0 or 1, math.max(left, 0)}`
 
-/** Runs a command on the key if an earlier command on it gives the expected reply. */
+/**
+ * A script that runs one command on the key, and then runs a second command only if the first gave the expected reply.
+ */
 const CHECK_THEN_CHANGE = `
   local check, expected, change = unpack(ARGV)
   if tostring(redis.call(check, KEYS[1])) ~= expected then return 0 end
@@ -81,7 +90,7 @@ export const REPLAYS: Record<string, Replay> = {
     'HMGET page absexp sldexp data',
     `HMSET page absexp -1 sldexp 12000000000 data ${PAGE}`,
     'EXPIRE page 1200',
-    // Earlier versions write with a script.
+    // Earlier versions of ASP.NET Core write an entry with a script.
     ['EVAL', STORE_ENTRY, '1', 'other', '639000000000000001', '-1', '1200', PAGE],
     ...['page', 'other'].flatMap((key) => [
       `HMGET ${key} absexp sldexp data`,
@@ -132,7 +141,7 @@ export const REPLAYS: Record<string, Replay> = {
     ...IDS.map((id) => `SETEX app/${id} 86400 {"id":${id}}`),
     ...['GET app/0', 'EXISTS app/0', 'UNLINK app/0', 'KEYS app/*'],
     ['DEL', ...IDS.map((id) => `app/${id}`)],
-    // Two readers share a lock, and the last one turns it into an exclusive lock.
+    // Two readers share a lock, and the last remaining reader turns it into an exclusive lock.
     ...['INCRBY lock/a 1', 'INCRBY lock/a 1', 'EXPIRE lock/a 3600', 'SET lock/a 0 NX EX 86400'],
     ...['get 0 set "exclusive"', 'exists 1 decrby 1', 'get 1 expire 600'].map(changeLock),
     'TTL lock/a',

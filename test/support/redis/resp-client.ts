@@ -1,6 +1,7 @@
 /**
- * A Redis client that hides nothing: it neither reconnects nor repeats, and a reply keeps its type. A simple reply is its line,
- * such as `+OK` or `:1`, a bulk string is `$` and its bytes, and an aggregate is an array that begins with its type.
+ * A minimal Redis client that neither reconnects nor retries, and preserves the RESP type of each reply. A simple reply
+ * is returned as its line, such as `+OK` or `:1`. A bulk string is `$` followed by its bytes, and an aggregate is an
+ * array whose first element is its type.
  */
 
 import type { Duplex } from 'node:stream'
@@ -9,7 +10,7 @@ export type Answer = string | Answer[]
 
 export class RespClient {
   readonly socket: Duplex
-  /** What has arrived while no command waited. */
+  /** The messages that arrived while no command was waiting for a reply. */
   readonly messages: Answer[] = []
   readonly closed: Promise<void>
   readonly #waiting: ((answer: Answer) => void)[] = []
@@ -26,7 +27,7 @@ export class RespClient {
     })
   }
 
-  /** The words have one character for each byte. */
+  /** Sends one command and returns its reply. The words are latin1 strings, with one character for each byte. */
   send(...words: (string | number)[]): Promise<Answer> {
     const parts = words.map(String).map((word) => `$${word.length}\r\n${word}\r\n`)
     return this.raw(`*${words.length}\r\n${parts.join('')}`)

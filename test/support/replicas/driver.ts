@@ -1,6 +1,7 @@
 /**
- * What keeps a cluster whole, in short: whoever reaches the register proposes what its record lacks. It stands for failure
- * detection, rejoining and rebalancing, with their delays and mistakes.
+ * A simplified control plane: a random node that can reach the shared topology proposes the changes that keep the
+ * cluster fully replicated. It imitates failure detection, rejoining and rebalancing, including their delays and
+ * mistakes.
  */
 
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -11,9 +12,9 @@ import type { ReplicaCluster } from './replica-cluster.ts'
 
 export interface DriverOptions {
   readonly replicas: number
-  /** How long a process is missed before it is held dead, in milliseconds. */
+  /** How long a process must be unreachable before it is declared dead, in milliseconds. */
   readonly failAfterMs: number
-  /** How long a partition has no valid set before it starts over. */
+  /** How long a partition may lack a valid in-sync set before it starts over. */
   readonly recoverAfterMs: number
 }
 
@@ -24,7 +25,7 @@ export class Driver {
   readonly #missingSince = new Map<string, number>()
   readonly #lostSince = new Map<number, number>()
   recoveries = 0
-  /** Adds a replica too many now and then. */
+  /** Whether the driver occasionally adds a surplus replica or moves a primary without need. */
   restless = true
   stopped = false
 
@@ -109,7 +110,8 @@ export class Driver {
     }
     const since = this.#lostSince.get(partition) ?? time.monotonicMs()
     this.#lostSince.set(partition, since)
-    // A primary that serves would have shrunk its set by now; one that takes over may lack whom it has to hear.
+    // Wait longer if the primary is up. After that time, a serving primary would have shrunk its in-sync set, so the
+    // primary must be stuck in a takeover that needs an absent replica.
     const waitMs = this.#options.recoverAfterMs + (isUp(topology.nodes[record.primary]?.state) ? 2500 : 0)
     if (time.monotonicMs() - since < waitMs) return undefined
     const up = topology.nodes.flatMap((node, i) => (isUp(node.state) ? [i] : []))

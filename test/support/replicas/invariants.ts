@@ -1,4 +1,4 @@
-/** What must hold of a cluster of replicas after every event (docs/internals/replication.md), seen from outside. */
+/** Checks the invariants of replication (docs/internals/replication.md) from outside the nodes, after every event. */
 
 import { foldDigest } from '../../../src/replication/state/replicas/digests.ts'
 import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
@@ -7,12 +7,12 @@ import type { ReplicaCluster } from './replica-cluster.ts'
 import type { ReplicaNode } from './replica-node.ts'
 import type { Acknowledged } from './workload.ts'
 
-/** Events between two looks at all that is held. */
+/** The number of simulation events between two checks of all stored entries. */
 const LOOK_EVERY = 25
 
 export class ReplicaInvariants {
   readonly #cluster: ReplicaCluster
-  /** Who serves an epoch of a partition. */
+  /** The incarnation of the process that served as primary, keyed by partition and epoch. */
   readonly #servers = new Map<string, string>()
   readonly #digests = new Map<string, string>()
   readonly #acknowledged = new Map<number, Acknowledged>()
@@ -20,7 +20,7 @@ export class ReplicaInvariants {
   readonly #versions = new VersionWitness()
   #events = 0
   readonly violations: string[] = []
-  /** Set once a partition started over: what was acknowledged before may be lost. */
+  /** Whether acknowledged writes may have been lost. Set this once a partition has started over. */
   lossAllowed = false
 
   constructor(cluster: ReplicaCluster) {
@@ -53,7 +53,7 @@ export class ReplicaInvariants {
     if (++this.#events % LOOK_EVERY === 0) this.#look()
   }
 
-  /** Whatever is held under a version is what it says, of learners too. */
+  /** Checks that all replicas, including learners, hold the same content for the same version of an entry. */
   #look(): void {
     for (const node of this.#cluster.nodes) {
       const { replicator, engine } = node?.plane ?? {}
@@ -63,7 +63,10 @@ export class ReplicaInvariants {
     }
   }
 
-  /** Once faults are over and things have settled. */
+  /**
+   * Checks that every partition is served and has the given number of identical replicas. Call this once the faults
+   * have ended and the cluster has settled.
+   */
   settled(replicas: number): void {
     this.#look()
     const { register, nodes, dead } = this.#cluster
@@ -107,7 +110,7 @@ export class ReplicaInvariants {
     const { state, partition } = replica
     if (replica.commitSequence > replica.lastSequence)
       this.#add(`${node.nodeId}: commit ${replica.commitSequence} of ${replica.lastSequence}`)
-    // A learner's memory is its own affair until it is caught up.
+    // Skip a learner that has not caught up, because its data may still differ.
     if (state.kind === 'learner' && !state.learner.isCaughtUp) return
     const position = `${partition}/${replica.lastEpoch}/${replica.lastSequence}`
     const name = `${node.incarnation}/${partition}`
@@ -128,8 +131,8 @@ export class ReplicaInvariants {
     if (server !== undefined) this.#add(`two nodes serve ${epoch}`)
     this.#servers.set(epoch, node.incarnation)
     const acknowledged = this.#acknowledged.get(replica.partition)
-    // One that stood still may end its takeover when others have gone on: it can acknowledge nothing, and what they
-    // acknowledged meanwhile it need not hold.
+    // Skip a primary of an outdated epoch. A paused node may finish its takeover after it has been replaced. It can
+    // then acknowledge nothing, and need not hold the writes acknowledged meanwhile.
     const record = this.#cluster.register.topology.partitions[replica.partition]
     if (record !== undefined && record.partitionEpoch > replica.partitionEpoch) return
     if (

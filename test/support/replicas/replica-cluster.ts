@@ -1,6 +1,6 @@
 /**
- * A cluster of processes that replicate, on virtual time, over a register that is one record: fast enough for thousands of runs,
- * and small enough to say exactly what happens.
+ * A cluster that runs only the replication layer, on virtual time, with a single shared topology record in place of
+ * consensus. It is fast enough for thousands of runs, and simple enough for a test to control exactly what happens.
  */
 
 import { DEFAULT_REGION, type NodeOptions } from '../../../src/control/node-options.ts'
@@ -25,7 +25,7 @@ export interface ReplicaClusterOptions {
   readonly partitions?: number
   readonly seed?: number
   readonly brokenRules?: BrokenRules
-  /** Default 1. From level 2 on a process that joins has to announce its level. */
+  /** The cluster's feature level, by default 1. From level 2 on, a process that joins has to announce its level. */
   readonly featureLevel?: number
   readonly region?: Partial<RegionRecord>
   readonly node?: Partial<NodeOptions>
@@ -42,9 +42,9 @@ export class ReplicaCluster {
   readonly #options: ReplicaClusterOptions
   readonly #clientHost: SimulatedHost
   #streams = 0
-  /** By machine: the process on it. */
+  /** The process that runs on each machine, or undefined if the machine has none. */
   readonly nodes: (ReplicaNode | undefined)[] = []
-  /** Processes that ended, with what they held. */
+  /** The processes that have crashed, with their state at the time of the crash. */
   readonly dead: ReplicaNode[] = []
 
   constructor(options: ReplicaClusterOptions = {}) {
@@ -71,13 +71,16 @@ export class ReplicaCluster {
     })
   }
 
-  /** Starts, and waits until every partition is served. */
+  /** Starts the nodes, and waits until every partition is served. */
   async start(): Promise<void> {
     for (const node of this.nodes) node?.learned(this.register.topology, 0)
     await this.time.advance(400)
   }
 
-  /** The process on machine `at`. @throws RangeError when there is none */
+  /**
+   * Returns the process on machine `at`.
+   * @throws RangeError if no process runs on that machine
+   */
   node(at: number): ReplicaNode {
     const node = this.nodes[at]
     if (node === undefined) throw new RangeError(`no process runs on machine ${at}`)
@@ -88,18 +91,18 @@ export class ReplicaCluster {
     return this.nodes[at]?.plane?.replicator.replica(partition)
   }
 
-  /** Which machine runs the node at this position of the present record; −1 when its process is gone. */
+  /** Returns the machine that runs the node at this index of the current topology, or −1 if that process has ended. */
   machineOf(position: number): number {
     const record = this.register.topology.nodes[position]
     return this.nodes.findIndex((node) => node?.incarnation === record?.incarnation)
   }
 
-  /** The machine of the partition's primary, as the register has it. */
+  /** Returns the machine of the partition's primary, according to the committed topology. */
   primaryOf(partition = 0): number {
     return this.machineOf(this.register.topology.partitions[partition]?.primary ?? -1)
   }
 
-  /** The position of the process on machine `at`. */
+  /** Returns the index in the topology's node list of the process on machine `at`. */
   positionOf(at: number): number {
     const { incarnation } = this.node(at)
     return this.register.topology.nodes.findIndex((node) => node.incarnation === incarnation)
@@ -145,7 +148,7 @@ export class ReplicaCluster {
     return this.register.commit(transforms)
   }
 
-  /** A client's stream to the process on machine `at`. */
+  /** Opens a client stream to the process on machine `at`. */
   async client(at: number, session?: string, lane: 'operations' | 'bulk' = 'operations'): Promise<RawClient> {
     const client = this.open(at, this.#clientHost, session, lane)
     await this.time.until(client.opened())
