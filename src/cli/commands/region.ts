@@ -30,7 +30,10 @@ import { adviseCommand } from './region-advise.ts'
 /** Time limit for clearing one partition, retries included. */
 const CLEAR_MS = 30_000
 
-/** The nodes check the values. */
+/**
+ * The parsed options of a command that takes region settings. The values are untyped here, because the nodes validate
+ * them.
+ */
 type SettingOptions = SharedOptions & Readonly<Record<string, unknown>>
 
 interface DropOptions extends SharedOptions {
@@ -50,7 +53,7 @@ const AMOUNTS = {
   count: { argument: '<count>', example: '', parse: integer },
 }
 
-/** Tables always begin with these. */
+/** The limit settings, which are always the first setting columns in a table of regions. */
 const LIMITS: readonly SettingName[] = ['maxEntries', 'sizeBytes', 'ttlMs']
 const OTHERS = REGION_SETTINGS.filter((name) => !LIMITS.includes(name))
 const OTHER_COLUMNS: readonly Column[] = [

@@ -18,7 +18,7 @@ export function startCommand(): Command {
     .option('-c, --config <file>', 'configuration file of the cluster', 'cluster.yaml')
     .action(async ({ node: nodeId, config }: { node: string; config: string }) => {
       sizeHeapForNode()
-      // Takes longer to load than everything that the other commands need.
+      // Import the node lazily, because it takes longer to load than everything that the other commands need.
       const { CacheNode } = await import('../../node/cache-node.ts')
       optimizeSooner()
       const run = new NodeRun({
@@ -32,7 +32,7 @@ export function startCommand(): Command {
     })
 }
 
-/** Only a bug needs its stack trace. */
+/** Formats an error for the operator. The stack trace is included only for errors that indicate a bug. */
 function reasonOf(error: unknown): string {
   if (typeof error === 'string') return error
   return error instanceof CacheError && error.code !== 'INTERNAL' ? error.message : inspect(error)

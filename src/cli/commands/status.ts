@@ -32,7 +32,10 @@ export function statusCommand(): Command {
     })
 }
 
-/** Goes on while no node answers. A terminal shows only the newest overview, and JSON has one line for each. */
+/**
+ * Prints the overview whenever it changes, and keeps polling even while no node answers. A terminal shows only the
+ * newest overview, whereas JSON output has one line per overview.
+ */
 async function watch(admin: Admin, { output }: StatusOptions): Promise<never> {
   exitWhenPipeCloses()
   const isJson = output === 'json'
@@ -73,23 +76,25 @@ async function statusText(admin: Admin, status: ClusterStatus): Promise<string> 
   return [overview, nodeTable(status.members), ...problem].join('\n\n')
 }
 
-/** Says whether a node may stop, with one line for each reason against it. */
+/** Returns the lines that say whether a node can safely stop, with one line for each reason why not. */
 async function safetyLines(admin: Admin, { safe, problem }: ClusterStatus): Promise<string[]> {
   if (safe) return ['yes: any one node may stop']
   if (problem !== '') return ['no: see the critical problem below']
-  // The overview is still useful if this second call fails.
+  // Ignore a failure of this second call, because the overview is still useful without the reasons.
   const answer = await admin.checkSafe().catch(() => undefined)
   const [first = 'see `ringcache cluster check`', ...others] = answer?.reasons ?? []
   return [`no: ${first}`, ...others]
 }
 
-/** What the state of the cluster means for an application. */
+/**
+ * Summarizes the cluster's state from an application's point of view: which keys are served, and with how many copies.
+ */
 function servedText(status: ClusterStatus): string {
   const { partitions, partitionsFull, partitionsBlocked, copies, copiesWanted } = status
   if (partitionsBlocked === partitions) return 'no keys are served'
   if (partitionsBlocked > 0)
     return `some keys are not served: those of ${partitionsBlocked} of ${partitions} partitions`
-  // Earlier releases do not count the copies.
+  // Nodes of earlier releases do not report the number of copies.
   if (copies === undefined || copiesWanted === undefined)
     return `all keys are served${partitionsFull < partitions ? ', but copies are missing' : ''}`
   const share = `${copies} of ${copiesWanted} ${copiesWanted === 1 ? 'copy' : 'copies'}`
@@ -130,7 +135,10 @@ export function nodeTable(nodes: ClusterStatus['members']): string {
   )
 }
 
-/** The record learns of a death only through a majority of the voters. */
+/**
+ * Returns the state to display for a node. Liveness can override the recorded state, because the topology records a
+ * failure only when a majority of the voters agrees.
+ */
 function stateOf({ state, liveness, drained }: NodeViewMessage): string {
   if (state !== 'failed' && state !== 'gone' && (liveness === 'dead' || liveness === 'left')) return 'down'
   if (state === 'active' && liveness === 'restarted') return 'waiting'

@@ -1,4 +1,4 @@
-/** `ringcache store`: the writes of a region that its database does not have yet. */
+/** `ringcache store`: lists, retries and drops a region's writes that have not reached its database yet. */
 
 import { systemClock } from '../../adapters/system/clock.ts'
 import type { PendingRecord } from '../../client/stores/pending-records.ts'

@@ -1,4 +1,4 @@
-/** `ringcache token`: static tokens. */
+/** `ringcache token`: creates static authentication tokens. */
 
 import { systemRandom } from '../../adapters/system/random.ts'
 import { name as nameKind } from '../../config/kinds.ts'
@@ -32,7 +32,7 @@ function create(name: string, { role = [] }: CreateOptions): void {
       throw invalidArgument(`${JSON.stringify(one)} is not a valid name; allowed: ${nameKind.allowed}`)
   }
   const token = newToken(systemRandom)
-  // Without quotes, some names are numbers or booleans in YAML.
+  // Quote the names, because YAML would read some unquoted names as numbers or booleans.
   const quoted = (one: string): string => `'${one}'`
   const lines = [`    - name: ${quoted(name)}`, `      hash: ${hashOfToken(token)}`]
   if (role.length > 0) lines.push(`      roles: [${role.map(quoted).join(', ')}]`)

@@ -1,4 +1,7 @@
-/** A client for commands that read and write entries. It works on stored values, whichever client wrote them. */
+/**
+ * A cache client for commands that read and write entries. The client handles values in their raw stored form, so it
+ * works with values from any client.
+ */
 
 import { GrpcDialer } from '../../adapters/grpc/dialer.ts'
 import { keysFrom } from '../../adapters/keys/key-places.ts'
@@ -20,15 +23,15 @@ import { requireMeant } from './meant-cluster.ts'
 import { connectorOf } from './tls.ts'
 
 export interface CacheAccess {
-  /** Of the given region. */
+  /** The client for the region that the command works on. */
   readonly client: CacheClient<RawValue>
-  /** As the nodes last sent it. */
+  /** Returns the latest topology that the nodes have sent. */
   topology(): Topology
 }
 
 /**
- * Statistics of the region, and the nodes whose entries they lack. A node that has failed is primary of nothing, so it
- * has none.
+ * Returns the region's statistics, and the unresponsive nodes whose entries are missing from them. A failed node is not
+ * listed, because it is not the primary of any partition.
  */
 export async function countedStats(
   { client, topology }: CacheAccess,
@@ -40,7 +43,10 @@ export async function countedStats(
   return { stats, uncounted: stats.missing.filter((node) => primaries.has(node)) }
 }
 
-/** For a question before a loss, such as `the region sessions of the cluster shop`. */
+/**
+ * Describes a region for the confirmation prompt of a destructive command, such as `the region sessions of the cluster
+ * shop`.
+ */
 export function regionText({ topology }: CacheAccess, region: string): string {
   return `the region ${region} of the cluster ${topology().clusterName}`
 }
@@ -65,7 +71,7 @@ export async function withCache(
   }
 }
 
-/** A client that has encryption keys, as applications do. The caller closes it. */
+/** Opens a client with encryption keys, as an application would. The caller must close the client. */
 export async function openEncryptingClient(
   options: SharedOptions,
   region: string,
@@ -77,7 +83,7 @@ export async function openEncryptingClient(
     region,
     encryption: { keys },
   })
-  // Such a client does not tell its cluster, so another one checks the name.
+  // Check the cluster's name with a temporary raw client, because the public client does not expose that name.
   await withCache(options, region, timeoutMs, async () => {})
   return openClient({ ...(await portsOf(options)), keysFrom }, settings)
 }
@@ -86,7 +92,7 @@ export async function connectOptions(options: SharedOptions, timeoutMs: number):
   const token = environmentToken(options.variables ?? process.env)
   return {
     nodes: await addressesOf(options),
-    // Other replicas may lag behind.
+    // Read from the primary, because the other replicas may lag behind.
     read: 'primary',
     timeout: timeoutMs,
     name: 'ringcache command',

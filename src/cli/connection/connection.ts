@@ -26,16 +26,19 @@ import { connectorOf } from './tls.ts'
 export interface SharedOptions extends OutputOptions {
   readonly address?: readonly string[]
   readonly config: string
-  /** Milliseconds. */
+  /** The time to wait for a node, in milliseconds. */
   readonly timeout: number
-  /** Where the token and the certificates are named. Default: the environment. */
+  /** The variables that supply the token and the certificates. The default is the process's environment. */
   readonly variables?: Variables
 }
 
 const DEFAULT_CONFIG = 'cluster.yaml'
 const DEFAULT_ADDRESS = '127.0.0.1:7401'
 const TIMEOUT_MS = 5_000
-/** Failures whose cause may be elsewhere in the cluster, and how long a command looks for it. */
+/**
+ * The error codes whose cause may lie elsewhere in the cluster, and the time that a command spends looking for that
+ * cause.
+ */
 const UNEXPLAINED: readonly ErrorCode[] = ['TIMEOUT', 'UNAVAILABLE', 'OUTCOME_UNKNOWN', 'NOT_READY']
 const EXPLAIN_MS = 1500
 
@@ -54,7 +57,9 @@ export class ClusterCommand extends Command {
     for (const option of options) this.addOption(option.helpGroup(COMMON_OPTIONS))
   }
 
-  /** Sets an action that receives the client of `ringcache/admin`, the options and then the arguments of the command. */
+  /**
+   * Sets an action that receives the client of `ringcache/admin`, the options and then the arguments of the command.
+   */
   clientAction<Options extends SharedOptions, Args extends unknown[]>(
     run: (admin: Admin, options: Options, ...args: Args) => Promise<void>,
   ): this {
@@ -63,7 +68,7 @@ export class ClusterCommand extends Command {
     )
   }
 
-  /** The same with the calls of the wire, for those that the client does not offer. */
+  /** Works like `clientAction`, but passes the raw admin API, for calls that the admin client does not offer. */
   adminAction<Options extends SharedOptions, Args extends unknown[]>(
     run: (api: AdminApi, options: Options, ...args: Args) => Promise<void>,
   ): this {
@@ -98,7 +103,7 @@ async function withEveryNode<T>(options: SharedOptions, run: (nodes: EveryNode) 
   }
 }
 
-/** Adds the problems of the cluster that can make any command fail. */
+/** Extends an error's message with any current cluster problems that can make every command fail. */
 async function withDangers(error: unknown, nodes: EveryNode): Promise<unknown> {
   if (!(error instanceof CacheError) || !UNEXPLAINED.includes(error.code)) return error
   const limit = new AbortController()
@@ -136,7 +141,10 @@ export function pause(delayMs: number): Promise<void> {
   return sleep(systemScheduler, delayMs)
 }
 
-/** Undefined: whichever answers. `--address` overrides any configuration, and RINGCACHE_ADDRESS that of the current folder. */
+/**
+ * Returns the cluster that the command is meant for, or undefined if any cluster is acceptable. `--address` overrides
+ * any configuration file, and RINGCACHE_ADDRESS overrides the default file in the current folder.
+ */
 export async function meantBy({ address, config }: SharedOptions): Promise<MeantCluster | undefined> {
   if (address !== undefined || !existsSync(config)) return undefined
   if (config === DEFAULT_CONFIG && process.env['RINGCACHE_ADDRESS'] !== undefined) return undefined

@@ -1,4 +1,7 @@
-/** The encryption keys of commands: from a file, or from the environment. Never from the command line, which others can see. */
+/**
+ * Loads a command's encryption keys from a file or from the environment. Keys are never taken from the command line,
+ * which other users can see.
+ */
 
 import { keysFrom } from '../../adapters/keys/key-places.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
@@ -19,7 +22,7 @@ export function keyPlace(file: string | undefined): { readonly env: string } | {
   return file === undefined ? { env: KEYS_VARIABLE } : { file }
 }
 
-/** @throws CacheError CONFIGURATION if there are none */
+/** @throws CacheError CONFIGURATION if no encryption keys are found */
 export async function openStorageKeys(file: string | undefined): Promise<StorageKeys> {
   const provider = keysFrom(keyPlace(file))
   const ring = await KeyRing.open(

@@ -1,6 +1,6 @@
 /**
- * Keeps commands away from another cluster that answers at the addresses of a configuration, such as that of another
- * project on the same machine. Only a configuration with a `name` says which cluster is meant.
+ * Stops commands from acting on the wrong cluster, for example when another project's cluster on the same machine
+ * answers at the configured addresses. The check applies only if the configuration has a `name`.
  */
 
 import type { AdminChannelPort } from '../../admin/admin-client.ts'
@@ -9,11 +9,14 @@ import type { StatusReply } from '../../wire/admin.ts'
 
 export interface MeantCluster {
   readonly name: string
-  /** The configuration that gives the name. */
+  /** The path of the configuration file that contains the name. */
   readonly file: string
 }
 
-/** The node has no cluster yet, or the caller may not ask. The call itself then gets its own answer. */
+/**
+ * The errors that the name check ignores: the node has no cluster yet, or the caller may not read the status. The
+ * actual call is then sent anyway.
+ */
 const TOLERATED_CODES: readonly ErrorCode[] = ['NOT_READY', 'PERMISSION_DENIED']
 
 /** @throws CacheError CONFIGURATION if `found` is the name of another cluster */
@@ -25,7 +28,10 @@ export function requireMeant(meant: MeantCluster | undefined, found: string): vo
   )
 }
 
-/** Asks the node for its cluster before the first call, and again after a failure, since another process may answer then. */
+/**
+ * Wraps a channel so that the cluster's name is checked before the first call. The check is repeated after a failure,
+ * because a different process may answer by then.
+ */
 export function onlyMeant(channel: AdminChannelPort, meant: MeantCluster): AdminChannelPort {
   let isChecked = false
   const check = async (timeoutMs: number): Promise<void> => {

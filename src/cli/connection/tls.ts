@@ -1,6 +1,7 @@
 /**
- * The certificates with which commands connect: those in RINGCACHE_CA, RINGCACHE_CERT and RINGCACHE_KEY, or else those
- * of the configuration, beside which `ringcache cert init` has put a certificate for administrators.
+ * Finds the certificates with which commands connect. RINGCACHE_CA, RINGCACHE_CERT and RINGCACHE_KEY take precedence.
+ * Otherwise commands use the configuration's CA and the administrator certificate that `ringcache cert init` has
+ * created.
  */
 
 import { existsSync } from 'node:fs'
@@ -14,13 +15,13 @@ import type { Variables } from '../../config/variables.ts'
 /** The name of the certificate for administrators. */
 export const ADMIN = 'admin'
 
-/** @returns undefined when nothing is encrypted */
+/** @returns the TLS connector, or undefined if connections are not encrypted */
 export async function connectorOf(config: string, variables?: Variables): Promise<TlsConnector | undefined> {
   const tls = await tlsOf(config, variables)
   return tls && new TlsConnector(await CertificateFiles.open(tls.sources), { fallsBack: tls.isOptional })
 }
 
-/** @returns undefined when nothing is encrypted */
+/** @returns the TLS settings, or undefined if connections are not encrypted */
 export async function tlsOf(
   config: string,
   variables: Variables = process.env,
@@ -32,7 +33,10 @@ export async function tlsOf(
   return tls && { sources: withOwn(certificatesOf(tls, ADMIN)), isOptional: tls.mode === 'optional' }
 }
 
-/** Where clients need no certificate, there may be none. */
+/**
+ * Includes the client certificate only if its files exist. The files may be missing if the cluster does not require
+ * client certificates.
+ */
 function withOwn({ ca, cert, key }: Required<TlsSources>): TlsSources {
   return existsSync(cert) && existsSync(key) ? { ca, cert, key } : { ca }
 }

@@ -1,4 +1,7 @@
-/** Runs a local cluster until a signal stops it. A terminal shows a table of the nodes, and a pipe a line for each change. */
+/**
+ * Runs a local cluster until a signal stops it. On a terminal, a live table of the nodes is shown. Otherwise a line is
+ * printed for each change of state.
+ */
 
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -10,7 +13,7 @@ import { stateTable, welcomeText } from './reports.ts'
 import type { LocalState } from './start-wait.ts'
 
 export interface ForegroundOptions {
-  /** The configuration as the user named it. */
+  /** The path of the configuration file, as the user gave it. */
   readonly file: string
   /** The command that stops the cluster from another terminal. */
   readonly down: string
@@ -19,7 +22,10 @@ export interface ForegroundOptions {
 
 const REDRAW_MS = 1000
 
-/** Also returns when all nodes have ended. @throws CacheError as `LocalCluster.start` and `stop` do */
+/**
+ * Runs the cluster until a signal arrives or all nodes have exited.
+ * @throws CacheError in the same cases as `LocalCluster.start` and `LocalCluster.stop`
+ */
 export async function runInForeground(cluster: LocalCluster, options: ForegroundOptions): Promise<void> {
   const running = runningIn(cluster.home).map((node) => `${node.id} (pid ${node.pid()})`)
   if (running.length > 0)
@@ -36,12 +42,16 @@ export async function runInForeground(cluster: LocalCluster, options: Foreground
   } catch (error) {
     if (!signal.aborted || toCacheError(error).code !== 'ABORTED') throw error
   }
-  // Otherwise all nodes have ended, and any that run by now belong to another `up`.
+  // Stop the nodes only after a signal. Otherwise this command's nodes have all exited, and any running nodes belong to
+  // another `ringcache up`.
   if (signal.aborted) await stopCluster(options.file)
   console.log('stopped')
 }
 
-/** Fires at the first signal that asks the process to end. npm passes a Ctrl-C on, so it may arrive twice. */
+/**
+ * Returns an AbortSignal that fires on the first termination signal. Later signals are ignored, because npm forwards
+ * Ctrl-C, which can therefore arrive twice.
+ */
 export function stopSignal(): AbortSignal {
   const controller = new AbortController()
   controller.signal.addEventListener('abort', () => console.log('\nstopping …'))
@@ -49,7 +59,11 @@ export function stopSignal(): AbortSignal {
   return controller.signal
 }
 
-/** Keeps nodes running that wait for a recovery, which the operator starts elsewhere. @returns false if they have ended */
+/**
+ * Starts the cluster. If the nodes need a recovery, they keep running, and this function waits for the operator to run
+ * the recovery elsewhere.
+ * @returns false if all nodes have exited during that wait
+ */
 async function start(cluster: LocalCluster, signal: AbortSignal): Promise<boolean> {
   try {
     await cluster.start(true, signal)
@@ -79,7 +93,7 @@ async function watch(cluster: LocalCluster, signal: AbortSignal): Promise<void> 
       for (const [i, { id }] of cluster.nodes.entries())
         if (states[i] !== before[i]) console.log(`${id} is ${states[i]}`)
     }
-    // Two rounds, because all nodes may be restarting.
+    // Leave only if all nodes were stopped in two consecutive polls, because they may just be restarting.
     if ([...before, ...states].every((state) => state === 'stopped')) break
     before = states
   }

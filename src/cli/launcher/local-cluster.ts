@@ -1,4 +1,7 @@
-/** The nodes of a configuration as processes on this machine. `ringcache up` and `down` and the scripts of a clone use it. */
+/**
+ * Runs the nodes of a configuration as processes on this machine. This module is used by `ringcache up`, `ringcache
+ * down` and the repository's scripts.
+ */
 
 import { existsSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -24,11 +27,14 @@ export interface LocalNode extends NodeConfig {
   readonly process: NodeProcess
 }
 
-/** What a stop without snapshots may take. */
+/** The time limit for stopping a node that takes no snapshots. */
 const STOP_MS = 10_000
-/** What a stop may take besides its snapshot, and how long a snapshot may stand still after its time. */
+/**
+ * The time that a stop may take in addition to the snapshot's time limit. An overdue snapshot may also go without
+ * progress for this long before the node is killed.
+ */
 const STOP_MARGIN_MS = 30_000
-/** For a configuration that cannot be read. */
+/** The snapshot time limit that is assumed if the configuration cannot be read. */
 const SNAPSHOT_MS_USUAL = 60_000
 const TEXT = { output: 'text' } as const
 
@@ -45,7 +51,10 @@ export class LocalCluster {
     this.nodes = config.nodes.map((node) => ({ ...node, process: new NodeProcess(home, node.id) }))
   }
 
-  /** @param count runs this many nodes instead of those in the file @throws CacheError CONFIGURATION */
+  /**
+   * @param count the number of nodes to run instead of the nodes listed in the file
+   * @throws CacheError CONFIGURATION
+   */
   static async load(file: string, count?: number): Promise<LocalCluster> {
     if (!existsSync(file))
       throw new CacheError(
@@ -61,10 +70,12 @@ export class LocalCluster {
   }
 
   /**
-   * Starts the nodes that are stopped, and waits until all serve. If that fails, it stops those that it has started.
+   * Starts the stopped nodes, and waits until all nodes serve. If the start fails, the newly started nodes are stopped
+   * again.
    * @param isTied whether the nodes stop when this process ends
-   * @throws CacheError CONFIGURATION for a taken port; INTERNAL when a node does not come to serve; ABORTED;
-   *    NOT_READY when the cluster waits for a recovery, and CLOSED when it has removed a node. The nodes then keep running
+   * @throws CacheError CONFIGURATION if a port is in use, INTERNAL if a node never begins to serve, or ABORTED
+   * @throws CacheError NOT_READY if the cluster needs a recovery, or CLOSED if the cluster has removed a node. The
+   * nodes then keep running, except after CLOSED with `isTied`.
    */
   async start(
     isTied: boolean,
@@ -102,7 +113,10 @@ export class LocalCluster {
     )
   }
 
-  /** Stops gracefully. @throws CacheError INTERNAL after all have ended, if one failed to stop in order */
+  /**
+   * Stops the nodes gracefully.
+   * @throws CacheError INTERNAL if any node did not stop cleanly. The error is thrown after all nodes have exited.
+   */
   stop(nodes: readonly LocalNode[] = this.nodes): Promise<void> {
     return stopAll(nodes.map((node) => node.process))
   }
@@ -127,7 +141,10 @@ export class LocalCluster {
     return new CacheError('CLOSED', `${head}\n${advice}`)
   }
 
-  /** A bind fails whatever holds the port. A health check would take the node of another cluster for this one. */
+  /**
+   * Checks that the node's ports are free by binding them, which detects any process that holds a port. A health check
+   * could mistake another cluster's node for this node.
+   */
   async #checkPorts({ id, address, host, port, listen, http }: LocalNode): Promise<void> {
     const main = listen ?? { host, port, text: address }
     for (const socket of http === undefined ? [main] : [main, http]) {
@@ -144,7 +161,7 @@ export class LocalCluster {
 
 /**
  * Stops every node that was started for this file, even if the file has since been changed, damaged or deleted.
- * @returns how many were running
+ * @returns the number of nodes that were running
  */
 export async function stopCluster(file: string): Promise<number> {
   const running = runningIn(homeOf(file))
@@ -164,7 +181,7 @@ async function probe({ address, process }: LocalNode, timeoutMs: number): Promis
   if (member === 'unreachable') return 'starting'
   if (member === 'not serving') return (await ask(MAJORITY)) === 'serving' ? 'joining' : 'waiting'
   const isReady = (await ask(READINESS)) === 'serving'
-  // Nodes of earlier releases do not know this service.
+  // Test for an explicit `not serving`, because nodes of earlier releases do not have the INTACT health check.
   if ((await ask(INTACT)) === 'not serving') return 'blocked'
   return isReady ? 'serving' : 'warming'
 }
@@ -179,14 +196,15 @@ function startingNode(node: LocalNode): StartingNode {
       if (process.pid() !== undefined) return state
       throw new CacheError('INTERNAL', `${id} ended while it started:\n${process.lastLines(5)}`)
     },
-    // A process that does not listen yet has no timers, so it takes CPU time only for its start.
+    // Until the process listens, its CPU time shows progress, because it has no timers yet and uses the CPU only for
+    // starting.
     progress: (state) =>
       state === 'starting' && !process.hasListened() ? process.cpuTime() : process.lastStep(),
     obstacle: (state) => (state === 'starting' ? silenceOf(node) : process.obstacle()),
   }
 }
 
-/** Why a running process does not answer. */
+/** Returns the reason why a running node process does not answer, if a reason is known. */
 function silenceOf({ address, process }: LocalNode): StartObstacle | undefined {
   const before = process.startAddress()
   if (before !== undefined && before !== address)
@@ -195,7 +213,7 @@ function silenceOf({ address, process }: LocalNode): StartObstacle | undefined {
   return { kind: 'passing', reason: `it runs as pid ${process.pid()}, but does not answer at ${address}` }
 }
 
-/** @param config undefined if it cannot be read */
+/** @param config the node's configuration, or undefined if the file cannot be read */
 export function stopLimitsOf(config: ClusterConfig | undefined, nodeId: string): StopLimits {
   if (config !== undefined && config.snapshots === undefined) return { limitMs: STOP_MS }
   const snapshotMs = config?.snapshots?.stopTimeoutMs ?? SNAPSHOT_MS_USUAL
@@ -205,7 +223,7 @@ export function stopLimitsOf(config: ClusterConfig | undefined, nodeId: string):
 }
 
 async function stopAll(nodes: readonly NodeProcess[]): Promise<void> {
-  /** By the id of a node that still runs: whether it takes snapshots. */
+  /** Maps the id of each node that is still running to whether the node takes a snapshot when it stops. */
   const left = new Map<string, boolean>()
   const stop = async (node: NodeProcess): Promise<string | undefined> => {
     const config = await loadClusterConfig(node.configFile() ?? '').catch(() => undefined)

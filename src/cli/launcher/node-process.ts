@@ -1,7 +1,7 @@
 /**
- * One node as a process on this machine. Its pid file and its log are in the folder `.ringcache` next to the
- * configuration. Each run appends to the log, which may say why the run before it crashed. Pids are reused, so the command
- * line of a process is compared before it gets a signal.
+ * Manages one node as a process on this machine. The pid file and the log are in the folder `.ringcache` next to the
+ * configuration. Each run appends to the log, which preserves the reason for an earlier crash. Pids are reused, so a
+ * process's command line is checked before a signal is sent to it.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process'
@@ -22,27 +22,36 @@ import {
 import { DEFAULT_CONFIG } from './command-line.ts'
 import { cpuTimeOf, outputOf } from './work-signs.ts'
 
-/** Where the launcher keeps the files of one configuration. */
+/** The paths under which the launcher keeps the files of one configuration. */
 export interface Home {
-  /** The folder of the configuration, without symbolic links. */
+  /** The folder that contains the configuration file, with symbolic links resolved. */
   readonly base: string
-  /** The configuration in that folder. */
+  /** The path of the configuration file inside `base`. */
   readonly file: string
   readonly folder: string
 }
 
 export interface StopLimits {
-  /** The node is killed after this time, unless it is still saving. */
+  /** The node is killed after this time, unless it is still writing its snapshot. */
   readonly limitMs: number
-  /** It is not saving once `saved` has been the same for this long. A node without snapshots has neither. */
+  /**
+   * The snapshot counts as stalled once the result of `saved` has not changed for this long. Both fields are absent for
+   * a node without snapshots.
+   */
   readonly stillMs?: number
   readonly saved?: () => string
 }
 
 const MAIN = fileURLToPath(new URL('../main.js', import.meta.url))
-/** The young generation of Node.js 24 would take up to 128 MB of memory.limit. */
+/**
+ * Node.js flags that cap V8's young generation, which on Node.js 24 would otherwise take up to 128 MB of
+ * `memory.limit`.
+ */
 const NODE_FLAGS = ['--max-semi-space-size=16']
-/** The command line that `start` gives a node, from any installation. Windows quotes paths with spaces. */
+/**
+ * Matches the command line with which `start` launches a node, from any installation of ringcache. The optional quotes
+ * are for Windows, which quotes paths with spaces.
+ */
 const STARTED = new RegExp(` ${NODE_FLAGS.join(' ')} .+main\\.js"? start --config "?(.+?)"? --node (\\S+)$`)
 const POLL_MS = 20
 const SAVED_POLL_MS = 1000
@@ -56,7 +65,7 @@ export function homeOf(configFile: string): Home {
   return { base, file: join(base, name), folder }
 }
 
-/** The nodes that run, including those that the configuration does not list. */
+/** Returns the running node processes, including nodes that the configuration does not list. */
 export function runningIn(home: Home): NodeProcess[] {
   const names = fs.existsSync(home.folder) ? fs.readdirSync(home.folder) : []
   return names
@@ -71,9 +80,9 @@ export class NodeProcess {
   readonly #home: Home
   readonly #pidFile: string
   readonly #addressFile: string
-  /** Undefined if another process has started the node. */
+  /** The child process, or undefined if this launcher did not start the node. */
   #child: ChildProcess | undefined
-  /** Of the runs before the one that this object started. */
+  /** The size of the log when this object started the node. Bytes before this offset belong to earlier runs. */
   #earlierLogBytes = 0
 
   constructor(home: Home, id: string) {
@@ -84,7 +93,7 @@ export class NodeProcess {
     this.#addressFile = join(home.folder, `${id}.address`)
   }
 
-  /** Undefined: the node does not run. */
+  /** Returns the node's process id, or undefined if the node is not running. */
   pid(): number | undefined {
     if (this.#child?.exitCode === null && this.#child.signalCode === null) return this.#child.pid
     let pid: number
@@ -95,29 +104,30 @@ export class NodeProcess {
     }
     const command = (Number.isInteger(pid) && pid > 0 && commandOf(pid)) || ''
     const [, file = '', id] = STARTED.exec(command) ?? []
-    // A configuration for another number of nodes is in the launcher's folder.
+    // Also accept a file in the launcher's folder, which holds the derived configurations with a different number of
+    // nodes.
     const isOwn = id === this.id && (file === this.#home.file || dirname(file) === this.#home.folder)
     return isOwn ? pid : undefined
   }
 
-  /** The configuration with which the running node was started. */
+  /** Returns the path of the configuration file with which the running node was started. */
   configFile(): string | undefined {
     const pid = this.pid()
     return pid === undefined ? undefined : STARTED.exec(commandOf(pid) ?? '')?.[1]
   }
 
-  /** Changes while the process computes. */
+  /** Returns the process's CPU time as text, which changes as long as the process is working. */
   cpuTime(): string {
     const pid = this.pid()
     return pid === undefined ? '' : cpuTimeOf(pid)
   }
 
-  /** The last line of the log that reports a step, and not a problem. */
+  /** Returns the last `info` line of the log. Such lines report progress, not problems. */
   lastStep(): string {
     return this.#linesFrom(this.#earlierLogBytes).findLast((line) => line.includes('"level":"info"')) ?? ''
   }
 
-  /** Why the running process does not serve, if it has logged that. */
+  /** Returns the reason why the running node does not serve, if the node has logged a reason. */
   obstacle(): StartObstacle | undefined {
     const line = this.#linesFrom(this.#earlierLogBytes).findLast((one) =>
       [OBSTRUCTED, UNOBSTRUCTED, 'listening'].some((message) => one.endsWith(`"msg":"${message}"}`)),
@@ -126,7 +136,7 @@ export class NodeProcess {
       const { msg, pid, kind, reason } = JSON.parse(line ?? '{}')
       return msg === OBSTRUCTED && pid === this.pid() ? { kind, reason } : undefined
     } catch {
-      // The part of the log that is read may begin within the line.
+      // The line may be truncated, because only the end of the log is read.
       return undefined
     }
   }
@@ -147,7 +157,7 @@ export class NodeProcess {
     }
   }
 
-  /** Whether the node has ended neither in order nor by a command of the launcher. */
+  /** Returns whether the node has exited without a clean shutdown and without being stopped by the launcher. */
   hasCrashed(): boolean {
     return this.#child?.exitCode !== 0 && this.pid() === undefined && fs.existsSync(this.#pidFile)
   }
@@ -165,9 +175,10 @@ export class NodeProcess {
       const child = spawn(process.execPath, args, {
         cwd: this.#home.base,
         env: { ...process.env, [LAUNCHED_VARIABLE]: String(nodeCount) },
-        // A node stops when its IPC channel closes.
+        // Give a tied node an IPC channel. The node stops when that channel closes.
         stdio: ['ignore', log, log, ...(isTied ? (['ipc'] as const) : [])],
-        // In a process group of its own, the node does not get the terminal's Ctrl-C in addition to the launcher's signal.
+        // Put the node in its own process group, so that it does not get the terminal's Ctrl-C in addition to the
+        // launcher's signal.
         detached: true,
         windowsHide: true,
       })
@@ -197,7 +208,8 @@ export class NodeProcess {
       const still = stillMs === undefined ? '' : `, saved nothing for ${stillMs / 1000} s,`
       return `${this.id} did not stop within ${limitMs / 1000} s${still} and was killed. ${unsaved}`
     }
-    // Only a parent learns the exit code. A node that fails prints the reason as text, between its JSON lines.
+    // Look for a failure in the log, because only the parent process can get the exit code. A failing node prints the
+    // reason as plain text between its JSON lines.
     const lines = this.#linesFrom(logBytes)
     const reason = lines.find((line) => !/^\{|\}$/.test(line))
     if (reason !== undefined) return `${this.id} stopped with an error: ${reason}\nSee ${this.logFile}.`
@@ -205,7 +217,7 @@ export class NodeProcess {
     return has('stopping') && !has('stopped') ? `${this.id} died while it stopped. ${unsaved}` : undefined
   }
 
-  /** Ends the node as a crash does. */
+  /** Kills the node with SIGKILL, which has the same effect as a crash. */
   async kill(): Promise<void> {
     await this.#end('SIGKILL', () => false)
   }
@@ -239,7 +251,7 @@ export class NodeProcess {
     return fs.statSync(this.logFile, { throwIfNoEntry: false })?.size ?? 0
   }
 
-  /** Reads only the end of a long log. */
+  /** Returns the log lines from the byte `offset` on, but at most the last LOG_END_BYTES of the log. */
   #linesFrom(offset: number): string[] {
     const size = this.#logBytes()
     if (size <= offset) return []
@@ -251,7 +263,7 @@ export class NodeProcess {
   }
 }
 
-/** @returns tells whether the time for a stop that begins now is over */
+/** Returns a function that checks whether a stop that begins now has run out of time. */
 function lateness({ limitMs, stillMs = 0, saved = () => '' }: StopLimits): () => boolean {
   const begunMs = systemClock.monotonicMs()
   let seen = { state: saved(), sinceMs: begunMs, atMs: begunMs }
@@ -264,7 +276,7 @@ function lateness({ limitMs, stillMs = 0, saved = () => '' }: StopLimits): () =>
   }
 }
 
-/** The command line of a process. Undefined if it has ended, even if its parent has not collected it yet. */
+/** Returns the command line of a process, or undefined if the process has exited, even if it is still a zombie. */
 function commandOf(pid: number): string | undefined {
   if (process.platform === 'win32') {
     const query = `(Get-CimInstance Win32_Process -Filter 'ProcessId = ${pid}').CommandLine`
@@ -274,7 +286,7 @@ function commandOf(pid: number): string | undefined {
     const line = outputOf('ps', ['-ww', '-o', 'stat=,command=', '-p', String(pid)])
     return line === '' || line.startsWith('Z') ? undefined : line
   }
-  // Slim container images have no `ps`.
+  // On Linux, read /proc, because slim container images have no `ps`.
   try {
     if (/\) Z [^)]*$/.test(fs.readFileSync(`/proc/${pid}/stat`, 'utf8'))) return undefined
     return fs.readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ').trim()

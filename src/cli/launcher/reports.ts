@@ -1,4 +1,4 @@
-/** What the launcher prints about a local cluster. */
+/** Builds the texts that the launcher prints about a local cluster. */
 
 import { join, relative } from 'node:path'
 import { dashboardUrl } from '../../config/http-url.ts'
@@ -10,7 +10,11 @@ import type { LocalCluster } from './local-cluster.ts'
 import type { LocalState } from './start-wait.ts'
 import { outputOf } from './work-signs.ts'
 
-/** Begins with `ready`, for scripts that wait for it. @param hints what the user can do next */
+/**
+ * Builds the message for a cluster that has started. The text begins with `ready`, so that scripts can wait for that
+ * word.
+ * @param hints suggestions for what the user can do next
+ */
 export function welcomeText({ config, home, nodes }: LocalCluster, hints: readonly string[]): string {
   const addresses = nodes.map(({ address }) => address)
   const subject =

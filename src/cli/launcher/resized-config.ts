@@ -1,4 +1,7 @@
-/** Derives a configuration with another number of nodes, which keep their data apart from those of the original. */
+/**
+ * Derives a configuration with a different number of nodes. The derived nodes do not share data directories with the
+ * original nodes.
+ */
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
@@ -8,7 +11,11 @@ import { withNodes } from '../../config/node-list.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Home } from './node-process.ts'
 
-/** The nodes have consecutive ports, beginning with those of the first one. @returns the new file */
+/**
+ * Writes the derived configuration. The nodes get consecutive ports, starting from the ports of the first configured
+ * node.
+ * @returns the path of the new file
+ */
 export function writeResized(file: string, config: ClusterConfig, home: Home, count: number): string {
   const known = config.nodes
   const [first] = known

@@ -1,4 +1,4 @@
-/** How the commands find and reach the other sites of the cluster that they are connected to. */
+/** Finds and connects to the other sites (linked clusters) of the cluster that a command is connected to. */
 
 import type { Admin } from '../../../admin/admin.ts'
 import { inSite, type Site } from '../../../admin/sites/site.ts'
@@ -17,13 +17,13 @@ export interface RegionOptions extends SharedOptions {
 
 export type SiteAddress = Pick<SiteMemberMessage, 'name' | 'address'>
 
-/** What the cluster of the command knows. */
+/** The site configuration of the cluster that the command is connected to. */
 export interface Home {
-  /** Undefined: it has never been a site. */
+  /** This cluster's site name, or undefined if the cluster has never been a site. */
   readonly name: string | undefined
   readonly clusterName: string
   readonly regions: readonly { readonly name: string; readonly sites: SitesMessage }[]
-  /** Of all these regions, including itself. */
+  /** The member sites of all `regions`, including this site. */
   readonly members: readonly SiteMemberMessage[]
 }
 
@@ -34,7 +34,10 @@ export interface SilentSite {
 
 /** Time limit for clearing one partition, retries included. */
 const CLEAR_MS = 30_000
-/** A site that has one variable of a set takes none of the common ones of that set. */
+/**
+ * The groups of environment variables that can be overridden per site. If a site overrides any variable of a group, it
+ * uses none of that group's common values.
+ */
 const VARIABLES = [
   ['TOKEN', 'TOKEN_FILE'],
   ['CA', 'CERT', 'KEY'],
@@ -57,7 +60,10 @@ export async function homeOf(admin: Admin, { region: asked }: RegionOptions): Pr
   return { name, clusterName, regions, members: [...members.values()] }
 }
 
-/** The options that reach another site. For `us`, RINGCACHE_SITE_US_TOKEN replaces RINGCACHE_TOKEN, and so on. */
+/**
+ * Returns the connection options for another site. Site-specific variables take precedence: for the site `us`,
+ * RINGCACHE_SITE_US_TOKEN replaces RINGCACHE_TOKEN, and so on.
+ */
 function optionsFor({ name, address }: SiteAddress, options: SharedOptions): SharedOptions {
   if (address === '')
     throw new CacheError(
@@ -72,7 +78,7 @@ function optionsFor({ name, address }: SiteAddress, options: SharedOptions): Sha
   return { ...options, address: [address], variables }
 }
 
-/** The sites for a direct bus, each with its own credentials. */
+/** Builds the connection settings that the `direct` bus needs for each peer site, with that site's own credentials. */
 export async function directSites(
   peers: readonly SiteAddress[],
   options: SharedOptions,
@@ -86,7 +92,7 @@ export async function directSites(
   return Object.fromEntries(await Promise.all(sites))
 }
 
-/** The advice in an error of another site, with the variables of that site. */
+/** Rewrites an error message about another site, so that its advice names that site's environment variables. */
 export function adviceFor(site: string, message: string): string {
   return message.replace(/RINGCACHE_(?=TOKEN|CA\b|CERT\b|KEY\b)/g, prefixOf(site))
 }
@@ -101,7 +107,10 @@ export function siteOf(name: string, admin: Admin, options: SharedOptions, addre
   return { name, admin, address, cache: { region: (region) => ({ clear: () => clear(region) }) } }
 }
 
-/** Calls `run` with clients for these sites, which connect at their first call, and closes them afterwards. */
+/**
+ * Calls `run` with clients for the given sites, and closes the clients afterwards. Each client connects on its first
+ * call.
+ */
 export async function withSites<T>(
   addresses: readonly SiteAddress[],
   options: SharedOptions,
@@ -119,8 +128,8 @@ export async function withSites<T>(
 }
 
 /**
- * The same, without the sites that do not answer.
- * @param mayFail the site that is left out even if it answers with an error
+ * Works like `withSites`, but leaves out the sites that do not answer.
+ * @param mayFail returns whether a site is also left out if it answers with an error
  */
 export function withAnsweringSites<T>(
   addresses: readonly SiteAddress[],

@@ -25,7 +25,10 @@ interface ChangeOptions extends RegionOptions, Pick<AddSiteOptions, 'mode' | 'so
   readonly yes?: boolean
 }
 
-/** Clients learn the other nodes from any of these. */
+/**
+ * The maximum number of node addresses that are recorded for a site. Clients discover the other nodes through any one
+ * address.
+ */
 const ADDRESSES_MAX = 5
 
 export function siteCommand(): Command {
@@ -141,7 +144,7 @@ async function advertised(admin: Admin): Promise<string> {
     .join()
 }
 
-/** Calls `run` with this site and the others that answer. */
+/** Calls `run` with this site and all other reachable member sites. */
 async function withMembers(
   admin: Admin,
   options: ChangeOptions,
@@ -161,7 +164,7 @@ async function withMembers(
   )
 }
 
-/** Runs a change of the sites, which asks before it empties any. */
+/** Runs a procedure that changes the sites, and asks for confirmation before any region is emptied. */
 function change(
   options: ChangeOptions,
   sites: readonly Site[],
@@ -198,7 +201,10 @@ async function emptiedTable({ emptied }: SiteOutcome, sites: readonly Site[]): P
   )
 }
 
-/** @param result is followed by the regions */
+/**
+ * Prints the outcome of a change.
+ * @param result the start of the success message, to which the names of the regions are appended
+ */
 async function show(
   options: ChangeOptions,
   sites: readonly Site[],

@@ -1,4 +1,7 @@
-/** `ringcache site status`: asks every site what arrives there, and compares their lists of sites. */
+/**
+ * `ringcache site status`: asks every site for the state of its incoming links, and checks that all sites have the same
+ * list of members.
+ */
 
 import { isSameList, type Site } from '../../../admin/sites/site.ts'
 import { durationText } from '../../../kernel/figures.ts'
@@ -117,7 +120,7 @@ function statusText({ name, regions }: Home, { links, emptied, problems }: Findi
         ['REGION', 'SITE', 'EMPTIED PARTITIONS', 'CAUSE'],
         emptied.map(({ region, site, partitions, cause }) => [
           ...[region, site, partitions],
-          // A site of a later release may have further causes.
+          // Print an unknown cause as it is, because a site that runs a later release may report new causes.
           cause in EMPTYING_CAUSES ? `${cause}: ${EMPTYING_CAUSES[cause]}` : cause,
         ]),
       ),

@@ -28,7 +28,7 @@ interface SyncOptions extends RegionOptions {
 
 const POLL_MS = 1000
 const CALL_MS = 5000
-/** The same failure is logged once in this time. */
+/** The minimum time between two log lines about the same failure. */
 const REPEAT_MS = 60_000
 const FAILURES_MAX = 100
 
@@ -70,7 +70,8 @@ async function run({ client, topology }: CacheAccess, bus: Bus, options: SyncOpt
     const onError = (error: unknown): void => log.failure(name, error)
     try {
       const sync = running.get(name)
-      // Its state is logged in the next round, when the election is over.
+      // Start a synchronizer if the region has none. Its state is logged at the next poll, once the active synchronizer
+      // has been elected.
       if (sync === undefined)
         return void running.set(name, await synchronizer(client.region(name), { bus, onError }))
       if (!isLinked(sites)) return log.state(name, '', 'waits for `ringcache site add`')
@@ -123,7 +124,8 @@ function busOf(options: SyncOptions): Bus {
     })
   if ((topic ?? tls ?? mechanism) !== undefined)
     throw invalidArgument('--topic, --kafka-tls and --kafka-sasl need the brokers: add --kafka')
-  // The members may change while the command runs, and each has its own credentials.
+  // Resolve the peer sites each time the bus opens, because the members may change while the command runs, and each
+  // member has its own credentials.
   return {
     async open(context) {
       return direct(await directSites(context.peers, options, CALL_MS)).open(context)
@@ -139,7 +141,7 @@ function saslOf(mechanism: NonNullable<SyncOptions['kafkaSasl']>): KafkaSasl {
   )
 }
 
-/** One line for each change of a state, and for each new failure. */
+/** Logs one line for each change of state and for each new failure. */
 class SyncLog {
   readonly #isJson: boolean
   readonly #states = new Map<string, string>()
@@ -149,7 +151,10 @@ class SyncLog {
     this.#isJson = output === 'json'
   }
 
-  /** @param isUsual the state is not logged if it is the first */
+  /**
+   * Logs a state if it has changed.
+   * @param isUsual whether this is the normal state, which is not logged when it is the first state seen
+   */
   state(region: string, subject: string, message: string, isUsual = false): void {
     const key = `${region} ${subject}`
     if ((this.#states.get(key) ?? (isUsual && message)) !== message) this.write(region, message)

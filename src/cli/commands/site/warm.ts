@@ -1,4 +1,4 @@
-/** `ringcache site warm`: has the entries of this site sent to others, and shows how far that is. */
+/** `ringcache site warm`: copies this site's entries to other sites, and shows the progress. */
 
 import { invalidArgument } from '../../../kernel/errors.ts'
 import { Copies } from '../../../sites/copies.ts'
@@ -77,7 +77,10 @@ async function warm(
   process.exitCode = EXIT.unsafe
 }
 
-/** Shows the progress, and asks for the cause whenever there was none since the last report. */
+/**
+ * Returns a callback that shows the progress. If nothing has advanced since the last report, the callback also looks up
+ * the cause.
+ */
 function reporterOf(region: string, copies: Copies, options: WarmOptions): (progress: WarmProgress) => void {
   const show = progressReporter(options, (progress: WarmProgress) => `${region}: ${progressText(progress)}`)
   let doneBefore = 0
