@@ -1,13 +1,13 @@
 #!/usr/bin/env node
 /**
- * The `ringcache` command. Exit codes: 0 success, 1 wrong usage or configuration, 2 no node answered, 3 the command
- * failed, 4 the cluster is not safe.
+ * The `ringcache` command. The exit codes are 0 for success, 1 for wrong usage or configuration, 2 if no node answered,
+ * 3 if the command failed, and 4 if the cluster is not safe.
  *
  * Signal handlers are installed before anything else is loaded, hence the dynamic import at the end. The first process
  * of a container has no default handlers, and would ignore a signal that arrives during startup.
  *
- * The built command runs from the few files that scripts/build-lib.mjs made of all modules. Node.js takes 0.4 s to
- * load the modules themselves.
+ * The built command runs from a few bundles that scripts/build-lib.mjs creates, because Node.js would take 0.4 s to
+ * load the individual modules.
  */
 
 import { existsSync } from 'node:fs'
@@ -17,13 +17,13 @@ const isNode = process.argv[2] === 'start'
 
 for (const signal of ['SIGTERM', 'SIGINT'] as const) {
   const end = (): void => {
-    // The command has its own handler.
+    // Do nothing if the running command has installed its own handler for the signal.
     if (process.listenerCount(signal) > 1) return
-    // A node that is still starting has nothing to finish.
+    // Exit at once, because a node that is still starting has no work to finish.
     if (isNode) process.exit(0)
     process.off(signal, end)
     process.kill(process.pid, signal)
-    // Only the first process of a container gets here.
+    // This line is reached only in a container's first process (pid 1), which ignores the signal sent above.
     process.exit(128 + constants.signals[signal])
   }
   process.on(signal, end)
@@ -31,18 +31,19 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
 
 const terminate = (): boolean => process.emit('SIGTERM', 'SIGTERM')
 
-// A closed terminal, Ctrl-\, Ctrl-Break and nodemon stop a node in order too. Node.js itself may listen, to write a report.
+// Also stop a node gracefully on a closed terminal, Ctrl-\, Ctrl-Break and a nodemon restart. Signals that already have
+// a listener are skipped, because Node.js may use them to write a diagnostic report.
 if (isNode)
   for (const signal of ['SIGHUP', 'SIGQUIT', 'SIGBREAK', 'SIGUSR2'])
     if (process.listenerCount(signal) === 0) process.on(signal, terminate)
 
 if (isNode && process.channel !== undefined) {
-  // Started by a process that holds an IPC channel to it: stop when that process ends, for whatever reason.
+  // If the parent process holds an IPC channel to this node, stop when the parent ends for any reason.
   process.once('disconnect', terminate)
   process.channel.unref()
 }
 
-// Ignore closed pipes. Commands that depend on their reader add a listener.
+// Ignore errors from closed pipes. A command that must react when its output is no longer read adds its own listener.
 for (const stream of [process.stdout, process.stderr]) stream.on('error', () => {})
 
 const built = new URL('../lib/program.js', import.meta.url)

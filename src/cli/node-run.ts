@@ -29,7 +29,7 @@ export interface NodeRunPorts {
 
 export class NodeRun {
   readonly #ports: NodeRunPorts
-  /** Undefined before the first start and between two runs. */
+  /** The running node, or undefined before the first start and between two runs. */
   #node: RunningNode | undefined
   #stopping = false
 
@@ -46,13 +46,15 @@ export class NodeRun {
       this.#node = node
       const failure = await node.failed
       if (this.#stopping) return
-      // A restart does not fix a broken disk or configuration.
+      // Exit unless the cluster has declared the node dead, because a restart does not fix a broken disk or
+      // configuration.
       if (failure.code !== 'CLOSED') {
         report(failure.message)
         exit(failure.code === 'CONFIGURATION' ? EXIT.usage : EXIT.failed)
         return
       }
-      // The next process copies its data from the others, with or without a snapshot.
+      // A failed shutdown is only reported, because the restarted node copies its data from the other nodes, with or
+      // without a snapshot.
       await node.close().catch(report)
       if (this.#stopping) return
       this.#node = undefined
@@ -61,8 +63,8 @@ export class NodeRun {
   }
 
   /**
-   * Stops the node gracefully. A further signal changes nothing: npm passes a Ctrl-C on, and a closing terminal sends
-   * several, so it is no sign that the snapshot is unwanted.
+   * Stops the node gracefully. Further signals are ignored, because they do not mean that the user wants to skip the
+   * snapshot: npm forwards Ctrl-C, and a closing terminal sends several signals.
    */
   readonly stop = (): void => {
     const { exit, report } = this.#ports

@@ -1,4 +1,4 @@
-/** All commands of `ringcache`, and the exit codes of failed ones (exit-codes.ts). */
+/** Defines all commands of `ringcache`, and turns their errors into exit codes (exit-codes.ts). */
 
 import { readFileSync } from 'node:fs'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
@@ -10,8 +10,8 @@ const { version } = JSON.parse(readFileSync(new URL('../../package.json', import
   version: string
 }
 
-// Each import on demand divides the bundle further, and a node's start loads the parts one by one. So commands that need
-// the same modules share one.
+// Commands that need the same modules share one dynamic import. Each additional dynamic import splits the bundle into
+// more chunks, which a starting node must load one by one.
 const adminCommands = () => import('./commands/admin-commands.ts')
 const dataCommands = () => import('./commands/data-commands.ts')
 
@@ -58,7 +58,10 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, () => Promise<Co
   },
 }
 
-/** Builds the command tree. If `name` is a command, only that one is loaded; help and misspelt names need all. */
+/**
+ * Builds the command tree. If `name` is a known command, only that command is loaded. Otherwise all commands are
+ * loaded, for the help and for spelling suggestions.
+ */
 export async function createProgram(name = ''): Promise<Command> {
   const program = new Command('ringcache')
     .description('Run and administer ringcache, a distributed, replicated in-memory cache.')
@@ -82,7 +85,10 @@ export async function createProgram(name = ''): Promise<Command> {
   return program.commandsGroup('Get help:').helpCommand(true)
 }
 
-/** Runs a command. @param given what follows `ringcache` */
+/**
+ * Runs a command.
+ * @param given the command-line arguments after `ringcache`
+ */
 export async function run(given: readonly string[]): Promise<void> {
   // `snapshot` is the deprecated name of `backup`.
   const nameAt = given[0] === 'help' ? 1 : 0
@@ -97,12 +103,16 @@ export async function run(given: readonly string[]): Promise<void> {
     if (!(error instanceof CacheError)) throw error
     report(error.message)
     process.exitCode = exitCodeOf(error.code)
-    // A process manager may have loaded code that keeps the process alive, and would show the node as running.
+    // Exit explicitly after a failed `start`. A process manager may have injected code that keeps the process alive,
+    // and would then show the node as running.
     if (name === 'start') process.exit()
   }
 }
 
-/** Refuses a subcommand that was typed without its group. Commander would suggest a group with a similar spelling. */
+/**
+ * Rejects a subcommand that was typed without its parent command, and suggests the full command. Commander would
+ * instead suggest a top-level command with a similar spelling.
+ */
 function suggestSubcommands(program: Command, name: string | undefined): void {
   const find = (command: Command): Command[] =>
     command.name() === name ? [command] : command.commands.flatMap(find)
@@ -114,7 +124,10 @@ function suggestSubcommands(program: Command, name: string | undefined): void {
   program.error(`error: unknown command '${name}'\n${suggestion}`)
 }
 
-/** Other users of the machine can read a command line. The fencing token of a lock is no secret. */
+/**
+ * Rejects `--token` and `--password`, because other users of the machine can read the command line. The `lock` command
+ * is exempt, because its fencing token is not a secret.
+ */
 function refuseSecrets(command: string, options: readonly string[]): void {
   const end = options.indexOf('--')
   const found = options

@@ -1,4 +1,6 @@
-/** The section `access`: what callers may do while the cluster has no rules of its own. */
+/**
+ * The `access` section of cluster.yaml. Its rules define what callers may do until the cluster stores rules of its own.
+ */
 
 import { PERMISSIONS } from '../security/access.ts'
 import { mistakeIn, mistakeInAll } from '../security/access-rules.ts'
@@ -29,7 +31,10 @@ const patterns: Kind<readonly string[]> = {
   parse: stringsIn,
 }
 
-/** Identity providers and certificates name roles in their own ways. */
+/**
+ * A list of roles. Any non-empty string is allowed, because identity providers and certificates have their own naming
+ * conventions.
+ */
 const roles: Kind<readonly string[]> = {
   allowed: 'a list of roles',
   example: "such as [web, 'read:cache']",

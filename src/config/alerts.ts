@@ -25,12 +25,15 @@ export interface AlertsSection {
 }
 
 export interface AlertsConfig {
-  /** A secret: many services put a token into the path. */
+  /** The webhook's URL. Treat the URL as a secret, because many services put a token into its path. */
   readonly webhook: string | undefined
   readonly rules: readonly AlertRule[]
 }
 
-/** Each metric has an alert of its name. A backup takes a full cache up to 4 % above its watermark of 0.9. */
+/**
+ * The default alert of each metric, which has the same name as the metric. The memory threshold allows for a backup,
+ * which takes a full cache up to 4 % above its watermark of 0.9.
+ */
 const DEFAULTS: Readonly<Record<AlertMetric, Pick<AlertRule, 'threshold' | 'forMs'>>> = {
   memory: { threshold: 0.95, forMs: 30_000 },
   evictionRate: { threshold: 1000, forMs: 60_000 },
@@ -99,7 +102,10 @@ export function alertContradictions({ rules }: AlertsSection): Problem[] {
   })
 }
 
-/** Undefined: it names no metric. */
+/**
+ * Builds an alert rule with its defaults. Returns undefined if neither the options nor the alert's name specify a
+ * metric.
+ */
 function ruleOf(name: string, options: RuleOptions): AlertRule | undefined {
   const metric = options.metric ?? ALERT_METRICS.find((one) => one === name)
   if (metric === undefined) return undefined

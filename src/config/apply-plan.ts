@@ -1,9 +1,10 @@
 /**
- * Plans the calls that give a running cluster the access rules and regions of a configuration.
+ * Plans the admin calls that apply a configuration's access rules and regions to a running cluster.
  *
- * With an earlier version of the file, only the edits since then are planned, so that changes made by commands stay.
- * Nothing is dropped. Permissions are granted before others are revoked, so a caller keeps what both versions give it.
- * A plan holds only what the cluster lacks, so a run that failed midway can be repeated.
+ * If an earlier version of the file is given, only the edits since that version are planned, so that changes made with
+ * commands are preserved. No region or group is dropped. Grants come before revocations, so a caller never loses access
+ * that both versions allow. A plan contains only the steps that the cluster still needs, so a run that failed midway
+ * can be repeated.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -34,7 +35,10 @@ export type Step =
 
 const FIXED = ['group', ...FIXED_SETTINGS]
 
-/** @throws CacheError CONFIGURATION if the file changes what is fixed in a region, or asks for more copies than there are */
+/**
+ * @throws CacheError CONFIGURATION if the file changes an immutable setting of a region, or requires more in-sync
+ * replicas than the region's group has
+ */
 export function planOf(wanted: Applied, used: Used, earlier?: Applied): Step[] {
   const regions = wanted.regions.flatMap((region) => regionSteps(region, used, earlier))
   const groups = wanted.groups
@@ -44,7 +48,7 @@ export function planOf(wanted: Applied, used: Used, earlier?: Applied): Step[] {
 }
 
 function accessSteps({ access }: Applied, { rules }: Used, earlier: Applied | undefined): Step[] {
-  // Without rules, every caller could do everything.
+  // Keep the cluster's rules if the file has no rules, because removing them all would let every caller do everything.
   if (access.length === 0) return []
   const before = earlier?.access ?? rules
   const granted = grantsBeyond(grantsBeyond(access, before), rules)

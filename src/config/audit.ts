@@ -21,7 +21,7 @@ interface ProtectedFile {
 }
 
 export interface AuditConfig {
-  /** Holds a folder for each node. Undefined: each node uses its data directory. */
+  /** The parent folder of the nodes' audit folders. If the field is undefined, each node uses its data directory. */
   readonly folder?: string
   readonly fileBytes: number
   readonly files: number
@@ -56,7 +56,7 @@ export const auditSchema: Schema<AuditOptions | undefined> = optional(
   ),
 )
 
-/** @returns undefined: there is no audit log */
+/** @returns the audit settings, or undefined if the audit log is disabled */
 export function auditOf(file: ProtectedFile): AuditConfig | undefined {
   if (file.audit === undefined) return isProtected(file) ? { fileBytes: FILE_BYTES, files: FILES } : undefined
   const { enabled = true, folder, size: fileBytes, files } = file.audit
@@ -64,12 +64,15 @@ export function auditOf(file: ProtectedFile): AuditConfig | undefined {
   return { fileBytes, files, ...(folder === undefined ? {} : { folder }) }
 }
 
-/** Whether clients or nodes have to prove who they are, or will when the cluster has changed over. */
+/**
+ * Returns whether clients or nodes must authenticate, either now or once the cluster has finished introducing
+ * authentication.
+ */
 function isProtected({ auth, tls }: ProtectedFile): boolean {
   return needsTokens(auth) || auth.secret !== undefined || (tls !== undefined && tls.clients !== 'optional')
 }
 
-/** The folder of one node. Undefined: it has none, because it keeps nothing on disk. */
+/** Returns a node's audit folder, or undefined if no folder is configured and the node keeps nothing on disk. */
 export function auditFolderOf(
   { folder }: AuditConfig,
   { id, dataDir }: { readonly id: string; readonly dataDir: string | undefined },

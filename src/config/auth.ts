@@ -68,7 +68,10 @@ const text: Kind<string> = {
       : undefined,
 }
 
-/** Requires HTTPS, because an attacker who replaced the keys in transit could sign any token. */
+/**
+ * The location of a JSON Web Key Set. A remote URL must use HTTPS, because an attacker who replaced the keys in transit
+ * could sign any token.
+ */
 const keySet: Kind<string> = {
   allowed: 'a file path or an https:// URL (http:// only for localhost)',
   text: true,

@@ -1,6 +1,6 @@
 /**
- * Characters that look like ordinary ones, or like nothing. They come from word processors, web pages and keyboards of
- * other languages, and YAML takes them for letters.
+ * Detects characters that are invisible or look like ordinary punctuation. Such characters come from word processors,
+ * web pages and keyboards for other languages, and YAML treats them as letters.
  */
 
 const KINDS: readonly (readonly [characters: RegExp, name: string, remedy: string])[] = [
@@ -13,7 +13,10 @@ const KINDS: readonly (readonly [characters: RegExp, name: string, remedy: strin
 ]
 const INVISIBLE = /[\x7f-\xa0\u00ad\u1680\u2000-\u200f\u2028-\u202f\u205f-\u206f\u3000\ufeff]/g
 
-/** The first such character of `text`; `what` names it and says what to write. */
+/**
+ * Finds the first misleading character in `text`. The result's `what` names the character and says what to write
+ * instead.
+ */
 export function misleadingCharacter(
   text: string,
 ): { readonly index: number; readonly what: string } | undefined {

@@ -36,16 +36,19 @@ export interface NodeConfig {
   readonly address: string
   readonly host: string
   readonly port: number
-  /** Undefined: the node listens on `address`. */
+  /** The address to listen on. If the field is undefined, the node listens on `address`. */
   readonly listen?: NamedAddress
-  /** Undefined: the node has no HTTP port. */
+  /** The address of the HTTP port, or undefined if the node has no HTTP port. */
   readonly http?: NamedAddress
-  /** Where browsers reach `http`, if not at that address. */
+  /** The URL at which browsers reach the HTTP port, if that differs from the address in `http`. */
   readonly httpUrl?: string
   readonly zone: string
   /** Share of the data, relative to the other nodes. */
   readonly weight: number
-  /** As written, relative to the folder of the file. Undefined: the node keeps nothing on disk. */
+  /**
+   * The data directory as written, relative to the configuration file's folder. If the field is undefined, the node
+   * keeps nothing on disk.
+   */
   readonly dataDir: string | undefined
 }
 
@@ -63,35 +66,35 @@ export interface ReplicationConfig {
 
 export interface MemoryConfig {
   readonly limitBytes: number
-  /** Share of the limit, 0..1. */
+  /** The fraction of the memory limit, between 0 and 1, above which the node evicts entries. */
   readonly highWatermark: number | undefined
 }
 
 export interface LimitsConfig {
   readonly valueBytesMax: number
   readonly keyBytesMax: number
-  /** Per node. */
+  /** The maximum number of client streams per node. */
   readonly streamsMax: number
-  /** Undefined: no more than there are. */
+  /** The maximum number of connections from one address, or undefined if only the overall limit applies. */
   readonly connectionsPerAddressMax: number | undefined
-  /** Unanswered, per stream. */
+  /** The maximum total size of the unanswered requests on one stream. */
   readonly creditBytes: number
-  /** Unanswered, per stream. */
+  /** The maximum number of unanswered operations on one stream. */
   readonly operationsMax: number
   readonly timeoutMaxMs: number
 }
 
 export interface RegionConfig extends RegionSettings {
   readonly name: string
-  /** Undefined: `default`. */
+  /** The region's placement group. If the field is undefined, the group `default` is used. */
   readonly group?: string
-  /** Undefined: it is not meant for several sites. */
+  /** The settings for replication to other sites, or undefined if the region is not meant for several sites. */
   readonly sites?: SiteSettings
 }
 
 export interface ClusterConfig {
   readonly name: string
-  /** The file gives no name, so `name` is the default. */
+  /** True if the file gives no name, so that `name` holds the default. */
   readonly isUnnamed?: true
   readonly nodes: readonly NodeConfig[]
   /** Further values of the Host header that HTTP ports accept. */
@@ -99,31 +102,36 @@ export interface ClusterConfig {
   readonly insecure: boolean
   readonly peers: PeersConfig
   readonly auth: AuthConfig
-  /** What callers may do while the cluster has no rules of its own. */
+  /** The access rules that apply until the cluster stores rules of its own. */
   readonly access: readonly AccessRule[]
-  /** Undefined: nothing is encrypted. */
+  /** The TLS settings, or undefined if connections are not encrypted. */
   readonly tls?: TlsConfig
   readonly replication: ReplicationConfig
   readonly memory: MemoryConfig
-  /** Present if the node has chosen its own limit. */
+  /**
+   * The log message that explains the memory limit. The field is present only if the node has chosen the limit itself.
+   */
   readonly memoryChoice?: MemoryChoice
   readonly limits: LimitsConfig
-  /** `default` first, the others in the order of the file. */
+  /** The regions, with `default` first and the other regions in the order of the file. */
   readonly regions: readonly RegionConfig[]
-  /** In the same order. */
+  /** The placement groups, with `default` first and the other groups in the order of the file. */
   readonly groups: readonly NewGroup[]
-  /** Undefined: no snapshots. */
+  /** The snapshot settings, or undefined if snapshots are disabled. */
   readonly snapshots?: SnapshotConfig
   readonly backup?: BackupConfig
   /** Jobs that the cluster runs by itself. */
   readonly jobs: readonly JobDefinition[]
-  /** Undefined: no audit log. */
+  /** The audit log settings, or undefined if the audit log is disabled. */
   readonly audit?: AuditConfig
-  /** Keys for snapshots and backups. Undefined: they are stored in clear. */
+  /**
+   * The source of the keys that encrypt snapshots and backups. If the field is undefined, snapshots and backups are
+   * stored unencrypted.
+   */
   readonly encryption?: EncryptionConfig
   readonly alerts: AlertsConfig
   readonly log: { readonly level: LogLevel }
-  /** Things to tell the operator, with their positions. */
+  /** Warnings for the operator, each with its position in the file. */
   readonly warnings: readonly string[]
 }
 
@@ -131,16 +139,16 @@ export interface SnapshotConfig {
   readonly intervalMs: number
   readonly onStop: boolean
   readonly stopTimeoutMs: number
-  /** Number of full backups to keep, each with its incremental ones. */
+  /** The number of full snapshots to keep, each with the incremental snapshots that build on it. */
   readonly keepFulls: number
-  /** 0: no limit. */
+  /** The maximum rate at which a snapshot is written. A value of 0 means no limit. */
   readonly bytesPerSecond: number
 }
 
 export interface BackupConfig {
-  /** Undefined: each command must name the storage. */
+  /** The default backup location. If the field is undefined, each command must name a location. */
   readonly storage?: StorageConfig
-  /** 0: no limit. */
+  /** The maximum rate at which a backup is written. A value of 0 means no limit. */
   readonly bytesPerSecond: number
 }
 
@@ -158,7 +166,7 @@ const DEFAULT_NAME = 'ringcache'
 /** The region used when none is named. It always exists. */
 const DEFAULT_REGION = 'default'
 const NO_FOLDER = 'none'
-/** The default of `limits.streams`. */
+/** By default, `limits.streams` allows one stream for this much of the memory limit, within the bounds below. */
 const MEMORY_PER_STREAM_BYTES = 256 * 1024
 const STREAMS_MIN = 1000
 const STREAMS_MAX = 50_000
@@ -223,7 +231,10 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
   }
 }
 
-/** An idle stream takes a fifth of MEMORY_PER_STREAM_BYTES, or half with TLS. */
+/**
+ * Returns the default of `limits.streams` for a memory limit. An idle stream uses a fifth of MEMORY_PER_STREAM_BYTES,
+ * or half of it with TLS.
+ */
 export function streamsFor(memoryLimitBytes: number): number {
   return Math.min(STREAMS_MAX, Math.max(STREAMS_MIN, Math.floor(memoryLimitBytes / MEMORY_PER_STREAM_BYTES)))
 }
@@ -264,7 +275,10 @@ function regionsOf(file: ClusterFile): RegionConfig[] {
   })
 }
 
-/** By default a small node keeps a smaller backlog, so that most of its memory is left for entries. */
+/**
+ * Returns the size of the replication backlog. A small node defaults to a smaller backlog, so that most of its memory
+ * is left for entries.
+ */
 export function backlogOf(file: ClusterFile): number {
   const shareBytes = Math.floor(memoryLimitOf(file) / 8)
   return file.replication.backlog ?? Math.max(file.limits.value, Math.min(BACKLOG_BYTES, shareBytes))

@@ -38,7 +38,10 @@ export function contradictions(file: ClusterFile): Problem[] {
   ]
 }
 
-/** Access rules need authentication, because an anonymous caller has no role. */
+/**
+ * Reports access rules that are configured without authentication. Such rules would deny everyone, because an anonymous
+ * caller has no role.
+ */
 function lockOut({ access = [], auth, tls }: ClusterFile): Problem[] {
   if (access.length === 0 || tls !== undefined || needsTokens(auth)) return []
   return [
@@ -91,7 +94,7 @@ function nodeContradictions(file: ClusterFile): Problem[] {
   return problems
 }
 
-/** Checks the sockets that nodes open besides `address`, or in its place. */
+/** Checks the nodes' `listen` and `http` addresses for port conflicts and unprotected network exposure. */
 function portContradictions(file: ClusterFile): Problem[] {
   const exposed = file.insecure ? undefined : exposure(file)
   const taken = new Set(file.nodes.flatMap(({ address, listen }) => (listen ? [] : [key(address)])))
@@ -102,9 +105,11 @@ function portContradictions(file: ClusterFile): Problem[] {
       const path = ['nodes', index, option]
       if (exposed !== undefined && !isLoopback(socket.host))
         return [conflict(path, socket.text, unprotected(exposed))]
-      // Nodes on different machines may all listen on 127.0.0.1 or 0.0.0.0.
+      // Compare wildcard and loopback ports per machine, because nodes on different machines may all listen on
+      // 127.0.0.1 or 0.0.0.0.
       const isOwn = isWildcard(socket.host) || (isLoopback(socket.host) && !isLoopback(node.address.host))
-      // So may containers behind the ports of one machine.
+      // Treat a node with `listen` as a machine of its own, because containers behind one host's mapped ports may all
+      // listen on the same port.
       const machine = node.listen === undefined ? node.address.host : node.address.text
       const port = key(isOwn ? { host: machine, port: socket.port } : socket)
       if (taken.has(port))
@@ -178,7 +183,8 @@ function regionContradictions(file: ClusterFile): Problem[] {
     }
     const { group = 'default', minInSync } = region
     const factor = factorOf(file, group)
-    // Releases have accepted `ttl: none` with `write`, so that is one of the warnings.
+    // Skip `ttl` here. Earlier releases accepted `ttl: none` together with `write`, so that mistake is only a warning
+    // (warnings.ts).
     for (const { setting, found, message } of mistakesIn(givenIn(region, name), region.write, factor))
       if (setting !== 'ttlMs') problems.push({ path: [...path, SETTINGS[setting].option], found, message })
     if (group !== 'default' && minInSync === undefined && file.replication.minInSync > factor) {

@@ -26,7 +26,7 @@ const TRUTH: Readonly<Record<string, string>> = {
   off: 'false',
 }
 
-/** A sentence that says what to write in place of `value`; undefined when nothing similar is allowed. */
+/** Returns a hint that says what to write instead of `value`, or undefined if no similar value is allowed. */
 export function correctionOf(kind: Kind<unknown>, value: unknown): string | undefined {
   if (typeof value !== 'string') return undefined
   const misleading = misleadingCharacter(value)
@@ -38,8 +38,8 @@ export function correctionOf(kind: Kind<unknown>, value: unknown): string | unde
 }
 
 /**
- * As `correctionOf`, for a value that is no map or list although one belongs there. The cause may be in its `name`, as
- * when a no-break space follows the colon.
+ * Works like `correctionOf`, for a value that should be a map or a list but is not. The option's `name` is checked too,
+ * because the cause may be there, such as a no-break space after the colon.
  */
 export function structureCorrection(value: unknown, name: string | number | undefined): string | undefined {
   const isText = typeof value === 'string'
@@ -58,7 +58,7 @@ function candidates(value: string): string[] {
   const [, percent] = /^(\d+(?:\.\d+)?)\s*%$/.exec(text) ?? []
   if (percent !== undefined) found.push(String(Number(percent) / 100))
   const [, digits = '', unit = ''] = /^([\d_.,' ]*\d)\s*([a-z]*)$/.exec(lower) ?? []
-  // Marks between groups of three digits, or a decimal comma.
+  // Remove thousands separators if the digits come in groups of three. Otherwise treat a comma as a decimal point.
   const isGrouped = /^\d{1,3}(?:([_.,' ])\d{3})(?:\1\d{3})*$/.test(digits)
   const number = isGrouped ? digits.replace(/\D/g, '') : digits.replaceAll('_', '').replace(',', '.')
   for (const one of [unit, ...UNITS.filter(([names]) => names.test(unit)).map(([, short]) => short)])
@@ -66,7 +66,7 @@ function candidates(value: string): string[] {
   return found
 }
 
-/** The candidate that resembles `word` most; undefined when none does. */
+/** Returns the name that is most similar to `word`, or undefined if no name is similar enough. */
 export function closest(word: string, names: readonly string[]): string | undefined {
   let best: string | undefined
   let bestEdits = Math.min(EDITS_MAX, Math.ceil(word.length / 2) - 1) + 1

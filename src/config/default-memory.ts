@@ -1,16 +1,16 @@
 /**
- * The default of `memory.limit` is 1 GB, or less for a node whose machine or container has less.
+ * The default of `memory.limit` is 1 GB, or less if the node's machine or container has less memory.
  *
- * A file is validated against 1 GB wherever it is read, so it is valid on every machine or on none. Only the process of a
- * node lowers the default, and with it a backlog that would take more than half. The largest `limits.value` is half of
- * the smallest limit, so the backlog always holds a value.
+ * A file is always validated against 1 GB, so its validity does not depend on the machine. The default is lowered only
+ * in a node's own process, which also caps the backlog at half of the lowered limit. The backlog can still hold any
+ * value, because the largest allowed `limits.value` is half of the smallest memory limit.
  */
 
 import type { ClusterFile } from './schema.ts'
 
 export interface FittedFile {
   readonly file: ClusterFile
-  /** What was chosen and why, for the log. */
+  /** The log message that says which memory limit was chosen, and why. */
   readonly choice: MemoryChoice
 }
 
@@ -22,14 +22,20 @@ export interface MemoryChoice {
 const MIB = 1024 * 1024
 const DEFAULT_BYTES = 1024 * MIB
 export const LIMIT_BYTES_MIN: number = 128 * MIB
-/** Room for a health check, one command beside it, and the code of Node.js. The Helm chart leaves the same. */
+/**
+ * The memory that is left free for a health check, one further command, and the code of Node.js. The Helm chart
+ * reserves the same amount.
+ */
 const RESERVED_BYTES = 128 * MIB
 
 export function memoryLimitOf({ memory }: ClusterFile): number {
   return memory.limit ?? DEFAULT_BYTES
 }
 
-/** Chooses the limit for a file that has none. @param memoryBytes what `nodeCount` nodes have together */
+/**
+ * Chooses the memory limit for a file that does not set `memory.limit`.
+ * @param memoryBytes the total memory that the `nodeCount` nodes share
+ */
 export function fitMemory(file: ClusterFile, memoryBytes: number, nodeCount: number): FittedFile {
   const shareBytes = Math.floor((memoryBytes - RESERVED_BYTES) / nodeCount / MIB) * MIB
   const limit = Math.max(LIMIT_BYTES_MIN, Math.min(DEFAULT_BYTES, shareBytes))
@@ -52,7 +58,7 @@ export function fitMemory(file: ClusterFile, memoryBytes: number, nodeCount: num
   }
 }
 
-/** Writes a size as cluster.yaml does. */
+/** Formats a size in the notation of cluster.yaml, such as `512mb`. */
 export function mib(bytes: number): string {
   return `${Math.floor(bytes / MIB)}mb`
 }

@@ -1,9 +1,10 @@
 /**
- * Where cluster.yaml differs from what the cluster uses. The file seeds groups, regions, jobs and access rules when the
- * cluster is created; after that, commands change them. Each difference names the command that applies the file.
+ * Finds the differences between cluster.yaml and the settings that the cluster uses. The file provides the initial
+ * groups, regions, jobs and access rules when the cluster is created. After that, commands change them. Each reported
+ * difference names the command that would apply the file.
  *
- * A difference is a warning if the cluster lacks something that the file promises: a region, a group, a copy. The others
- * are the usual result of a command, after which the file is merely out of date.
+ * A difference is a warning if the cluster lacks a region, a group or a copy that the file specifies. Other differences
+ * are informational, because they usually mean that a command has made the file out of date.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -26,7 +27,7 @@ import { isSameAccess } from './grants.ts'
 import { DEFAULT_GROUP } from './groups.ts'
 
 export interface Difference extends Pick<FindingMessage, 'severity'> {
-  /** Continues "cluster.yaml ". */
+  /** The description of the difference, which completes a sentence that begins with "cluster.yaml ". */
   readonly text: string
 }
 
@@ -49,7 +50,10 @@ const REPLICATION_AT_START = ['network', 'replicaTimeoutMs', 'backlogBytes', 'on
 
 const NAMES_MAX = 10
 
-/** @param running the ids of the listed nodes that are no members, although a process answers at their address */
+/**
+ * @param running the ids of the configured nodes that are not members of the cluster, although a process answers at
+ * their address
+ */
 export function differences(
   config: ClusterConfig,
   topology: Topology,
@@ -66,7 +70,10 @@ export function differences(
   ]
 }
 
-/** What was edited since a node started with `started`. Values are left out, because some are secrets. */
+/**
+ * Reports the sections that were edited since the node started with the configuration `started`. Values are left out,
+ * because some are secrets.
+ */
 export function edits(config: ClusterConfig, started: ClusterConfig, nodeId: string): Difference[] {
   const own = ({ nodes }: ClusterConfig): unknown => nodes.find(({ id }) => id === nodeId)
   const [now, before] = [asWritten(config), asWritten(started)]
@@ -82,7 +89,10 @@ export function edits(config: ClusterConfig, started: ClusterConfig, nodeId: str
   ]
 }
 
-/** A default that follows the memory limit is no edit of its own. */
+/**
+ * Blanks `streamsMax` if it is the default derived from the memory limit, so that a change of that limit is not also
+ * reported as an edit of `limits`.
+ */
 function asWritten(config: ClusterConfig): ClusterConfig {
   const { limits, memory } = config
   if (limits.streamsMax !== streamsFor(memory.limitBytes)) return config
@@ -154,7 +164,8 @@ function regionDifferences(region: RegionConfig, { regions }: Topology): Differe
   const { name } = region
   const used = regions.find((one) => one.name === name)
   if (used === undefined) {
-    // With `write`, the default of minInSync follows the factor.
+    // Always suggest an explicit `minInSync` for a region with `write`, because its default depends on the replication
+    // factor.
     const usual = region.write === undefined ? DEFAULT_SETTINGS : { ...DEFAULT_SETTINGS, minInSync: 0 }
     return [missing('region', name, [...fixedFlags(region), ...flagsFrom(usual, region)])]
   }
@@ -192,7 +203,7 @@ function siteDifferences({ name, sites }: RegionConfig, { regions }: Topology): 
   ]
 }
 
-/** The options of a command that turn one region into the other. */
+/** Returns the command-line flags that change a region's settings from `before` to `after`. */
 function flagsFrom(
   before: RegionSettings,
   after: RegionSettings,
@@ -210,7 +221,10 @@ function fixedFlags({ group = DEFAULT_GROUP, ...region }: RegionConfig): string[
   return group === DEFAULT_GROUP ? flags : [`--group ${group}`, ...flags]
 }
 
-/** The cluster creates missing jobs by itself, and uses the access rules of the file until it has its own. */
+/**
+ * Compares jobs, access rules and alerts. Missing jobs are not reported, because the cluster creates them itself. A
+ * cluster without stored access rules is not reported either, because it uses the file's rules.
+ */
 function ruleDifferences({ jobs, access, alerts }: ClusterConfig, topology: Topology): Difference[] {
   const found: Difference[] = []
   const otherJobs = (topology.jobs?.jobs ?? []).filter((used) => !jobs.some((job) => isPartOf(job, used)))

@@ -1,6 +1,6 @@
 /**
- * Reads the access rules, regions and groups of an earlier version of a cluster.yaml. Its other sections are left out,
- * because their variables may be gone by now.
+ * Reads the access rules, regions and groups from an earlier version of cluster.yaml. The other sections are ignored,
+ * because they may refer to environment variables that no longer exist.
  */
 
 import { parse } from 'yaml'
@@ -15,7 +15,8 @@ export async function loadEarlierConfig(path: string, current: ClusterConfig): P
   try {
     const { text } = decodeText(await readBytes(path))
     const { nodes, replication, groups, regions, access } = parse(text, { merge: true })
-    // The defaults of regions follow from the number of nodes, but adding a node is no edit of a region.
+    // Include the current nodes too. Region defaults depend on the number of nodes, and adding a node must not look
+    // like an edit of a region.
     const ids = new Set([...nodes, ...current.nodes].map(({ id }) => String(id)))
     const kept = {
       nodes: [...ids].map((id, i) => ({ id, address: `127.0.0.1:${i + 1}` })),
@@ -23,7 +24,7 @@ export async function loadEarlierConfig(path: string, current: ClusterConfig): P
       groups,
       regions,
       access,
-      // Rules are refused without a way to authenticate.
+      // Add a dummy `tls` section, because access rules are refused unless authentication is configured.
       tls: {},
     }
     return parseClusterConfig(JSON.stringify(kept), 'its sections')

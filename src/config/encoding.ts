@@ -1,7 +1,7 @@
 /**
- * Decodes a file that an editor saved as UTF-8 or UTF-16, with or without a byte-order mark. Bytes that fit neither are
- * of a legacy code page. No decoder can tell code pages apart with certainty, so that such text is refused where it
- * matters (source.ts), not guessed.
+ * Decodes a file that an editor saved as UTF-8 or UTF-16, with or without a byte-order mark. Any other bytes are
+ * assumed to be in a legacy code page. Code pages cannot be distinguished reliably, so source.ts refuses such
+ * characters outside comments instead of guessing.
  */
 
 export interface DecodedText {
@@ -27,7 +27,10 @@ export function decodeText(bytes: Uint8Array): DecodedText {
   }
 }
 
-/** In UTF-16 every second byte of ASCII characters is 0, and a configuration consists mostly of those. */
+/**
+ * Detects the encoding of a file without a byte-order mark. A configuration is mostly ASCII, and in UTF-16 every second
+ * byte of ASCII text is 0.
+ */
 function unmarked(bytes: Uint8Array): string {
   const zeros = [0, 0] as [number, number]
   for (const [i, byte] of bytes.entries()) if (byte === 0) zeros[i % 2 === 0 ? 0 : 1]++
@@ -37,11 +40,12 @@ function unmarked(bytes: Uint8Array): string {
   return 'utf-8'
 }
 
-/** The probable code page, by where its letters stand. */
+/** Guesses the legacy code page from the values and positions of the non-ASCII bytes. */
 function codePage(bytes: Uint8Array): string {
   const text = Buffer.from(bytes).toString('latin1')
   if (/[\x80-\xff]{3}/.test(text)) return 'a code page such as Windows-1251 or GBK'
-  // Windows-1252 has few letters below A0 (and the apostrophe); those of DOS are there.
+  // Bytes from 0x80 to about 0xA0 inside a word suggest a DOS code page, which has its letters there. Windows-1252 has
+  // only a few letters and the apostrophe in that range.
   const isDos = /[a-z][\x80-\x89\x8b\x8d\x8f-\x91\x93-\x99\x9b\x9d\xa0-\xa5][a-z\x80-\xff]/i.test(text)
   return isDos ? 'code page 850 or 437 (DOS)' : 'Windows-1252 ("ANSI")'
 }

@@ -11,7 +11,7 @@ export interface EncryptionSection {
   module?: string | undefined
 }
 
-/** Where the keys come from. */
+/** The source of the encryption keys. */
 export type EncryptionConfig =
   | { readonly file: string }
   | { readonly env: string }
@@ -47,7 +47,7 @@ export function encryptionOf({ file, variable, module }: EncryptionSection): Enc
   return module === undefined ? { env: variable ?? KEYS_VARIABLE } : { module }
 }
 
-/** Changes the paths of the section. */
+/** Returns the encryption settings with `change` applied to the file or module path. */
 export function withKeyPaths(config: EncryptionConfig, change: (path: string) => string): EncryptionConfig {
   if ('file' in config) return { file: change(config.file) }
   return 'module' in config ? { module: change(config.module) } : config

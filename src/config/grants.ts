@@ -2,7 +2,7 @@
 
 import type { AccessRuleMessage } from '../wire/admin.ts'
 
-/** What `rules` grant and `others` do not, as rules with one role and one permission each. */
+/** Returns the grants that are in `rules` but not in `others`, as rules with one role and one permission each. */
 export function grantsBeyond(
   rules: readonly AccessRuleMessage[],
   others: readonly AccessRuleMessage[],

@@ -46,7 +46,7 @@ export const groupsSchema: Schema<Record<string, GroupSection>> = named(
   }),
 )
 
-/** Copies of every entry in a group. */
+/** Returns a group's replication factor, which is the number of copies of each entry. */
 export function factorOf(file: GroupedFile, name: string = DEFAULT_GROUP): number {
   const { factor, nodes } = file.groups[name] ?? {}
   const count = nodes === undefined ? file.nodes.length : new Set(nodes).size
@@ -54,7 +54,7 @@ export function factorOf(file: GroupedFile, name: string = DEFAULT_GROUP): numbe
   return factor ?? Math.min(file.replication.factor ?? FACTOR_DEFAULT, count)
 }
 
-/** `default` first, the others in the order of the file. */
+/** Returns the placement groups, with `default` first and the other groups in the order of the file. */
 export function groupsOf(file: GroupedFile): NewGroup[] {
   return [...new Set([DEFAULT_GROUP, ...Object.keys(file.groups)])].map((name) => {
     const { nodes, partitions = GROUP_PARTITIONS } = file.groups[name] ?? {}
@@ -62,7 +62,7 @@ export function groupsOf(file: GroupedFile): NewGroup[] {
       name,
       replicationFactor: factorOf(file, name),
       partitionCount: name === DEFAULT_GROUP ? file.replication.partitions : partitions,
-      // The names are checked against the ids of the nodes.
+      // The cast is safe, because `groupContradictions` checks these names against the node ids.
       ...(nodes && { nodes: [...new Set(nodes)] as NodeId[] }),
     }
   })
@@ -104,7 +104,8 @@ function contradictionsOf(file: GroupedFile, { name, nodes, replicationFactor }:
       problems.push(conflict([...path, option], value, `for the group default, set replication.${option}`))
   }
   const count = nodes?.length ?? file.nodes.length
-  // `replication.factor` is checked against all nodes elsewhere.
+  // Check only groups with their own nodes or factor. contradictions.ts checks `replication.factor` against the total
+  // number of nodes.
   const isOwn = nodes !== undefined || file.groups[name]?.factor !== undefined
   if (isOwn && replicationFactor > count)
     problems.push({

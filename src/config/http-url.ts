@@ -1,9 +1,12 @@
-/** Where a browser finds the HTTP port of a node. */
+/** Builds the URL at which a browser reaches a node's HTTP port. */
 
 import { isWildcard } from '../kernel/address.ts'
 import type { ClusterConfig, NodeConfig } from './cluster-config.ts'
 
-/** Ends with a slash. Undefined without an HTTP port. A node that listens on all interfaces is found by its `address`. */
+/**
+ * Returns the dashboard's URL with a trailing slash, or undefined if the node has no HTTP port. If the port listens on
+ * all interfaces, the URL uses the host of the node's `address`.
+ */
 export function dashboardUrl(
   { http, httpUrl, address }: NodeConfig,
   { tls }: ClusterConfig,

@@ -1,8 +1,9 @@
 /**
- * Waits until the nodes of a local cluster serve, and says what it waits for.
+ * Waits until the nodes of a local cluster serve, and reports what is still pending.
  *
- * It ends at once if a node says that it cannot come to serve. Otherwise it gives up only after a time without progress. That time is short for nodes that do not answer or find no majority.
- * It is long for a cluster that has its majority, whose nodes load and copy data within limits of their own.
+ * The wait ends at once if a node reports that it will not be able to serve. Otherwise the wait fails only after a
+ * period without progress. That period is short while nodes do not answer or find no majority. The period is long once
+ * the cluster has a majority, because the nodes then load and copy data under their own time limits.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -12,11 +13,12 @@ import { sleep } from '../../kernel/sleep.ts'
 import type { StartObstacle } from '../../kernel/start-obstacle.ts'
 
 /**
+ * The state of a local node:
  * - `starting`: the process does not answer yet.
- * - `waiting`: it answers, but has no cluster or no majority.
- * - `joining`: it has a majority, but the cluster has not admitted it yet.
- * - `warming`: it is a member, but some partitions do not serve yet.
- * - `blocked`: it is a member, but some partitions wait for an operator.
+ * - `waiting`: the node answers, but has no cluster or no majority.
+ * - `joining`: the node reaches a majority, but the cluster has not admitted it yet.
+ * - `warming`: the node is a member, but some partitions are not served yet.
+ * - `blocked`: the node is a member, but some partitions need an operator to recover them.
  * - `foreign`: a node that the launcher has not started answers at the address.
  */
 export type LocalState =
@@ -34,9 +36,9 @@ export interface StartingNode {
   readonly logFile: string
   /** @throws CacheError if the process has ended */
   state(probeMs: number): Promise<LocalState>
-  /** Changes whenever the node advances within that state. */
+  /** Returns a text that changes whenever the node makes progress within `state`. */
   progress(state: LocalState): string
-  /** Why it does not serve, if that is known. */
+  /** Returns the reason why the node does not serve, if a reason is known. */
   obstacle(state: LocalState): StartObstacle | undefined
 }
 
@@ -54,7 +56,7 @@ export interface StartWaitPorts {
 export const PROBE_MS = 2000
 const POLL_MS = 100
 const POLL_MS_MAX = 1000
-/** A usual start says nothing. */
+/** The delay before progress is printed, so that a start of normal length prints nothing. */
 const SILENT_MS = 3000
 const STUCK_MS = 120_000
 const STALLED_MS = 15 * 60_000
@@ -67,8 +69,9 @@ const AWAITED: readonly (readonly [LocalState, (ids: string) => string])[] = [
 ]
 
 /**
- * @returns `blocked` if all nodes have started, but calls fail until an operator recovers partitions; or a node that cannot start
- * @throws CacheError INTERNAL when the nodes make no progress; ABORTED
+ * @returns `serving` on success, `blocked` if all nodes have started but calls fail until an operator recovers
+ * partitions, or the details of a node that cannot start
+ * @throws CacheError INTERNAL if the nodes make no progress, or ABORTED if the signal is aborted
  */
 export async function untilStarted(
   nodes: readonly StartingNode[],
@@ -78,7 +81,8 @@ export async function untilStarted(
   const begunMs = clock.monotonicMs()
   let moved = { progress: '', atMs: begunMs }
   for (let elapsedMs = 0; ; elapsedMs = clock.monotonicMs() - begunMs) {
-    // The slower the machine, the more time a probe gets, and the less CPU time the probes take from the nodes.
+    // The probe timeout and the polling interval grow with the elapsed time. On a slow machine, probes thus get more
+    // time and take less CPU from the nodes.
     const probeMs = Math.min(Math.max(PROBE_MS, elapsedMs / 2), STUCK_MS / 4)
     const states = await Promise.all(nodes.map((node) => node.state(probeMs)))
     const awaited = AWAITED.flatMap(([state, text]) => {

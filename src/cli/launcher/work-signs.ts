@@ -1,14 +1,18 @@
-/** Signs that another process is working, for which it need not answer. Each is a text that changes with the work. */
+/**
+ * Detects that another process is working without asking that process. Each indicator is a string that changes as the
+ * work proceeds.
+ */
 
 import { spawnSync } from 'node:child_process'
 import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 
-/** Empty where the system does not tell. */
+/** Returns the CPU time of a process as text, or an empty string if the system does not report it. */
 export function cpuTimeOf(pid: number): string {
   if (process.platform !== 'linux') return outputOf('ps', ['-o', 'time=', '-p', String(pid)])
   try {
-    // The fields `utime` and `stime` of proc(5). The name of the program before them may contain spaces.
+    // Extract the fields `utime` and `stime` (see proc(5)). The program name is stripped first, because it may contain
+    // spaces.
     return readFileSync(`/proc/${pid}/stat`, 'utf8')
       .replace(/^.*\) /s, '')
       .split(' ')
@@ -19,7 +23,7 @@ export function cpuTimeOf(pid: number): string {
   }
 }
 
-/** Changes whenever a file in the folder is written. */
+/** Returns a string that changes whenever a file in the folder is written. */
 export function folderState(folder: string): string {
   try {
     return readdirSync(folder, { recursive: true, encoding: 'utf8' })
@@ -30,7 +34,7 @@ export function folderState(folder: string): string {
   }
 }
 
-/** Empty if the program is missing. */
+/** Runs a program and returns its standard output, or an empty string if the program is missing. */
 export function outputOf(program: string, args: readonly string[]): string {
   return spawnSync(program, args, { encoding: 'utf8', windowsHide: true }).stdout?.trim() ?? ''
 }

@@ -1,12 +1,12 @@
-/** Asks before a command does more than its arguments name. */
+/** Asks for confirmation before a command whose effects go beyond what its arguments name. */
 
 import { createInterface } from 'node:readline/promises'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 
 /**
  * Resolves when the operator agrees, or has agreed with `--yes`.
- * @param what happens, such as `delete 12 entries from the region sessions of the cluster shop`
- * @throws CacheError INVALID_ARGUMENT when there is no terminal to ask on, ABORTED when the answer is no
+ * @param what a description of the action, such as `delete 12 entries from the region sessions of the cluster shop`
+ * @throws CacheError INVALID_ARGUMENT if there is no terminal for the prompt, or ABORTED if the answer is no
  */
 export async function confirm(what: string, isAgreed: boolean): Promise<void> {
   if (isAgreed) return
@@ -23,10 +23,10 @@ export function canAsk(): boolean {
 }
 
 async function asked(question: string): Promise<boolean> {
-  // The answer of the command goes to stdout.
+  // Prompt on stderr, because stdout is reserved for the command's result.
   const lines = createInterface({ input: process.stdin, output: process.stderr })
   const stop = new AbortController()
-  // Ctrl-C and Ctrl-D are a no.
+  // Treat Ctrl-C and Ctrl-D as the answer "no".
   lines.once('SIGINT', () => lines.close()).once('close', () => stop.abort())
   try {
     return /^\s*y(es)?\s*$/i.test(await lines.question(question, { signal: stop.signal }))

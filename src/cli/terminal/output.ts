@@ -1,4 +1,6 @@
-/** Prints answers: text, or JSON with `--output json`. Control characters in user data are escaped. */
+/**
+ * Prints the results of commands as text, or as JSON with `--output json`. Control characters in user data are escaped.
+ */
 
 import { Option } from 'commander'
 import type { SilentNode } from '../../admin/every-node.ts'
@@ -15,12 +17,12 @@ export function outputOption(): Option {
   return new Option('-o, --output <form>', 'output format').choices(['text', 'json']).default('text')
 }
 
-/** @param text called only when the output is not JSON */
+/** @param text builds the text output, and is called only if the output is not JSON */
 export function print(options: OutputOptions, answer: object, text: () => string): void {
   console.log(options.output === 'json' ? shownJson(answer, 2) : onItsLines(text()))
 }
 
-/** Tells the operator something beside the answer: progress, a warning or an error. */
+/** Prints progress, a warning or an error to stderr, apart from the command's result. */
 export function report(text: string): void {
   console.error(onItsLines(text))
 }
@@ -70,7 +72,7 @@ export function durationText(ms: number): string {
   return hours < 48 ? `${hours} h` : `${Math.ceil(hours / 24)} days`
 }
 
-/** ISO 8601, to the second. */
+/** Formats a time in ISO 8601, without fractions of a second. */
 export function timeText(ms: number): string {
   return new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z')
 }

@@ -1,4 +1,6 @@
-/** Tells on stderr what a command waits for. JSON is for programs, so it comes without progress. */
+/**
+ * Reports on stderr what a command is waiting for. No progress is shown with JSON output, which is meant for programs.
+ */
 
 import { systemClock } from '../../adapters/system/clock.ts'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
@@ -9,7 +11,10 @@ const PROGRESS_MS = 2000
 /** A line that has not changed is repeated after this time. */
 const REPEAT_MS = 10_000
 
-/** A listener that reports progress, and each cause of a delay on a line of its own. @param text empty: there is nothing to say */
+/**
+ * Returns a listener that prints the progress, and each cause of a delay on its own line.
+ * @param text formats the progress line, or returns an empty string if there is nothing to print
+ */
 export function progressReporter<T>(
   options: OutputOptions,
   text: (progress: T) => string,
@@ -32,7 +37,7 @@ export function progressReporter<T>(
   }
 }
 
-/** Reports `line` now and then while `work` runs. Work that ends soon prints nothing. */
+/** Prints `line` periodically while `work` runs. Nothing is printed if the work finishes quickly. */
 export async function withProgress<T>(
   options: OutputOptions,
   line: (elapsedMs: number) => string,

@@ -13,26 +13,30 @@ const WIDE =
 const COMBINING = /^[\p{Mn}\p{Me}]$/u
 
 /**
- * A key or name as it is, or as a JSON string if it has hidden characters or could be taken for something else. A string
- * that begins with a quote is always such a string.
+ * Formats a key or name for display. The text is shown unchanged, or as a JSON string if it has hidden characters or
+ * would be ambiguous. Output that begins with a double quote is always a JSON string.
  */
 export function shownText(text: string): string {
   const isPlain = text !== '' && !text.startsWith('"') && text.trim() === text && !HIDDEN.test(text)
   return isPlain ? text : shownJson(text)
 }
 
-/** JSON without hidden characters; it parses to the same value. @param indent as of JSON.stringify */
+/**
+ * Formats a value as JSON with hidden characters escaped. The result still parses to the same value.
+ * @param indent the indentation, as for JSON.stringify
+ */
 export function shownJson(value: unknown, indent?: number): string {
   return withoutHidden(JSON.stringify(value, null, indent))
 }
 
-/** The same JSON with its hidden characters escaped. */
+/** Escapes the hidden characters in a JSON text. */
 export function withoutHidden(json: string): string {
-  // Line breaks are hidden characters, too, but only of the layout: JSON.stringify escapes those of texts.
+  // Keep line breaks, which can only be part of the layout, because JSON.stringify has already escaped line breaks
+  // inside strings.
   return json.replace(HIDDEN_ALL, (char) => (char === '\n' ? char : escapedCharacter(char)))
 }
 
-/** Columns of a terminal that the text takes. */
+/** Returns the number of terminal columns that the text occupies. */
 export function widthOf(text: string): number {
   let width = 0
   for (const char of text) if (!COMBINING.test(char)) width += WIDE.test(char) ? 2 : 1

@@ -1,7 +1,8 @@
 /**
- * Lays out tables and lists of named values. No line is wider than the terminal, which would break it anywhere. A table
- * that is too wide first loses the columns that say nothing unusual. Then its widest columns are wrapped, and at last
- * each row becomes a list. Elsewhere each row is one line with all columns, for `grep` and `awk`.
+ * Lays out tables and lists of named values. On a terminal, lines are fitted to its width, because the terminal would
+ * wrap them at arbitrary points. A table that is too wide first loses the columns that hold only their usual value.
+ * Then its widest columns are wrapped, and as a last resort each row becomes a list. If the output is not a terminal,
+ * each row is one line with all columns, for `grep` and `awk`.
  */
 
 import { onOneLine } from '../../kernel/one-line.ts'
@@ -11,17 +12,23 @@ type Cell = string | number
 
 export interface Column {
   readonly title: string
-  /** A narrow table goes without the column if all its cells are this; undefined: whatever they are. */
+  /**
+   * If space is short, the column is dropped when all its cells equal this value. With undefined, the column may be
+   * dropped whatever it contains.
+   */
   readonly usual: Cell | undefined
 }
 
 const PARTS = /[^\s.,:;/-]*[\s.,:;/-]*/g
 const WORDS = /\S*\s*/g
 const GAP = '  '
-/** No column is wrapped more tightly than this. */
+/** The minimum width of a wrapped column. */
 const COLUMN_MIN = 14
 
-/** Numbers are right-aligned. @param width of the terminal; default: the real one, or no limit elsewhere */
+/**
+ * Formats a table, with numbers right-aligned.
+ * @param width the maximum line width. The default is the terminal's width, or unlimited if stdout is not a terminal.
+ */
 export function table(
   head: readonly (string | Column)[],
   rows: readonly (readonly Cell[])[],
@@ -34,7 +41,7 @@ export function table(
     return { title, cells, isUsual: usual === undefined || cells.every((cell) => cell === usual) }
   })
   const columns = [...all]
-  // The last ones matter least.
+  // Drop optional columns from right to left, because the last columns matter least.
   while (totalWidth(columns.map(naturalWidth)) > width) {
     const last = columns.findLastIndex(({ isUsual }) => isUsual)
     if (last === -1) break
@@ -57,7 +64,7 @@ export function table(
     .join('\n')
 }
 
-/** One line for each name and its value. Long values continue below themselves. */
+/** Formats each name and its value on one line. A long value wraps within the value column. */
 export function namedValues(
   values: readonly (readonly [name: string, value: string])[],
   width: number = terminalWidth(),
@@ -69,7 +76,7 @@ export function namedValues(
     .join('\n')
 }
 
-/** Text that is wrapped at the width of the terminal. */
+/** Wraps a text at the width of the terminal. */
 export function paragraph(text: string): string {
   return wrapped(onOneLine(text), terminalWidth(), WORDS).join('\n')
 }
@@ -91,7 +98,7 @@ function totalWidth(widths: readonly number[]): number {
   return widths.reduce((sum, one) => sum + one, GAP.length * (widths.length - 1))
 }
 
-/** Column widths with which a row fits. Returns undefined if some would be too narrow. */
+/** Returns column widths with which a row fits into `width`, or undefined if a column would become too narrow. */
 function fitted(columns: readonly FilledColumn[], width: number): number[] | undefined {
   const widths = columns.map(naturalWidth)
   const wordWidths = columns.map(({ title, cells }) =>
@@ -101,11 +108,11 @@ function fitted(columns: readonly FilledColumn[], width: number): number[] | und
     const whole = [title, ...cells.filter((cell) => typeof cell === 'number')]
     return Math.max(COLUMN_MIN, ...whole.map((cell) => widthOf(String(cell))))
   })
-  // Breaks between words if that is enough.
+  // First try widths that keep every word whole, and only then allow breaks inside words.
   return narrowed(widths, wordWidths, width) ?? narrowed(widths, numberWidths, width)
 }
 
-/** Takes from the widest column until a row fits. */
+/** Repeatedly narrows the widest column until a row fits into `width`. */
 function narrowed(
   natural: readonly number[],
   floors: readonly number[],
@@ -134,7 +141,7 @@ function lists(titles: readonly string[], rows: readonly (readonly Cell[])[], wi
     .join('\n\n')
 }
 
-/** Joins cells of several lines, side by side. */
+/** Joins multi-line cells side by side. */
 function beside(cells: readonly (readonly string[])[], widths: readonly number[]): string {
   const height = Math.max(...cells.map((lines) => lines.length))
   return Array.from({ length: height }, (_, i) =>
@@ -149,7 +156,7 @@ function padded(text: string, width: number): string {
   return Number.isFinite(width) ? text + ' '.repeat(Math.max(0, width - widthOf(text))) : text
 }
 
-/** Breaks after spaces and punctuation, and elsewhere only where a part is too long for a line. */
+/** Wraps a text after spaces and punctuation. A word is split only if it is too long for a line. */
 function wrapped(text: string, width: number, parts: RegExp = PARTS): string[] {
   if (widthOf(text) <= width) return [text]
   const lines: string[] = []
