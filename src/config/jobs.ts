@@ -20,7 +20,7 @@ export function jobsOf({ maintenance, backup }: ClusterFile): JobDefinition[] {
   return [...backupJobs(backup), ...maintenanceJobs(maintenance)]
 }
 
-/** Backup storage without a schedule creates a job that runs only on request. */
+/** Returns the backup job, if backup storage is configured. Without a schedule, the job runs only on request. */
 function backupJobs(backup: ClusterFile['backup']): JobDefinition[] {
   if (backup?.storage === undefined) return []
   const { schedule = '', timeZone, timeLimit, startWithin, keep, retention } = backup
@@ -101,7 +101,7 @@ function maintenanceContradictions(file: ClusterFile): Problem[] {
   return problems
 }
 
-/** @param schedule as written, if given */
+/** @param schedule the cron expression from the file, or undefined if the file has no schedule */
 function scheduleProblems(path: OptionPath, schedule: string | undefined, timeZone: string): Problem[] {
   if (schedule === undefined) return []
   try {

@@ -6,24 +6,27 @@ import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
 import { parseBytes, parseDurationMs } from '../kernel/units.ts'
 
 export interface Kind<T> {
-  /** Completes "… is 9; allowed: ". */
+  /** A description of the allowed values, which completes an error message such as "… is 9; allowed: ". */
   readonly allowed: string
-  /** Follows `allowed` in messages: an example. */
+  /** An example value, which error messages show after `allowed`. */
   readonly example?: string
-  /** Whether a bare number or `true` is probably a string without quotes. */
+  /** Whether the option expects a string, so that a bare number or `true` probably just lacks quotes. */
   readonly text: boolean
-  /** Messages never show the value. */
+  /** Whether the value is a secret, which error messages must never show. */
   readonly isSecret?: true
-  /** Returns undefined when `value` is not allowed. A number or boolean may be a string, such as from a variable. */
+  /**
+   * Parses a value, or returns undefined if the value is not allowed. A number or boolean may be given as a string, for
+   * example by an environment variable.
+   */
   parse(value: unknown): T | undefined
 }
 
 export interface NamedAddress extends Address {
-  /** As written. */
+  /** The address as it is written in the file. */
   readonly text: string
 }
 
-/** Milliseconds. */
+/** Accepts a duration from `min` to `max`, and parses it into milliseconds. */
 export function duration(min: string, max: string): Kind<number> {
   const [minMs, maxMs] = [parseDurationMs(min), parseDurationMs(max)]
   return {
@@ -34,7 +37,7 @@ export function duration(min: string, max: string): Kind<number> {
   }
 }
 
-/** Bytes. */
+/** Accepts a size from `min` to `max`, and parses it into bytes. */
 export function size(min: string, max: string): Kind<number> {
   const [minBytes, maxBytes] = [parseBytes(min), parseBytes(max)]
   return {
@@ -56,7 +59,7 @@ export function wholeNumber(min: number, max: number): Kind<number> {
   }
 }
 
-/** A share from 0 to 1, where 1 is everything. */
+/** Accepts a number from `min` to `max` that need not be an integer, such as a fraction where 1 means 100 %. */
 export function share(min: number, max: number): Kind<number> {
   return {
     allowed: `a number from ${min} to ${max}`,
@@ -65,7 +68,7 @@ export function share(min: number, max: number): Kind<number> {
   }
 }
 
-/** Also accepts `none` and 0, and `synonym` if there is one, all as 0. */
+/** Extends `kind` to also accept `none`, 0 and `synonym`, which are all parsed as 0. */
 export function orNone(kind: Kind<number>, synonym: string = 'none'): Kind<number> {
   return {
     ...kind,
@@ -116,7 +119,7 @@ export const hostNames: Kind<readonly string[]> = {
       : undefined,
 }
 
-/** warnings.ts names paths that are probably not meant. */
+/** Accepts any file or folder path. warnings.ts reports paths that are probably mistakes. */
 export const folder: Kind<string> = {
   allowed: 'a path',
   text: true,
@@ -144,7 +147,7 @@ export const url: Kind<string> = {
     typeof value === 'string' && /^https?:\/\/[A-Za-z0-9.:[\]-]+\/?$/.test(value) ? value : undefined,
 }
 
-/** As `url`, with the path below which a proxy publishes the server. */
+/** Accepts a URL like `url` does, but also allows a path under which a proxy publishes the server. */
 export const urlWithPath: Kind<string> = {
   allowed: 'http:// or https://, host:port and an optional path',
   example: 'such as https://ops.example.com/cache/node1/',
@@ -155,7 +158,7 @@ export const urlWithPath: Kind<string> = {
       : undefined,
 }
 
-/** jobs.ts validates the expression and reports what is wrong. */
+/** Accepts any non-empty string as a cron expression. jobs.ts validates the expression and reports what is wrong. */
 export const cron: Kind<string> = {
   allowed: SCHEDULE_ALLOWED,
   text: true,
@@ -184,16 +187,19 @@ function within(value: number | undefined, min: number, max: number): number | u
 
 const NUMBER = /^[+-]?\d+(?:_\d+)*(?:\.\d+)?$/
 
-/** Also reads a number in quotes, or with underscores between its digits. */
+/** Converts a value to a number. Quoted numbers and underscores between digits are accepted. */
 function numberOf(value: unknown): number | undefined {
   if (typeof value === 'number') return value
   return typeof value === 'string' && NUMBER.test(value) ? Number(value.replaceAll('_', '')) : undefined
 }
 
-/** `10.000` is ten to some and ten thousand to others. */
+/** Matches numbers such as `10.000`, which means ten in some locales and ten thousand in other locales. */
 export const AMBIGUOUS_NUMBER: RegExp = /^[1-9]\d{0,2}\.\d{3}$/
 
-/** Refuses an ambiguous number if it is allowed without its point, too. */
+/**
+ * Wraps a parser to refuse a number such as `10.000` if reading the point as a thousands separator also gives an
+ * allowed value.
+ */
 function unambiguous(parse: Kind<number>['parse']): Kind<number>['parse'] {
   return (value) => {
     const isAmbiguous = typeof value === 'string' && AMBIGUOUS_NUMBER.test(value)

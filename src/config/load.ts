@@ -20,26 +20,29 @@ import { objectSource, type Source, yamlSource } from './source.ts'
 import type { Variables } from './variables.ts'
 import { warningsOf } from './warnings.ts'
 
-/** What a configuration takes from the process that reads it. */
+/** The facts about the reading process and its machine on which a configuration depends. */
 export interface Surroundings {
   /** Environment variables. */
   readonly variables: Variables
   /** The folder that `~` stands for. */
   readonly home: string
-  /** What processes on this machine, or in this container, may use together. */
+  /** The total memory that is available to the processes on this machine or in this container. */
   readonly memoryBytes: number
-  /** How many nodes share that memory. Undefined for commands and embedded nodes, whose default limit is never lowered. */
+  /**
+   * The number of nodes that share `memoryBytes`. The field is undefined for commands and embedded nodes, whose default
+   * memory limit is never lowered.
+   */
   readonly nodeCount?: number | undefined
 }
 
-/** Most mistakes shown. */
+/** The maximum number of mistakes that an error message lists. */
 const PROBLEMS_MAX = 20
-/** Larger files are rejected, because the file is read into memory as a whole. */
+/** The maximum size of a configuration file. The size is limited because the whole file is read into memory. */
 const FILE_BYTES_MAX = 1024 * 1024
 
 /**
- * Reads the file at `path`. Data folders become absolute paths, relative to the folder of the file.
- * @throws CacheError CONFIGURATION when the file cannot be read, or naming each mistake in it.
+ * Loads the configuration file at `path`. Relative data folders are resolved against the file's folder.
+ * @throws CacheError CONFIGURATION if the file cannot be read or has mistakes. The message names each mistake.
  */
 export async function loadClusterConfig(
   path: string,
@@ -49,8 +52,8 @@ export async function loadClusterConfig(
 }
 
 /**
- * Like `loadClusterConfig`, for a file at `path` that would hold `text`.
- * @throws CacheError CONFIGURATION naming each mistake.
+ * Works like `loadClusterConfig`, but parses `text` as if it were the content of the file at `path`.
+ * @throws CacheError CONFIGURATION that names each mistake
  */
 export function parseClusterConfigAt(text: string, path: string): ClusterConfig {
   return at(path, parse({ text }, basename(path), ofThisProcess()))
@@ -87,7 +90,7 @@ export function resolveClusterConfig(
 }
 
 export function ofThisProcess(nodeCount?: number): Surroundings {
-  // Limits of cgroups, version 1 and 2. 0 or a huge number: none.
+  // Read the cgroup memory limit (version 1 or 2). A result of 0 or a huge number means that there is no limit.
   const limit = process.constrainedMemory() || Number.POSITIVE_INFINITY
   return { variables: process.env, home: homedir(), memoryBytes: Math.min(limit, totalmem()), nodeCount }
 }
@@ -96,7 +99,7 @@ export function ofThisProcess(nodeCount?: number): Surroundings {
 export async function readBytes(path: string): Promise<Uint8Array> {
   const chunks: Buffer[] = []
   try {
-    // `end` is inclusive: one byte more than allowed shows that the file is too large.
+    // Read one byte more than allowed (`end` is inclusive), to detect a file that is too large.
     for await (const chunk of createReadStream(path, { end: FILE_BYTES_MAX })) chunks.push(chunk)
   } catch (cause) {
     const isFolder = cause instanceof Error && 'code' in cause && cause.code === 'EISDIR'
@@ -127,7 +130,7 @@ function parse(decoded: DecodedText, fileName: string, surroundings: Surrounding
     if (mistakes.length > 0) throw invalid(mistakes)
     return validate(source, surroundings)
   } catch (cause) {
-    // The parser recurses.
+    // A RangeError means that the recursive YAML parser has overflowed the stack.
     if (!(cause instanceof RangeError)) throw cause
     throw new CacheError('CONFIGURATION', `${fileName} is nested too deeply for a configuration file`, {
       cause,
@@ -142,7 +145,8 @@ function validate(source: Source, { variables, home, memoryBytes, nodeCount }: S
   if (file !== undefined && problems.length === 0) problems.push(...contradictions(file))
   if (file === undefined || problems.length > 0) throw invalid(problems.map((one) => lineOf(one, source)))
   const fitted = nodeCount && !file.memory.limit ? fitMemory(file, memoryBytes, nodeCount) : undefined
-  // A chosen limit has its own warning.
+  // Skip the warning about too little memory if the limit was chosen automatically, because `fitMemory` has its own
+  // warning.
   const warnings = warningsOf(file, fitted ? Number.POSITIVE_INFINITY : memoryBytes).map((one) =>
     lineOf(one, source),
   )
@@ -159,7 +163,7 @@ function lineOf(problem: Problem, source: Source): string {
   return `${source.locate(isWritten ? path : related, atKey)}: ${problemText(problem, source.written(path))}`
 }
 
-/** Changes all paths of a configuration. */
+/** Returns the configuration with `change` applied to every file and folder path. */
 function withPaths(config: ClusterConfig, change: (path: string) => string): ClusterConfig {
   const { nodes, backup, auth, tls, audit, encryption } = config
   const storage = backup?.storage

@@ -3,7 +3,11 @@
 import { parseDocument } from 'yaml'
 import type { TlsConfig } from './tls.ts'
 
-/** Lowers the replication factor if there are too few nodes for it. @param tls with absolute paths */
+/**
+ * Returns the configuration text with a new list of nodes, and lowers the replication factor if it exceeds the number
+ * of nodes.
+ * @param tls the TLS settings to write, with absolute paths
+ */
 export function withNodes(text: string, nodes: readonly object[], tls: TlsConfig | undefined): string {
   const document = parseDocument(text)
   document.set('nodes', document.createNode(nodes))

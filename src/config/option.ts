@@ -1,6 +1,7 @@
 /**
- * Schemas of the configuration. Each option describes itself: what it does, what is allowed, and the default. Validation
- * messages and docs/reference/configuration.md are generated from these descriptions, so they always match what is accepted.
+ * Schemas of the configuration. Each option describes itself: what it does, what is allowed, and the default.
+ * Validation messages and docs/reference/configuration.md are generated from these descriptions, so they always match
+ * what is accepted.
  */
 
 import { correctionOf, structureCorrection } from './corrections.ts'
@@ -8,9 +9,9 @@ import type { Kind } from './kinds.ts'
 import { type OptionPath, type Problem, unknownOption } from './problems.ts'
 
 export interface OptionDoc {
-  /** What the option does, in one or two sentences. */
+  /** A description of what the option does, in one or two sentences. */
   readonly description: string
-  /** Completes "… is 9; allowed: ". */
+  /** A description of the allowed values, which completes an error message such as "… is 9; allowed: ". */
   readonly allowed: string
   /** The default, as a literal or as a phrase. */
   readonly default: string
@@ -18,7 +19,7 @@ export interface OptionDoc {
 
 export interface Schema<out T> {
   readonly form: Form
-  /** Converts a value of the file. Mistakes go to `problems`; then the result is of no use. */
+  /** Converts a value from the file. Mistakes are added to `problems`, in which case the result must not be used. */
   read(value: unknown, path: OptionPath, problems: Problem[]): T | undefined
 }
 
@@ -30,7 +31,7 @@ export type Form =
 type Options = Readonly<Record<string, Schema<unknown>>>
 type Values<O extends Options> = { [Name in keyof O]: O[Name] extends Schema<infer T> ? T : never }
 
-/** An option with a default, written as in a file. */
+/** Defines an option with a default value. The default is written as it would be in a file. */
 export function option<T>(
   kind: Kind<T>,
   { description, default: value }: { description: string; default: string | number | boolean },
@@ -40,7 +41,7 @@ export function option<T>(
   )
 }
 
-/** An option whose default comes from elsewhere; `otherwise` says from where. */
+/** Defines an option without a fixed default. `otherwise` documents what applies if the option is omitted. */
 export function inherited<T>(
   kind: Kind<T>,
   { description, otherwise }: { description: string; otherwise: string },
@@ -58,8 +59,10 @@ export function required<T>(kind: Kind<T>, description: string): Schema<T> {
 }
 
 /**
- * A map of options. An empty value, such as when all its lines are commented out, is an empty map.
- * @param more `short`: the option that a single value stands for; `ignored`: names that are no options, but allowed
+ * Defines a section, which is a map of options. An empty value, such as a section whose lines are all commented out,
+ * counts as an empty map.
+ * @param more further settings. `short` names the option that is set if the section is written as a single value.
+ * `ignored` matches keys that are allowed although they are not options.
  */
 export function section<const O extends Options>(
   options: O,
@@ -90,7 +93,9 @@ export function section<const O extends Options>(
   }
 }
 
-/** A section without defaults of its own: undefined when it is not in the file. */
+/**
+ * Makes a section optional. If the file omits the section, the result is undefined instead of the section's defaults.
+ */
 export function optional<T>(schema: Schema<T>): Schema<T | undefined> {
   return {
     form: schema.form,
@@ -112,7 +117,7 @@ export function list<T>(each: Schema<T>, max: number = Number.POSITIVE_INFINITY)
   }
 }
 
-/** A map whose names are free. */
+/** Defines a map with user-chosen keys, whose values all follow the schema `each`. */
 export function named<T>(each: Schema<T>): Schema<Record<string, T>> {
   return {
     form: { type: 'named', each },
@@ -159,7 +164,7 @@ function parse<T>(kind: Kind<T>, value: unknown, path: OptionPath, problems: Pro
   return undefined
 }
 
-/** A value of another structure. */
+/** Builds the problem for a value with the wrong structure, such as a string where a map is expected. */
 function misplaced(path: OptionPath, found: unknown, allowed: string): Problem {
   return { ...notAllowed(path, found, allowed), hint: structureCorrection(found, path.at(-1)) }
 }

@@ -4,10 +4,13 @@ import { shownPath } from '../kernel/secret-places.ts'
 import { misleadingCharacter, visible } from './characters.ts'
 import { closest } from './corrections.ts'
 
-/** Steps from the root: keys of maps, indexes of lists. */
+/** The path from the root of the configuration to an option, as map keys and list indexes. */
 export type OptionPath = readonly (string | number)[]
 
-/** A mistake: its position, and what to do about it. The whole text is: path, found value, message, hint. */
+/**
+ * A mistake in a configuration, with its position and its remedy. The printed text consists of the path, the found
+ * value, the message and the hint.
+ */
 export interface Problem {
   readonly path: OptionPath
   /** Whether the mistake is the key itself, not its value. */
@@ -16,9 +19,9 @@ export interface Problem {
   readonly related?: OptionPath
   /** The value, if the message needs it. */
   readonly found?: unknown
-  /** Follows the path and the value: begins with a space or a punctuation mark. */
+  /** The text that is printed after the path and the value. The text must begin with a space or a punctuation mark. */
   readonly message: string
-  /** What was probably meant. */
+  /** A suggestion of what the user probably meant. */
   readonly hint?: string | undefined
   /** Whether the value is a string that YAML took for a number or a boolean. */
   readonly needsQuotes?: boolean
@@ -29,19 +32,25 @@ export interface Problem {
   readonly concealed?: string
 }
 
-/** How a value stands in the file. */
+/** The way in which a value is written in the file. */
 export interface WrittenOption {
-  /** The text of a scalar without quotes. */
+  /** The source text, if the value is an unquoted scalar. */
   readonly plain: string | undefined
-  /** The text with its variables; undefined if it has none. */
+  /** The text before environment variables were substituted, or undefined if the text has no variables. */
   readonly variable: string | undefined
 }
 
 const FOUND_LENGTH_MAX = 60
-/** So many characters in a row count as a part of a string. Only its beginning is looked at. */
+/**
+ * A message counts as quoting a string if it contains PART_LENGTH consecutive characters from the string's first
+ * PARTS_END characters.
+ */
 const PART_LENGTH = 8
 const PARTS_END = 1024
-/** No option begins so, but what follows a comma in a cron expression does. Between braces, a comma ends a value. */
+/**
+ * Matches an unknown key that is probably the rest of a cron expression. Inside YAML braces, a comma ends an unquoted
+ * value, so the rest becomes a key. No real option begins with a digit or `*`.
+ */
 const REST_OF_VALUE = /^[\d*]/
 /** A user name and password, as in `http://me:secret@host`. */
 const CREDENTIALS = /^((?:[a-z][a-z\d+.-]*:\/\/)?).*:.*@/i
@@ -64,7 +73,7 @@ export function problemText(problem: Problem, written: WrittenOption): string {
   return `${name}${found === undefined ? '' : ` is ${foundText(found)}`}${message}${hint}`
 }
 
-/** Whether the message has a part of the text. */
+/** Returns whether `message` quotes a part of `text`. */
 export function repeats(message: string, text: string): boolean {
   for (let at = 0; at + PART_LENGTH <= Math.min(text.length, PARTS_END); at++)
     if (message.includes(text.slice(at, at + PART_LENGTH))) return true
@@ -107,7 +116,7 @@ export function unknownOption(path: OptionPath, known: readonly string[]): Probl
   return { path, atKey: true, message: ` is not an option.${hint} Allowed here: ${known.join(', ')}` }
 }
 
-/** The value at `path`; undefined if there is none. */
+/** Returns the value at `path`, or undefined if the path does not exist. */
 export function valueAt(value: unknown, path: OptionPath): unknown {
   return path.reduce<unknown>((current, step) => {
     if (typeof current !== 'object' || current === null || !Object.hasOwn(current, step)) return undefined

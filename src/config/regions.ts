@@ -1,4 +1,6 @@
-/** The section `regions`, derived from the description of a region's settings. */
+/**
+ * The schema of the `regions` section of cluster.yaml, which is derived from the table of region settings (`SETTINGS`).
+ */
 
 import { settingsFrom } from '../topology/region-checks.ts'
 import {
@@ -14,7 +16,7 @@ import { choice, duration, flag, type Kind, name, orNone, size, wholeNumber } fr
 import { inherited, named, optional, type Schema, section } from './option.ts'
 import { type SitesSection, sitesSchema } from './sites.ts'
 
-/** Sizes and durations are numbers. What the file leaves out is undefined. */
+/** One region's parsed section. Sizes and durations are numbers, and options that the file omits are undefined. */
 export interface RegionSection extends Omit<NewRegion, 'policy'> {
   readonly policy: { readonly type?: EvictionPolicyName; readonly maxItems?: number }
   readonly sites?: SitesSection

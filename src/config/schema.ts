@@ -38,8 +38,8 @@ import { type RegionSection, regionsSchema } from './regions.ts'
 import { type TlsSection, tls } from './tls.ts'
 
 /**
- * A valid file, before defaults that depend on other options. Durations are in milliseconds, sizes in bytes; `none` is
- * 0.
+ * A validated configuration file, before the defaults that depend on other options are filled in. Durations are in
+ * milliseconds, sizes are in bytes, and `none` is represented as 0.
  */
 export interface ClusterFile {
   name?: string | undefined
@@ -130,7 +130,7 @@ export interface MaintenanceTask {
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
 
-/** Most regions in one file. */
+/** The maximum number of regions in one configuration file. */
 export const REGIONS_MAX = 1000
 
 const replicas = wholeNumber(1, 7)

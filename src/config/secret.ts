@@ -1,4 +1,4 @@
-/** How the nodes of a cluster prove to each other that they belong to it: the part of the section `auth` for nodes. */
+/** The options of the `auth` section with which the nodes of a cluster authenticate each other. */
 
 import type { Kind } from './kinds.ts'
 import { inherited, type Schema } from './option.ts'
@@ -11,9 +11,12 @@ export interface SecretOptions {
 }
 
 export interface PeersConfig {
-  /** The present secret, then the one it replaces. Empty: nodes need none. */
+  /**
+   * The current secret, followed by the previous secret during a rotation. An empty list means that nodes need no
+   * secret.
+   */
   readonly secrets: readonly string[]
-  /** Whether nodes without a secret are accepted too, while a running cluster introduces one. */
+  /** Whether nodes without a secret are accepted too, so that a running cluster can introduce a secret. */
   readonly isOptional: boolean
 }
 
@@ -47,7 +50,7 @@ export const secretOptions: {
   }),
 }
 
-/** The options as they apply: the secret may come from the environment. */
+/** Returns the `auth` options with the secret taken from the environment, if the file does not set a secret. */
 export function withSecret<T extends SecretOptions>(auth: T, variables: Variables, problems: Problem[]): T {
   const found = variables[SECRET_VARIABLE]
   if (auth.secret !== undefined || found === undefined || found === '') return auth

@@ -1,4 +1,7 @@
-/** The section `sites` of a region. It holds no members: `ringcache site add` links clusters by their ids. */
+/**
+ * The `sites` section of a region. The section does not list the member sites, because `ringcache site add` links
+ * clusters by their ids.
+ */
 
 import { GAP_POLICIES, type GapPolicy, SITE_MODES, type SiteMode } from '../topology/sites.ts'
 import { choice, name } from './kinds.ts'

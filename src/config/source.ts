@@ -30,13 +30,13 @@ export interface Source {
   written(path: OptionPath): WrittenOption
 }
 
-/** Most uses of an anchor, so that a small file cannot expand to a huge value. */
+/** The maximum number of uses of a YAML anchor, so that a small file cannot expand to a huge value. */
 const ALIASES_MAX = 10_000
 const LOST = '\ufffd'
-/** The value of an option for a secret, unless it is a variable. */
+/** Captures the value of a secret option in a line, unless the value is a reference to an environment variable. */
 const SECRET_VALUE = /\b(?:secret|previousSecret|secretFile|hash)["']?:(?!\s*["']?\$\{\w+[}:])(.*)/
 
-/** A source for an object built by a program; positions are only its name. */
+/** Creates a source for a configuration object that a program has built. Every position is reported as just `name`. */
 export function objectSource(value: unknown, name: string): Source {
   return { value, locate: () => name, written: () => ({ plain: undefined, variable: undefined }) }
 }
@@ -85,7 +85,7 @@ export function yamlSource(
   return { source, mistakes: mistakes.map((one) => `${place(one.offset)}: ${withoutSecret(one, text)}`) }
 }
 
-/** Messages about syntax quote the file. */
+/** Returns a syntax error's message, or a generic message if the original would quote a secret from the file. */
 function withoutSecret({ offset, message }: SyntaxMistake, text: string): string {
   const [line = ''] = text.slice(text.lastIndexOf('\n', offset - 1) + 1).split('\n', 1)
   const [, value = ''] = SECRET_VALUE.exec(line) ?? []
@@ -93,7 +93,7 @@ function withoutSecret({ offset, message }: SyntaxMistake, text: string): string
   return 'this line has a syntax error, and is not shown because it contains a secret. Put the secret in single quotes or in an environment variable'
 }
 
-/** Letters of a legacy code page do no harm in comments. */
+/** Reports characters that could not be decoded. Such characters are tolerated in comments, where they do no harm. */
 function undecoded(
   document: Document.Parsed,
   text: string,
@@ -112,7 +112,10 @@ function undecoded(
   return found.length > 0 || others.length === 0 ? found : [{ offset: text.indexOf(LOST), message }]
 }
 
-/** Errors in valid YAML that cannot become a value. */
+/**
+ * Finds mistakes that keep syntactically valid YAML from being converted to a value, such as an alias without an
+ * anchor.
+ */
 function unreadable(document: Document.Parsed): SyntaxMistake[] {
   const found: SyntaxMistake[] = []
   const add = (node: unknown, message: string): void => {
@@ -142,7 +145,10 @@ function unreadable(document: Document.Parsed): SyntaxMistake[] {
   return found
 }
 
-/** Puts environment variables into values, never into the structure. `original` receives the texts with variables. */
+/**
+ * Substitutes environment variables in scalar values, so that a variable can never change the document's structure.
+ * `original` receives each text as it was before substitution.
+ */
 function resolveScalars(
   document: Document.Parsed,
   variables: Variables,
@@ -152,7 +158,7 @@ function resolveScalars(
   visit(document, {
     Scalar(position, node) {
       if (position === 'key') return
-      // Kinds see how the number is written.
+      // Keep an ambiguous number such as `10.000` as text, so that the option's parser can see how it was written.
       if (typeof node.value === 'number' && AMBIGUOUS_NUMBER.test(node.source ?? '')) node.value = node.source
       if (typeof node.value !== 'string' || !node.value.includes('${')) return
       const { value, mistakes } = substitute(node.value, variables)
@@ -177,7 +183,10 @@ function written(node: Node | undefined, original: ReadonlyMap<Node, string>): W
   return { plain: isPlain ? node.source : undefined, variable }
 }
 
-/** The node at `path`, or its closest parent, and the position to report. */
+/**
+ * Returns the YAML node at `path` and the offset to report. If the path does not exist, the offset points to its
+ * closest parent.
+ */
 function find(
   document: Document.Parsed,
   path: OptionPath,
@@ -192,7 +201,7 @@ function find(
       const keyOffset = (pair.key as Node).range?.[0] ?? offset
       node = resolved(pair.value as Node | null, document)
       const last = depth === path.length - 1
-      // An empty value has no position of its own.
+      // Report the key's position for an empty value, which has no position of its own.
       const empty = node === undefined || (isScalar(node) && node.value === null)
       offset = (atKey && last) || empty ? keyOffset : startOf(pair.value as Node, keyOffset)
     } else if (isSeq(node)) {
@@ -207,7 +216,7 @@ function find(
   return { node, offset }
 }
 
-/** The entry with this key: of the map itself, or else of the maps that it merges. */
+/** Finds the entry with `key` in the map itself, or otherwise in the maps that are merged into it. */
 function pairOf(map: YAMLMap, key: string | number, document: Document.Parsed): Pair | undefined {
   const own = map.items.find(
     (pair) => isScalar(pair.key) && !isMerge(pair) && String(pair.key.value) === String(key),
@@ -226,7 +235,7 @@ function isMerge({ key }: Pair): boolean {
   return isScalar(key) && key.value === '<<' && key.type === 'PLAIN'
 }
 
-/** The maps behind `<<`; none if its value is anything else. */
+/** Returns the maps that a merge key (`<<`) refers to, or an empty list if its value does not consist of maps. */
 function mergedMaps(merge: Pair, document: Document.Parsed): YAMLMap[] {
   const value = resolved(merge.value as Node | null, document)
   const maps = isSeq(value) ? value.items.map((one) => resolved(one as Node, document)) : [value]

@@ -1,14 +1,17 @@
-/** What the audit log holds about the start of a node: the settings that matter for security. */
+/** Builds the audit log entry for the start of a node, which records the security-relevant settings. */
 
 import { createHash } from 'node:crypto'
 import type { AuditEntry } from '../security/audit.ts'
 import type { ClusterConfig, NodeConfig } from './cluster-config.ts'
 
-/** Its hash tells whether two starts had the same configuration. */
+/**
+ * Returns the audit entry for a node's start. The entry includes a hash that shows whether two starts used the same
+ * configuration.
+ */
 export function startEntry(config: ClusterConfig, { address }: NodeConfig): AuditEntry {
   const { name, nodes, insecure, tls, auth, peers, replication, memory, limits, regions, snapshots, jobs } =
     config
-  // Only options that hold no secrets, because short ones could be guessed from a hash.
+  // Hash only options without secrets, because a short secret could be guessed from the hash.
   const open = { name, nodes, insecure, tls, replication, memory, limits, regions, snapshots, jobs }
   const configuration = createHash('sha256').update(JSON.stringify(open)).digest('hex').slice(0, 16)
   const details = {

@@ -1,33 +1,36 @@
 /**
- * Names the cause of syntax errors. A single wrong character makes the parser report many errors, mostly far from it, so
- * one message for each line is enough, and errors without a known cause are left out behind the first mistake.
+ * Explains the causes of YAML syntax errors. A single wrong character makes the parser report many errors, mostly far
+ * from that character. Each line therefore gets at most one explanation, and after the first mistake, errors without a
+ * known cause are left out.
  */
 
 import { type Document, visit, type YAMLError } from 'yaml'
 import { misleadingCharacter } from './characters.ts'
 
 export interface SyntaxMistake {
-  /** In the text. */
+  /** The position of the mistake in the file's text. */
   readonly offset: number
   readonly message: string
 }
 
 interface Line {
   readonly text: string
-  /** In the file. */
+  /** The offset in the file's text at which the line begins. */
   readonly start: number
 }
 
-/** What a value without quotes may begin with, though it is meant as a string. */
+/** Prefixes that have a special meaning in YAML when a string is left unquoted, each with an explanation. */
 const SPECIAL_STARTS: readonly (readonly [RegExp, string])[] = [
   [/^\*/, '* begins an alias in YAML'],
   [/^[@`%]/, 'YAML reserves the first character of this value'],
   [/^\{\{/, '{{ begins a map in YAML'],
   [/^\[[\da-f:.]*\]:/i, '[ begins a list in YAML'],
 ]
-/** A value between braces: a comma followed by a space or a closing bracket ends it. */
+/**
+ * Matches a value inside YAML braces. The value ends at a closing bracket, or at a comma that is followed by a space.
+ */
 const FLOW_VALUE = /^(?:\$\{[^}]*\}|\{\{.*?\}\}|\[[\da-f:.]*\]|[^,}\]]|,(?!\s))*/i
-/** Errors of one line whose cause is looked for. */
+/** The maximum number of parser errors per line that are examined for a cause. */
 const ERRORS_PER_LINE = 20
 const CONFLICT = /^(?:<{7}|={7}|>{7})(?: |$)/m
 
@@ -53,7 +56,8 @@ export function syntaxMistakes(document: Document.Parsed, text: string): SyntaxM
   const others = errors.filter(({ code }) => code !== 'DUPLICATE_KEY')
   const quotes = longQuotes(document, text)
   const end = text.trimEnd().length
-  // A damaged file can have an error at each character, so the first ones of a line have to do.
+  // Group the errors by line, and keep only the first few per line, because a damaged file can have an error at every
+  // character.
   const lines = new Map<number, { readonly line: Line; readonly here: YAMLError[] }>()
   for (const error of others) {
     const line = lineAt(text, Math.min(error.pos[0], end))
@@ -70,7 +74,10 @@ export function syntaxMistakes(document: Document.Parsed, text: string): SyntaxM
   return found.sort((a, b) => a.offset - b.offset)
 }
 
-/** @param at not behind the last line, where some errors stand */
+/**
+ * Returns the line that contains an offset.
+ * @param at the offset, which must not be past the last line. The parser reports some errors beyond that line.
+ */
 function lineAt(text: string, at: number): Line {
   const start = text.lastIndexOf('\n', at - 1) + 1
   const end = text.indexOf('\n', at)
@@ -105,7 +112,7 @@ function missingColon(code: string, { text, start }: Line): SyntaxMistake | unde
   return { offset: start + before.length + name.length, message: `a colon is missing after ${name}` }
 }
 
-/** A value that seems to contain other options. */
+/** Explains an error in which the parser has read a plain value as containing nested options. */
 function badNesting(
   code: string,
   { text, start }: Line,
@@ -123,7 +130,7 @@ function badNesting(
     : at(key.length, 'the next line is indented as if it belonged to this value; reduce its indentation')
 }
 
-/** Quoted strings over several lines, as ranges. */
+/** Returns the ranges of the quoted strings that span several lines. */
 function longQuotes(document: Document.Parsed, text: string): (readonly [start: number, end: number])[] {
   const found: (readonly [number, number])[] = []
   visit(document, {
@@ -136,7 +143,7 @@ function longQuotes(document: Document.Parsed, text: string): (readonly [start: 
   return found
 }
 
-/** A quoted string over several lines that ends where the parser stopped: its closing quote is missing. */
+/** Reports a missing closing quote if the error lies in, or right after, a quoted string that spans several lines. */
 function openQuote(
   quotes: readonly (readonly [start: number, end: number])[],
   { pos }: YAMLError,
@@ -147,13 +154,13 @@ function openQuote(
 
 interface Value {
   readonly text: string
-  /** Column. */
+  /** The column at which the value begins. */
   readonly start: number
-  /** Whether it stands between braces or brackets. */
+  /** Whether the value is inside braces or brackets (YAML flow style). */
   readonly isFlow: boolean
 }
 
-/** The last value without quotes that begins before the column. */
+/** Returns the last unquoted value in the line that begins at or before `column`. */
 function valueAt(line: string, column: number): Value | undefined {
   const starts = [...line.matchAll(/(?<=^|[\s{[,])(?:[\w.-]+:|-)[ \t]+/g)].map(
     ({ 0: key, index }) => index + key.length,
@@ -175,7 +182,7 @@ function inQuotes(reason: string, value: string): string {
   return `${reason}; put it in quotes: '${value.replaceAll("'", "''")}'`
 }
 
-/** Blanks quoted strings and the comment, so that columns stay. */
+/** Replaces a line's quoted strings and comment with spaces, so that column positions are preserved. */
 function unquoted(line: string): string {
   const blank = (text: string): string => ' '.repeat(text.length)
   return line.replace(/"(?:[^"\\]|\\.)*"|'[^']*'/g, blank).replace(/(?<=^|\s)#.*/, blank)

@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isMap, parseDocument } from 'yaml'
 
-/** `optional`: for a cluster that changes over. */
+/** The TLS mode to write. `optional` is for a running cluster that is migrating to TLS. */
 export type Mode = 'required' | 'optional'
 
 interface Section {
@@ -24,20 +24,23 @@ export const TLS_SECTIONS: Readonly<Record<Mode, Section>> = {
   },
 }
 
-/** Whether the text is a configuration that has no such section. */
+/** Returns whether the text is a configuration without a `tls` section. */
 export function lacksTls(text: string): boolean {
   const found = mapIn(text)
   return found !== undefined && !('tls' in found)
 }
 
-/** The same configuration with the section, in any format. */
+/** Returns the configuration with a `tls` section added. The original formatting may be lost. */
 export function configuredWithTls(text: string, mode: Mode): string {
   const document = parseDocument(text)
   document.set('tls', parseDocument(TLS_SECTIONS[mode].text).getIn(['tls']))
   return document.toString()
 }
 
-/** @returns undefined when the end of the text belongs to something else, as in JSON */
+/**
+ * Appends the `tls` section to the text.
+ * @returns undefined if a section cannot simply be appended, for example because the file is JSON
+ */
 export function withTlsSection(text: string, mode: Mode): string | undefined {
   const lineEnd = text.includes('\r\n') ? '\r\n' : '\n'
   const { comment, text: section } = TLS_SECTIONS[mode]

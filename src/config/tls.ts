@@ -17,7 +17,10 @@ export interface TlsSection {
 export interface TlsConfig {
   readonly mode: 'required' | 'optional'
   readonly clients: 'optional' | 'required'
-  /** Paths. `{node}` stands for the id of a node, or for the name of a client. */
+  /**
+   * The paths of the CA file, the certificate and the key. `{node}` in a path is replaced by a node's id or a client's
+   * name.
+   */
   readonly ca: string
   readonly cert: string
   readonly key: string
@@ -74,7 +77,10 @@ export function tlsOf({ folder, ca, cert, key, mode, clients }: TlsSection, need
   }
 }
 
-/** The files of a node, or of a client that has a certificate beside theirs. */
+/**
+ * Returns the certificate paths for a node, or for a client whose certificate is stored next to the nodes'
+ * certificates.
+ */
 export function certificatesOf(
   { ca, cert, key }: TlsConfig,
   name: string,
@@ -83,7 +89,7 @@ export function certificatesOf(
   return { ca: own(ca), cert: own(cert), key: own(key) }
 }
 
-/** Of a node, whose certificate has to name the host at which others reach it. */
+/** Returns a node's certificate paths, and the host at which peers reach the node, which the certificate must name. */
 export function nodeCertificatesOf(
   tls: TlsConfig,
   { id, host }: { readonly id: string; readonly host: string },

@@ -1,6 +1,6 @@
 /**
- * Environment variables in the values of a configuration, as in Docker Compose: `${NAME}`, `${NAME:-default}` and
- * `${NAME-default}`. `$${` stands for `${`; every other dollar stands for itself.
+ * Substitutes environment variables in the values of a configuration, as Docker Compose does: `${NAME}`,
+ * `${NAME:-default}` and `${NAME-default}`. `$${` produces a literal `${`, and any other dollar sign is kept as it is.
  */
 
 export type Variables = Readonly<Record<string, string | undefined>>
@@ -8,7 +8,7 @@ export type Variables = Readonly<Record<string, string | undefined>>
 const REFERENCE = /\$?\$\{[^}]*\}?/g
 const PARTS = /^\$\{([A-Za-z_]\w*)(?:(:?)-(.*))?\}$/s
 
-/** Replaces the variables in `text`. The mistakes name variables, never their values. */
+/** Replaces the variables in `text`. The messages in `mistakes` name variables, but never contain their values. */
 export function substitute(text: string, variables: Variables): { value: string; mistakes: string[] } {
   const mistakes: string[] = []
   const value = text.replace(REFERENCE, (reference) => {

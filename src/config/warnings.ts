@@ -1,4 +1,4 @@
-/** What a valid configuration probably does not mean. A node logs it when it starts. */
+/** Finds settings that are valid but probably unintended. A node logs these warnings when it starts. */
 
 import { isLoopback, isWildcard } from '../kernel/address.ts'
 import { mistakesIn } from '../topology/region-checks.ts'
@@ -9,20 +9,26 @@ import type { OptionPath, Problem } from './problems.ts'
 import { givenIn } from './regions.ts'
 import type { ClusterFile } from './schema.ts'
 
-/** Share of the memory of a machine that leaves room for the operating system and for what is not counted. */
+/**
+ * The fraction of a machine's memory that is suggested as `memory.limit`. The rest is left for the operating system and
+ * for memory that the limit does not count.
+ */
 const SUGGESTED_SHARE = 0.75
 
-/** As in a shell; here `${NAME}` is a variable. */
+/**
+ * Matches a path that begins with a shell variable such as `$HOME` or `%HOME%`. The configuration substitutes only
+ * `${NAME}`.
+ */
 const SHELL_VARIABLE = /^(?:\$([A-Za-z_]\w*)|%([A-Za-z_]\w*)%)(?=[/\\]|$)/
-/** A quote or a special space at an end of a path is part of its name. */
+/** Matches a quote or a space character at either end of a path, where it would become part of the name. */
 const PATH_ENDS = /^["'“„«‘\s\u200b\u2060]|["'”“»’\s\u200b\u2060]$/
-// biome-ignore lint/suspicious/noControlCharactersInRegex: it finds them
+// biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern is meant to find control characters
 const CONTROL = /[\x01-\x1f\x7f]/
 
-/** A shorter time to live is probably a number of seconds without its unit. */
+/** A time to live below this value causes a warning, because it is probably a number of seconds without its unit. */
 const TTL_MIN_MS = 1000
 
-/** @param memoryBytes what the machine or container has */
+/** @param memoryBytes the total memory of the machine or container */
 export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
   const { nodes, regions, backup } = file
   const warnings = pathWarnings(['backup', 'storage', 'path'], backup?.storage?.path)
@@ -75,7 +81,10 @@ function pathWarnings(path: OptionPath, found: string | undefined): Problem[] {
   return message === undefined ? [] : [{ path, found, message }]
 }
 
-/** Why a path is probably not meant; what to write instead. */
+/**
+ * Returns a message that says why a path is probably a mistake and what to write instead, or undefined if the path
+ * looks fine.
+ */
 function suspicion(path: string): string | undefined {
   const [, posix, windows] = SHELL_VARIABLE.exec(path) ?? []
   const variable = posix ?? windows

@@ -1,15 +1,16 @@
 /**
- * The acceptor of a voter: single-decree Paxos (Lamport, "Paxos Made Simple", 2001), one instance (slot) per epoch.
+ * A voter's acceptor in single-decree Paxos (Lamport, "Paxos Made Simple", 2001), with one instance (slot) per topology
+ * epoch.
  *
- * Only the slot after the newest known epoch is open. Earlier slots are decided. A later slot waits until this voter
- * has learned the epochs before it, since it may no longer be a voter there. So the acceptor keeps one promise and one
- * accepted value at most.
+ * The only open slot is the slot after the newest known epoch. Earlier slots are decided. A later slot waits until this
+ * node has learned the preceding epochs, since the node may no longer be a voter by then. The acceptor therefore keeps
+ * at most one promise and one accepted value.
  *
  * Invariants:
- * - It accepts no ballot below its promise.
- * - Every answer is on the disk before it is sent. The caller ensures this: if `persist` is set, it must write `state`
- *   durably before it sends `vote`. An answer that changes nothing repeats earlier ones, whose writes may still be
- *   under way, so it waits for them too.
+ * - The acceptor accepts no ballot below its promise.
+ * - Every answer is on disk before it is sent. The caller ensures this: if `persist` is set, the caller must write
+ *   `state` durably before it sends `vote`. An answer that changes nothing repeats an earlier answer whose write may
+ *   still be in progress, so the caller must wait for earlier writes too.
  */
 
 import type { AcceptedValue, Ballot, Vote } from '../wire/control-frames.ts'
@@ -44,7 +45,10 @@ export class Acceptor {
     return this.#state
   }
 
-  /** The highest epoch known or accepted. Another node may know that an accepted epoch is decided. */
+  /**
+   * The highest epoch that this voter has learned or has accepted a value for. An accepted epoch counts, because
+   * another node may already know that it is decided.
+   */
   get highestAccepted(): number {
     const { slot, accepted } = this.#state
     return accepted === undefined ? slot - 1 : slot
@@ -71,7 +75,7 @@ export class Acceptor {
     return { vote: { kind: 'accepted', slot, ballot, voter: this.voter }, persist: !repeated }
   }
 
-  /** The node has learned this epoch: closes its slot and all before it. */
+  /** Records that the node has learned `epoch`, which closes that epoch's slot and all earlier slots. */
   learned(epoch: number): void {
     if (epoch >= this.#state.slot) this.#state = open(epoch + 1)
   }

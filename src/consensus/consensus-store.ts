@@ -1,14 +1,14 @@
 /**
- * The durable consensus state of a node: the id of its disk, the last topology it knows, and its promise and accepted
- * value as a voter.
+ * The durable consensus state of a node: the id of its disk, the last topology record that it knows, and its promise
+ * and accepted value as a voter.
  *
- * A decided record is safe on a majority of the voters, as an accepted value, so it is written without waiting. The
- * next state of the acceptor (for the slot after the record) is written together with the record if that is not
- * confirmed yet. So no disk holds a later slot without the record before it.
+ * A decided record is written without waiting, because a majority of the voters already stores it as an accepted value.
+ * If that write is not confirmed yet, the record is written again together with the acceptor's state for the next slot.
+ * A disk therefore never holds a later slot without the preceding record.
  *
- * From feature level 4 on, commits that change only partitions are kept as changes of the whole record before them, one
- * key each. After some of them the whole record is written again. Its changes are removed only once it is confirmed,
- * because a batch that fails may be written in part.
+ * From feature level 4 on, a commit that changes only partitions is stored under its own key, as a delta on top of the
+ * last full record. After a number of deltas, a full record is written again. The old deltas are removed only once that
+ * record is confirmed, because a failed batch may be written in part.
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -32,9 +32,9 @@ const SLOT_KEY = 'register/slot'
 const TRIAL_KEY = 'node/trial'
 const CHANGE_PREFIX = 'register/change/'
 const FORMAT = 1
-/** Changes that follow a whole record. */
+/** The maximum number of deltas that are stored before a full record is written again. */
 const CHANGES_MAX = 64
-/** Keys are in the order of the epochs. */
+/** Epochs in keys are zero-padded to this many digits, so that the keys sort in epoch order. */
 const EPOCH_DIGITS = 16
 
 export class ConsensusStore {
@@ -42,13 +42,13 @@ export class ConsensusStore {
   /** The state found when the store was opened. */
   readonly kept: { readonly topology: Topology | undefined; readonly acceptor: AcceptorState | undefined }
   readonly #store: DurableStore
-  /** Written or being written, but not confirmed, by key. */
+  /** The writes that the store has not confirmed yet, by key. */
   readonly #pending = new Map<string, DurableChange>()
-  /** The record that the written ones lead to. */
+  /** The most recently saved topology, against which the next delta is computed. */
   #last: Topology | undefined
-  /** Keys of the changes since the last whole record. */
+  /** The keys of the deltas that were saved since the last full record. */
   #changes: string[]
-  /** A write that had to be synced has failed, so the one that makes up for it is synced. */
+  /** Whether the next write must be synced, because an earlier synced write failed. */
   #owesSync = false
 
   private constructor(
@@ -86,17 +86,17 @@ export class ConsensusStore {
   }
 
   /**
-   * Resolves once the state is on the disk.
-   * @throws CacheError if it may not be.
+   * Saves the acceptor's state, and resolves once the state is on disk.
+   * @throws CacheError if the state may not have reached the disk
    */
   async saveSlot(state: AcceptorState): Promise<void> {
     await this.#write([{ key: SLOT_KEY, value: encodeSlot(state) }], { sync: true })
   }
 
   /**
-   * Keeps the next record.
-   * @param encode encodes it, if it has to be written whole
-   * @throws CacheError if the record may not be on the disk; the next write tries again.
+   * Saves the next topology record.
+   * @param encode returns the encoded record, and is called only if the full record must be written instead of a delta
+   * @throws CacheError if the record may not be on disk. The next write then tries again.
    */
   async saveRecord(
     topology: Topology,
@@ -117,20 +117,26 @@ export class ConsensusStore {
     await this.#dropChanges(topology.epoch)
   }
 
-  /** Writes the bytes and removes them again. @throws CacheError if the disk does not take them. */
+  /**
+   * Tests the disk by writing `value` and removing it again.
+   * @throws CacheError if the disk refuses the write
+   */
   async tryWriting(value: Uint8Array): Promise<void> {
     await this.#store.write([{ key: TRIAL_KEY, value }], { sync: true })
     await this.#store.write([{ key: TRIAL_KEY, value: undefined }], { sync: true })
   }
 
-  /** Has the next write remove the changes that the whole record of this epoch includes. */
+  /** Schedules the deltas that the full record of `epoch` already includes for removal with the next write. */
   async #dropChanges(epoch: number): Promise<void> {
-    // They do no harm: if they can't be listed now, those after the next whole record are.
+    // Ignore a failure to list the old deltas. They do no harm, and are removed after the next full record.
     const kept = await this.#store.entries(CHANGE_PREFIX).catch(() => [])
     for (const [key] of kept) if (key <= changeKey(epoch)) this.#pending.set(key, { key, value: undefined })
   }
 
-  /** The record as a change of the one before it. Undefined: it has to be written whole. */
+  /**
+   * Encodes the topology as a delta against the previously saved topology. Returns undefined if a full record must be
+   * written.
+   */
   #changeTo(topology: Topology): DurableChange | undefined {
     const last = this.#last
     if (last === undefined || !isSupported(topology, 'recordInParts')) return undefined
@@ -142,7 +148,7 @@ export class ConsensusStore {
     return { key: changeKey(topology.epoch), value: w.toBytes() }
   }
 
-  /** Writes the changes and all that is not confirmed yet. */
+  /** Writes `changes` together with all earlier writes that are still unconfirmed. */
   async #write(changes: readonly DurableChange[], options: { readonly sync: boolean }): Promise<void> {
     const pending = [...this.#pending.values()]
     const sync = options.sync || this.#owesSync
@@ -163,8 +169,9 @@ function changeKey(epoch: number): string {
 }
 
 /**
- * @param changes in the order of their epochs. Those up to the record's epoch are outdated. If one is missing, its write
- * failed, and no vote was sent that relies on it or on a later one.
+ * Rebuilds the topology from a full record and its deltas.
+ * @param changes the deltas in epoch order. Deltas up to the record's epoch are outdated. A missing delta means that
+ * its write failed, so no vote was sent that relies on that delta or on any later delta.
  */
 function decodeRecord(
   record: Uint8Array,

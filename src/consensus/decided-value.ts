@@ -1,6 +1,6 @@
 /**
- * The value the voters decide for an epoch: a list of changes, and the hash of the resulting record. With the hash
- * every node checks that it arrived at the same record.
+ * The value that the voters decide for an epoch: a list of changes, and the hash of the resulting topology record.
+ * Every node uses the hash to check that it has computed the same record.
  *
  * ```
  * value := format:u8(1) hash:text changes
@@ -17,13 +17,13 @@ import { mayLoseVote } from '../topology/voters.ts'
 import { RecordHasher } from './record-hash.ts'
 
 export interface DecidedValue {
-  /** Of the resulting record. */
+  /** The hash of the topology record that results from the changes. */
   readonly hash: string
   readonly changes: readonly TopologyChange[]
 }
 
 export interface Draft {
-  /** Undefined if no change applies: there is nothing to decide. */
+  /** The encoded value to propose, or undefined if no change applies and there is nothing to decide. */
   readonly value: Uint8Array | undefined
   /** Changes that do not apply to this topology. */
   readonly refused: readonly TopologyChange[]
@@ -41,7 +41,8 @@ export function draftValue(
   hash: (record: Topology) => string = (record) => new RecordHasher().hash(record),
 ): Draft {
   const first = changes.slice(0, TRANSFORMS_MAX)
-  // `applyChange` cannot refuse these: earlier releases decide them, and all nodes must arrive at the same record.
+  // Refuse disallowed voter removals here, before they are proposed. `applyChange` cannot refuse them, because earlier
+  // releases commit such changes, and all nodes must compute the same record.
   const refused: TopologyChange[] = first.filter(
     (change) => change.kind === 'VoterRemoved' && !mayLoseVote(topology, change),
   )
@@ -61,14 +62,14 @@ export function draftValue(
 }
 
 /**
- * Whether the change is refused even without the others. If only another change of the same commit prevents it, it is
- * tried again after that commit.
+ * Returns whether the change is refused even when it is applied alone. A change that conflicts only with another change
+ * of the same commit is tried again after that commit.
  */
 function isRefusedAlone(topology: Topology, change: TopologyChange): boolean {
   return isRefused(applyChange(topology, change))
 }
 
-/** @throws CacheError PROTOCOL_ERROR if it is malformed. */
+/** @throws CacheError PROTOCOL_ERROR if the bytes are malformed */
 export function decodeValue(bytes: Uint8Array): DecidedValue {
   const r = new ByteReader(bytes)
   if (r.uint8() !== FORMAT)
@@ -83,12 +84,12 @@ export function applyValue(topology: Topology, value: DecidedValue): Topology {
   return applyAll(topology, value.changes).topology
 }
 
-/** Equal for equal changes. */
+/** Returns a string that identifies a change, so that equal changes have equal keys. */
 export function changeKey(change: TopologyChange): string {
   return Buffer.from(encodeChanges([change])).toString('latin1')
 }
 
-/** Why the change would have no effect now. Undefined if it would have one. */
+/** Returns the reason why the change would be refused in this topology, or undefined if the change would apply. */
 export function refusal(topology: Topology, change: TopologyChange): string | undefined {
   const outcome = applyChange(topology, change)
   return isRefused(outcome) ? outcome.refused : undefined
