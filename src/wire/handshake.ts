@@ -1,7 +1,7 @@
 /**
- * The first frame in each direction of a `cache` stream (docs/internals/wire-format.md, "Handshake"). The client sends the
- * versions it supports. The node answers with one of them, its identity, its limits and the topology, or with an error
- * frame.
+ * The first frame in each direction of a `cache` stream (docs/internals/wire-format.md, "Handshake"). The client sends
+ * the versions it supports. The node answers with one of them, its identity, its limits and the topology, or with an
+ * error frame.
  */
 
 import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -20,7 +20,10 @@ import {
   varint,
 } from './layouts.ts'
 
-/** "RC" as a little-endian 16-bit integer. Distinguishes a foreign client from an old one. */
+/**
+ * "RC" as a little-endian 16-bit integer. It distinguishes a program that is not a ringcache client from an outdated
+ * ringcache client.
+ */
 const MAGIC = 0x4352
 
 /** Longest token, in bytes. */
@@ -30,18 +33,24 @@ export interface Hello {
   readonly versionMin: number
   readonly versionMax: number
   readonly lane: 'operations' | 'bulk'
-  /** 64 random bits as 16 hex digits. Shared by all streams of one client to one node. */
+  /** The session id: 64 random bits as 16 hex digits. All streams from one client to one node share this id. */
   readonly session: string
-  /** Increases with each stream of the session to a node. A newer stream of a lane replaces the older ones. */
+  /**
+   * A number that increases with each stream of the session. A newer stream replaces the older streams of the same
+   * lane.
+   */
   readonly streamNumber: number
   /** The cluster this client expects, as 32 hex digits; empty before the first contact. */
   readonly clusterId: string
-  /** Shown to operators; at most 128 bytes. */
+  /** The client's name as shown to operators, at most 128 bytes long. */
   readonly clientName: string
   readonly token: string
   /** Default timeout of operations, in milliseconds. */
   readonly timeoutMs: number
-  /** 16 hex digits that the client gives to all nodes, so that operators can match its streams. Earlier releases have none. */
+  /**
+   * An id of 16 hex digits that the client sends to all nodes, so that operators can match its streams. Earlier
+   * releases do not send it.
+   */
   readonly clientId?: string
 }
 
@@ -52,22 +61,31 @@ export interface Welcome {
   readonly incarnation: string
   readonly keyBytesMax: number
   readonly valueBytesMax: number
-  /** Most bytes of unanswered requests on this stream. */
+  /** The maximum total size of unanswered requests on this stream. */
   readonly creditBytes: number
-  /** Most unanswered operations on this stream. */
+  /** The maximum number of unanswered operations on this stream. */
   readonly operationsMax: number
-  /** The topology in its client form (topology/codec.ts); empty while none is committed. */
+  /** The topology, encoded for clients (topology/codec.ts). It is empty until the cluster has committed a topology. */
   readonly topology: Uint8Array
-  /** Largest medium value that this stream carries. Only on a stream of operations, from protocol version 8 on. */
+  /**
+   * The size of the largest value that may use this stream instead of a bulk stream. It is sent only on the
+   * `operations` lane, from protocol version 8 on.
+   */
   readonly mediumBytesMax?: number | undefined
-  /** As in a REFUSING frame. Only on a stream of operations, from protocol version 9 on. */
+  /**
+   * Whether the node currently refuses calls, as in a REFUSING frame. It is sent only on the `operations` lane, from
+   * protocol version 9 on.
+   */
   readonly isRefusing?: boolean
 }
 
-/** The id of a session. */
+/** The layout of a session id. */
 export const SESSION: Layout<string> = hex(8)
 
-/** What follows the versions. Any lane but 1 is read as `operations`. */
+/**
+ * The layout of the HELLO fields after the version range. Lane code 1 means `bulk`, and any other code means
+ * `operations`.
+ */
 const HELLO = struct<Omit<Hello, 'versionMin' | 'versionMax' | 'clientId'>>({
   lane: {
     write: (w, lane) => w.uint8(lane === 'bulk' ? 1 : 0),
@@ -103,8 +121,9 @@ export function encodeHello(hello: Hello): Uint8Array {
 }
 
 /**
+ * Decodes a HELLO frame.
  * @param r positioned after the type byte
- * @throws CacheError PROTOCOL_ERROR, or VERSION_MISMATCH naming both ranges
+ * @throws CacheError PROTOCOL_ERROR, or VERSION_MISMATCH with the version ranges of both sides
  */
 export function decodeHello(r: ByteReader): Hello {
   if (r.uint16() !== MAGIC) throw new CacheError('PROTOCOL_ERROR', 'the first frame is not a ringcache HELLO')
@@ -115,7 +134,10 @@ export function decodeHello(r: ByteReader): Hello {
   return r.remaining < 8 ? hello : { ...hello, clientId: SESSION.read(r) }
 }
 
-/** The highest version that both sides support. @throws CacheError VERSION_MISMATCH when there is none */
+/**
+ * Returns the highest protocol version that both sides support.
+ * @throws CacheError VERSION_MISMATCH if they have no version in common
+ */
 export function negotiate(versionMin: number, versionMax: number): number {
   const version = Math.min(versionMax, PROTOCOL_VERSION_MAX)
   if (version < versionMin || version < PROTOCOL_VERSION_MIN) {
@@ -144,27 +166,30 @@ export function decodeWelcome(r: ByteReader): Welcome {
   return { ...welcome, mediumBytesMax, ...(r.remaining > 0 && flag.read(r) && { isRefusing: true }) }
 }
 
-/** A REFUSING frame: whether the node refuses calls, because it is stopping or reaches no majority of the voters. */
+/**
+ * Encodes a REFUSING frame, which says whether the node refuses calls because it is stopping or cannot reach a majority
+ * of the voters.
+ */
 export function encodeRefusing(isRefusing: boolean): Uint8Array {
   return encodeFrame(FrameType.refusing, flag, isRefusing)
 }
 
-/** @param r positioned after the type byte */
+/** Decodes a REFUSING frame. @param r positioned after the type byte */
 export function decodeRefusing(r: ByteReader): boolean {
   return flag.read(r)
 }
 
-/** A TOKEN frame: replaces the token of HELLO before it expires. */
+/** Encodes a TOKEN frame, with which a client replaces the token from its HELLO before that token expires. */
 export function encodeToken(token: string): Uint8Array {
   return encodeFrame(FrameType.token, text(TOKEN_BYTES_MAX), token)
 }
 
-/** @param r positioned after the type byte */
+/** Decodes a TOKEN frame. @param r positioned after the type byte */
 export function decodeToken(r: ByteReader): string {
   return r.text(TOKEN_BYTES_MAX)
 }
 
-/** An ERROR frame: the stream ends after it. */
+/** Encodes an ERROR frame, which is always the last frame of a stream. */
 export function encodeError(code: ErrorCode, message: string): Uint8Array {
   const w = new ByteWriter(64 + message.length)
   beginFrame(w, FrameType.error)
@@ -173,7 +198,7 @@ export function encodeError(code: ErrorCode, message: string): Uint8Array {
   return finishFrame(w)
 }
 
-/** @param r positioned after the type byte */
+/** Decodes an ERROR frame. @param r positioned after the type byte */
 export function decodeError(r: ByteReader): CacheError {
   const code = errorCodeFromWire(r.uint8())
   return new CacheError(code, r.text())

@@ -1,30 +1,36 @@
-/** Requests to the HTTP port of a node, without sockets. */
+/** The requests and replies of a node's HTTP port, as plain objects that do not depend on sockets. */
 
 import type { Remote } from './transport.ts'
 
-/** Carries a token where a proxy needs the header Authorization for itself. */
+/** An alternative header for the token, for setups in which an HTTP proxy needs the Authorization header for itself. */
 export const TOKEN_HEADER = 'ringcache-token'
 
 export interface HttpRequest {
   readonly method: string
   /** The path and the query, as they were sent. */
   readonly target: string
-  /** The values of these headers. */
+  /** `host` and `authorization` hold the values of the headers Host and Authorization. */
   readonly host: string
   readonly authorization: readonly string[]
-  /** Of TOKEN_HEADER. */
+  /** The values of the header TOKEN_HEADER. */
   readonly token: readonly string[]
   readonly remote: Remote
-  /** Why the connection is good only for probes: it lacks the encryption or the certificate that the node requires. */
+  /**
+   * If set, the reason why this connection may be used only for health probes: it lacks the encryption or the
+   * certificate that the node requires.
+   */
   readonly refusal: string | undefined
 }
 
 export interface HttpReply {
-  /** Default 200. */
+  /** The HTTP status code. Default 200. */
   readonly status?: number
   /** The header Content-Type. */
   readonly type: string
   readonly body: string | Uint8Array
-  /** By name in lower case. They replace the defaults, which forbid caching, framing and all active content. */
+  /**
+   * Additional headers, by lower-case name. They override the default headers, which forbid caching, framing and all
+   * active content.
+   */
   readonly headers?: Readonly<Record<string, string>>
 }

@@ -20,7 +20,7 @@ export interface Layout<T> {
   readonly read: (r: ByteReader) => T
 }
 
-/** A layout for each property. The compiler refuses a missing one. */
+/** Maps each property of `T` to its layout. A missing property is a compile error. */
 export type Fields<T> = { readonly [Name in keyof T]: Layout<Required<T>[Name]> }
 
 export const varint: Layout<number> = { write: (w, n) => w.varint(n), read: (r) => r.varint() }
@@ -29,26 +29,29 @@ export const uint16: Layout<number> = { write: (w, n) => w.uint16(n), read: (r) 
 export const uint32: Layout<number> = { write: (w, n) => w.uint32(n), read: (r) => r.uint32() }
 export const uint48: Layout<number> = { write: (w, n) => w.uint48(n), read: (r) => r.uint48() }
 export const float64: Layout<number> = { write: (w, n) => w.float64(n), read: (r) => r.float64() }
-/** Reading returns a view of the frame. */
+/** The layout of length-prefixed bytes. Reading returns a view of the frame, not a copy. */
 export const blob: Layout<Uint8Array> = { write: (w, bytes) => w.blob(bytes), read: (r) => r.blob() }
 export const flag: Layout<boolean> = choice([false, true], 'flag')
 
-/** UTF-8 of at most so many bytes. */
+/** Returns the layout of a UTF-8 string with at most `bytesMax` bytes. */
 export function text<T extends string = string>(bytesMax: number): Layout<T> {
   return { write: (w, value) => w.text(value), read: (r) => r.text(bytesMax) as T }
 }
 
-/** A varint with a branded type. */
+/** Returns a varint layout for a branded number type, such as `Epoch`. */
 export function id<T extends number>(): Layout<T> {
   return { write: varint.write, read: (r) => r.varint() as T }
 }
 
-/** A varint for a number that may have a fraction. */
+/** Returns a varint layout for a fractional number, which is passed through `round` before it is written. */
 export function rounded(round: (value: number) => number): Layout<number> {
   return { write: (w, value) => w.varint(round(value)), read: varint.read }
 }
 
-/** So many bytes, as two hexadecimal digits each. */
+/**
+ * Returns the layout of a fixed number of bytes, which are represented as a string with two hexadecimal digits per
+ * byte.
+ */
 export function hex(bytes: number): Layout<string> {
   return {
     write(w, digits) {
@@ -62,7 +65,10 @@ export function hex(bytes: number): Layout<string> {
   }
 }
 
-/** One byte: the position of the value in the list, which must therefore never change. */
+/**
+ * Returns a layout that encodes a value as its one-byte index in `values`. The order of that list must therefore never
+ * change.
+ */
 export function choice<const T>(values: readonly T[], what: string): Layout<T> {
   return {
     write: (w, value) => w.uint8(values.indexOf(value)),
@@ -73,12 +79,12 @@ export function choice<const T>(values: readonly T[], what: string): Layout<T> {
   }
 }
 
-/** Takes no bytes, and is always read as this value. */
+/** Returns a layout that writes no bytes and always reads `value`. */
 export function constant<T>(value: T): Layout<T> {
   return { write() {}, read: () => value }
 }
 
-/** A flag, and the value if it is set. */
+/** Returns the layout of an optional value: a presence flag, followed by the value if it is defined. */
 export function optional<T>(layout: Layout<T>): Layout<T | undefined> {
   return {
     write(w, value) {
@@ -89,7 +95,10 @@ export function optional<T>(layout: Layout<T>): Layout<T | undefined> {
   }
 }
 
-/** A count, then the items. Without `max`, only the size of the frame limits it. */
+/**
+ * Returns the layout of a list: a count, followed by the items. Without `max`, only the size of the frame limits the
+ * count.
+ */
 export function list<T>(
   item: Layout<T>,
   what: string,
@@ -112,7 +121,7 @@ export function readList<T>(r: ByteReader, max: number, what: string, read: (r: 
   return items
 }
 
-/** Items up to the end of the frame, without a count. */
+/** Returns the layout of a list without a count, whose items extend to the end of the frame. */
 export function rest<T>(item: Layout<T>): Layout<readonly T[]> {
   return {
     write(w, items) {
@@ -140,7 +149,7 @@ export function struct<T>(fields: Fields<NoInfer<T>>): Layout<T> {
   }
 }
 
-/** Refuses what it has read unless it is valid. */
+/** Wraps a layout so that reading throws PROTOCOL_ERROR for a value that fails `isValid`. */
 export function checked<T>(
   layout: Layout<T>,
   isValid: (value: T) => boolean,
@@ -161,16 +170,19 @@ type Variant<T, Tag extends keyof T, Name> = T extends unknown
     : never
   : never
 
-/** For each value of the property `Tag`: its code, and the other fields. */
+/** Maps each value of a union's discriminant `Tag` to the variant's wire code and the layouts of its other fields. */
 export type Variants<T, Tag extends keyof T> = {
   readonly [Name in T[Tag] & string]: readonly [code: number, fields: Fields<Variant<T, Tag, Name>>]
 }
 
-/** A byte with the code of a variant, then its fields. In a frame, the code is the type of the frame. */
+/**
+ * The layout of a discriminated union: a byte with the variant's code, followed by the variant's fields. If the union
+ * is a whole frame, the code is the frame type.
+ */
 export interface Union<T> extends Layout<T> {
   codeOf(value: T): number
   writeFields(w: ByteWriter, value: T): void
-  /** @returns undefined if no variant has the code */
+  /** Reads the fields of the variant with this code. @returns undefined if no variant has the code */
   readFields(r: ByteReader, code: number): T | undefined
 }
 
@@ -204,7 +216,7 @@ export function union<T, Tag extends keyof T & string>(
   }
 }
 
-/** A whole frame with one value. */
+/** Encodes a complete frame whose content is a single value. */
 export function encodeFrame<T>(type: FrameType, layout: Pick<Layout<T>, 'write'>, value: T): Uint8Array {
   const w = new ByteWriter(256)
   beginFrame(w, type)
@@ -212,7 +224,7 @@ export function encodeFrame<T>(type: FrameType, layout: Pick<Layout<T>, 'write'>
   return finishFrame(w)
 }
 
-/** Returns the value that was just read, unless bytes are left. */
+/** Checks that the reader has no bytes left, and returns `value`. */
 export function atEnd<T>(r: ByteReader, value: T): T {
   return r.remaining === 0 ? value : refuse('a message has trailing bytes')
 }

@@ -1,8 +1,9 @@
 /**
- * The node of this process, as its clients see it beside the streams of frames: it answers reads at once.
+ * The interface through which a client reads synchronously from a node in the same process, bypassing the frame
+ * streams.
  *
- * The result has the bytes that it would have in a RESPONSE frame (results.ts), so a client decodes both alike, and never
- * sees the node's own memory.
+ * A result is encoded exactly as in a RESPONSE frame (results.ts). The client therefore uses the same decoder for both
+ * paths, and never sees the node's own memory.
  */
 
 import type { ByteWriter } from '../kernel/bytes.ts'
@@ -10,11 +11,11 @@ import type { Operation } from './operations.ts'
 
 export interface LocalNode {
   /**
-   * Carries out a GET, GET_ENTRY, HAS or TTL without further tags.
-   * @param body holds the key
+   * Executes a GET, GET_ENTRY, HAS or TTL that names no additional tags to check.
+   * @param body the buffer that holds the key
    * @param nowMs the monotonic clock of this process
-   * @returns one result, valid until the next call. Undefined if this node can't answer at once: the operation has to be
-   *    sent, to whichever node
+   * @returns one result, which is valid until the next call. If this node cannot answer at once, the result is
+   * undefined, and the caller must route and send the operation as usual.
    */
   read(op: Operation, body: Uint8Array, nowMs: number): ByteWriter | undefined
 }

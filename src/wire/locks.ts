@@ -1,21 +1,28 @@
 /**
- * Locks on the wire (docs/internals/wire-format.md, "Locks"). An *attempt* is one wish of one client for a lock: 8 random bytes of the
- * client, and a number. It names the wish in each repetition, and the holder of the lock afterwards.
+ * The wire format of locks (docs/internals/wire-format.md, "Locks"). An *attempt* identifies one client's request for a
+ * lock, by 8 random bytes of the client and a number. The attempt stays the same across retries, and identifies the
+ * holder once the lock is granted.
  */
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { SESSION } from './handshake.ts'
 
-/** Longest time for which a lock is granted, in milliseconds. Also how long none is granted after a partition was lost. */
+/**
+ * The longest time for which a lock is granted, in milliseconds. A partition that has lost its data grants no locks for
+ * this long.
+ */
 export const LOCK_TTL_MS_MAX: number = 30_000
 
 export interface Attempt {
-  /** 16 hex digits. */
+  /** The client's random id, as 16 hex digits. */
   readonly client: string
   readonly number: number
 }
 
-/** The version of the grant, with the cluster's founding time added to its epoch. It rises with each grant of a key. */
+/**
+ * The fencing token of a lock, which rises with each grant for the same key. It is the log position of the grant, with
+ * the cluster's creation time added to the epoch.
+ */
 export interface LockToken {
   readonly epoch: number
   readonly sequence: number
@@ -23,7 +30,7 @@ export interface LockToken {
 
 export const NO_TOKEN: LockToken = { epoch: 0, sequence: 0 }
 
-/** The token as one number. */
+/** Combines the epoch and sequence of a lock token into a single number. */
 export function fencingToken({ epoch, sequence }: LockToken): bigint {
   return (BigInt(epoch) << 48n) | BigInt(sequence)
 }
@@ -46,7 +53,10 @@ export function readToken(r: ByteReader): LockToken {
   return { epoch: r.varint(), sequence: r.varint() }
 }
 
-/** How operators know a client. Both are empty for a lock that an earlier release granted. */
+/**
+ * The name and address by which operators recognize a lock's holder. Both are empty for a lock that an earlier release
+ * granted.
+ */
 export interface ClientName {
   readonly name: string
   readonly address: string
@@ -64,15 +74,15 @@ export function readClientName(r: ByteReader): ClientName {
   return { name: r.text(), address: r.text() }
 }
 
-/** A lock as LOCKS lists it. */
+/** One lock in the answer to the operation LOCKS. */
 export interface ListedLock {
-  /** As stored, prefix included. */
+  /** The lock's key as stored, including the client's key prefix. */
   readonly key: string
   readonly token: LockToken
   readonly holder: Attempt
-  /** Absent if the node runs an earlier release. */
+  /** The name and address of the holder. The field is absent if the node runs an earlier release. */
   readonly holderName?: ClientName
-  /** Milliseconds until it ends, unless it is extended. */
+  /** The time until the lock expires, unless it is extended. */
   readonly leftMs: number
   readonly waiting: number
 }

@@ -1,12 +1,12 @@
 /**
  * Streams inside one process. Embedded mode and unit tests use them instead of a network.
  *
- * Frames are delivered without a copy, in order, at the end of the turn in which they were sent, so nothing is
- * delivered from inside `open` or `send`. While the receiving end is paused, frames are held back. Above the mark,
- * `send` returns false until they are delivered.
+ * Frames are delivered without a copy, in order, at the end of the event-loop turn in which they were sent, so nothing
+ * is delivered from inside `open` or `send`. While the receiving end is paused, frames are held back. Once more than
+ * BUFFER_BYTES_MARK bytes are queued, `send` returns false until the frames are delivered.
  *
- * An application that awaits one answer after the other stays in one turn of the event loop, where no timer and no
- * socket runs. So once a turn has lasted 5 ms, frames wait for the next one.
+ * An application that awaits one answer after another would stay in a single event-loop turn, and starve timers and
+ * sockets. Once a turn has lasted 5 ms, frames therefore wait for the next turn.
  */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
@@ -88,7 +88,7 @@ export class LoopbackNetwork {
 /** One end of a stream. Frames are queued at the receiving end. */
 class LoopbackEnd implements FrameStream {
   readonly address: string
-  /** Set once the stream is accepted; frames wait until then. */
+  /** The receiver of this end's frames. It is set once the stream is accepted, and frames are queued until then. */
   handler: FrameHandler | undefined
   peer: LoopbackEnd | undefined
   readonly #scheduler: LoopScheduler
@@ -97,7 +97,7 @@ class LoopbackEnd implements FrameStream {
   #inboxBytes = 0
   #paused = false
   #scheduled = false
-  /** `send` returned false to the peer, and `drained` has not been called since. */
+  /** Whether the peer is waiting for `drained`, because its `send` has returned false. */
   #owesDrained = false
   #end: 'open' | 'closing' | 'closed' = 'open'
   #endError: CacheError | undefined
@@ -123,7 +123,7 @@ class LoopbackEnd implements FrameStream {
     return peer.#receive(message)
   }
 
-  /** The receiver may keep frames, so the parts are copied. */
+  /** Copies the parts into one frame and sends it. The copy is needed because the receiver may keep the frame. */
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent?: () => void): boolean {
     const mayGoOn = this.send(joinFrame(head, parts))
     sent?.()
@@ -174,7 +174,7 @@ class LoopbackEnd implements FrameStream {
     this.wake()
   }
 
-  /** Schedules delivery. */
+  /** Schedules the delivery of the queued frames. */
   wake(): void {
     if (this.#scheduled) return
     this.#scheduled = true
@@ -190,7 +190,7 @@ class LoopbackEnd implements FrameStream {
     return false
   }
 
-  /** Drops undelivered frames, and ends. */
+  /** Drops the undelivered frames and closes this end. */
   #discard(error: CacheError | undefined): void {
     this.#inbox = []
     this.#inboxBytes = 0
@@ -203,7 +203,8 @@ class LoopbackEnd implements FrameStream {
     this.#scheduled = false
     const { handler } = this
     if (handler === undefined && this.#end === 'open') return
-    // Includes frames that arrive meanwhile. Closing replaces the inbox and ends the loop.
+    // The loop also delivers frames that arrive while it runs. Closing the stream replaces `#inbox`, which ends the
+    // loop.
     const batch = this.#inbox
     let taken = 0
     while (taken < batch.length && !this.#paused && batch === this.#inbox) {
@@ -232,7 +233,7 @@ class LoopbackEnd implements FrameStream {
     try {
       handler?.frame(openFrame(message))
     } catch (error) {
-      // A handler throws when it cannot continue after a frame.
+      // Both ends of the stream fail, because a handler throws only when it cannot continue.
       const cause = toCacheError(error)
       this.peer?.fail(cause)
       if (this.#end === 'open') this.#discard(cause)

@@ -1,6 +1,7 @@
 /**
- * The frame with which a node tells a primary how much of its memory the primary's partitions may fill
- * (docs/internals/replication.md, "Memory"). It is sent back on the `operations` stream of that primary. From feature level 7 on.
+ * The frame with which a node announces how much of its memory a primary's partitions may fill
+ * (docs/internals/replication.md, "Memory"). The node sends it on the `operations` stream that the primary has opened,
+ * from feature level 7 on.
  *
  * ```
  * MEMORY_QUOTA := type(0xaf) partitions:varint unbudgetedBytes:varint budgetedBytes:varint
@@ -12,17 +13,19 @@ import { FrameType } from './frames.ts'
 import { atEnd, encodeFrame, struct, varint } from './layouts.ts'
 
 export interface MemoryQuota {
-  /** How many partitions of the primary the sender holds. The bytes are for all of them together. */
+  /**
+   * The number of the primary's partitions that the sender holds. The byte quotas apply to these partitions together.
+   */
   readonly partitions: number
-  /** Entries of regions without a budget. */
+  /** The quota for the entries of regions that have no size budget. */
   readonly unbudgetedBytes: number
-  /** Entries of regions with a budget, and locks. */
+  /** The quota for locks, and for the entries of regions that have a size budget. */
   readonly budgetedBytes: number
 }
 
 export const UNLIMITED_BYTES: number = Number.MAX_SAFE_INTEGER
 
-/** In force until a node sends another memory quota. */
+/** The default quota, which applies until a node sends a MEMORY_QUOTA frame. */
 export const UNLIMITED: MemoryQuota = {
   partitions: 0,
   unbudgetedBytes: UNLIMITED_BYTES,

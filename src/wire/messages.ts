@@ -14,13 +14,16 @@ import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 /** Largest message, in encoded bytes. */
 export const MESSAGE_BYTES_MAX: number = 64 * 1024
 
-/** The protocol version from which on subscriptions have weights, and those of a channel can be counted. */
+/**
+ * The first protocol version in which a subscription can count as several subscribers (its weight), and the subscribers
+ * of a channel can be counted.
+ */
 export const WEIGHTS_VERSION = 10
 
 /** A message as a client receives it. Channel and value are offsets into the frame. */
 export interface ReceivedMessage {
   partition: number
-  /** The epoch in which the primary that passed it on began to serve. */
+  /** The partition epoch in which the primary that forwarded this message began to serve. */
   term: number
   channelStart: number
   channelEnd: number
@@ -30,8 +33,9 @@ export interface ReceivedMessage {
 }
 
 /**
- * @param w cleared; reused for each message
- * @param value codec byte and blob, as in PUBLISH
+ * Encodes a published message for delivery to subscribers.
+ * @param w an empty writer, which can be reused for the next message
+ * @param value the codec byte and blob, as in PUBLISH
  */
 export function encodeMessage(
   w: ByteWriter,

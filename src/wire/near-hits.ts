@@ -1,6 +1,6 @@
 /**
- * What a client has read from its near cache, at the end of a USED frame: the totals of each region (protocol version 9)
- * and the keys that it has read most often (version 7).
+ * Encodes the near-cache hits that a client reports at the end of a USED frame: the totals per region (from protocol
+ * version 9 on) and the most often read keys (from version 7 on).
  *
  * ```
  * USED := type(0x06) record:varint* [0 totals (region:varint key:blob hits:varint)*]
@@ -13,18 +13,18 @@ import { CacheError } from '../kernel/errors.ts'
 
 const NEAR_HITS_VERSION = 7
 const TOTALS_VERSION = 9
-/** Most regions in one frame. */
+/** The maximum number of regions in one USED frame. */
 const REGIONS_MAX = 256
-/** Most keys in one frame. */
+/** The maximum number of keys in one USED frame. */
 export const HIT_KEYS_MAX: number = 64
-/** No record has this number. */
+/** The marker that separates the record numbers of a USED frame from its hit counts. No record has the number 0. */
 export const HITS_FOLLOW: number = 0
 
 export interface KeyHits {
   readonly regionId: number
-  /** As stored, prefix included. */
+  /** The key as stored, including the client's key prefix. */
   readonly key: Uint8Array
-  /** Since the last report. */
+  /** The number of near-cache hits on this key since the last report. */
   readonly hits: number
 }
 
@@ -32,7 +32,7 @@ export interface RegionHits {
   readonly regionId: number
   /** Reads that the near cache has answered since the last report. */
   readonly hits: number
-  /** Those of them whose answer was that the key has no entry. */
+  /** The number of `hits` whose cached answer was that the key has no entry. */
   readonly absent: number
 }
 
@@ -41,7 +41,9 @@ export interface NearHits {
   readonly keys: readonly KeyHits[]
 }
 
-/** Leaves out what a node with this protocol version cannot read. */
+/**
+ * Appends the near-cache hits to a USED frame, omitting the parts that a node with this protocol version cannot read.
+ */
 export function writeNearHits(w: ByteWriter, { regions, keys }: NearHits, version: number): void {
   if (keys.length === 0 || version < NEAR_HITS_VERSION) return
   w.varint(HITS_FOLLOW)
@@ -60,7 +62,11 @@ export function writeNearHits(w: ByteWriter, { regions, keys }: NearHits, versio
   }
 }
 
-/** @param r positioned after HITS_FOLLOW @throws CacheError PROTOCOL_ERROR */
+/**
+ * Reads the near-cache hits of a USED frame.
+ * @param r positioned after HITS_FOLLOW
+ * @throws CacheError PROTOCOL_ERROR
+ */
 export function readNearHits(r: ByteReader, version: number): NearHits {
   const length = version >= TOTALS_VERSION ? r.varint() : 0
   if (length > REGIONS_MAX) throw new CacheError('PROTOCOL_ERROR', `near hits of ${length} regions`)

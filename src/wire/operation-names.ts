@@ -1,4 +1,7 @@
-/** Names operations of the protocol after the calls that applications make. Those that are not listed have the same name. */
+/**
+ * Maps protocol operations to the names of the client methods that applications call. An unlisted operation has the
+ * same name as its method.
+ */
 
 const CALLS: Readonly<Record<string, string>> = {
   fetch: 'getOrSet: read',
@@ -15,7 +18,7 @@ const CALLS: Readonly<Record<string, string>> = {
   storeDeletion: 'delete',
 }
 
-/** For a row in a list of slow calls. */
+/** Formats the method name and any error of an operation, for a row in the list of slow calls. */
 export function callText({
   operation,
   error,

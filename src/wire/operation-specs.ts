@@ -1,11 +1,14 @@
 /**
- * The table of operations: what clients and nodes need to know about each opcode, apart from its bytes (operations.ts).
- * The compiler refuses an opcode without a row. No code may infer anything from the number of an opcode.
+ * A table with the properties of each opcode that clients and nodes need, apart from its encoding (operations.ts). An
+ * opcode without a row is a compile error. No code may infer anything from the numeric value of an opcode.
  */
 
 import { Opcode } from './operations.ts'
 
-/** The part of a node that carries an operation out (server/route.ts). An `uploaded-write` has its value on a bulk stream. */
+/**
+ * Selects the part of a node that executes an operation (server/route.ts). An `uploaded-write` receives its value on a
+ * bulk stream.
+ */
 export type OperationKind =
   | 'read'
   | 'fetch'
@@ -25,21 +28,21 @@ export type OperationKind =
   | 'none'
 
 /**
- * What an operation concerns, and so what its permissions are checked against:
- * - `key`, `channel`: the one that it names.
- * - `some-keys`: the keys of a region that it finds. The answer has those that the caller may read.
- * - `prefix`: every key with the prefix that it names.
+ * The target against which the permissions of an operation are checked:
+ * - `key`, `channel`: the key or channel that the operation names.
+ * - `some-keys`: the keys that the operation finds in a region. The answer contains only keys that the caller may read.
+ * - `prefix`: every key with the given prefix.
  * - `region`: every key of the region.
- * - `members`: its members, each as if it came alone.
- * - `statistics`: the counts of a region. A caller who may read all of its keys may see them, too.
+ * - `members`: each operation of an atomic group, checked as if it were sent alone.
+ * - `statistics`: the counters of a region. A caller who may read all keys of the region may see them too.
  */
 type Subject = 'key' | 'channel' | 'some-keys' | 'prefix' | 'region' | 'members' | 'statistics' | 'nothing'
 
 /**
- * The payload of a successful result that had to wait (server/response-writer.ts):
- * - `version`, `float`, `count`, `grant`: numbers of the outcome.
- * - `bytes`: the payload that the outcome holds.
- * - `answer`: the same, whatever the status. A write logs its answer, so that a retry gets it again.
+ * How the payload of a successful result is encoded if the operation had to wait (server/response-writer.ts):
+ * - `version`, `float`, `count`, `grant`: the payload is built from the numeric fields of the outcome.
+ * - `bytes`: the outcome holds the encoded payload.
+ * - `answer`: like `bytes`, but for any status. A write logs this payload, so that a retry gets the same answer.
  */
 type ResultShape = 'none' | 'version' | 'float' | 'count' | 'grant' | 'bytes' | 'answer'
 
@@ -48,24 +51,36 @@ export interface OperationSpec {
   /** The first protocol version that has the operation. */
   readonly since: number
   readonly subject: Subject
-  /** An operation that returns what is stored needs `read`. */
+  /** The permissions that the caller needs. Any operation that returns stored data needs `read`. */
   readonly needs: readonly ('read' | 'write' | 'delete' | 'monitor')[]
   readonly result: ResultShape
-  /** The statistic of the region that counts a write. */
+  /** The region counter that this operation increments, if it is a write. */
   readonly statistic: 'sets' | 'deletes' | undefined
-  /** Whether it may create an entry. It is refused when memory is full, or when the key is reserved for other roles. */
+  /**
+   * Whether the operation may create an entry. Such an operation is refused when memory is full, or when the key is
+   * restricted to other roles.
+   */
   readonly creates: boolean
-  /** Whether it may have a condition. It needs `read` then, because a failed condition returns the entry. */
+  /**
+   * Whether the operation may have a condition. With a condition, the caller also needs `read`, because a failed
+   * condition returns the entry.
+   */
   readonly isConditional: boolean
-  /** Whether its tags become those of the entry. They may then reserve it for roles. */
+  /**
+   * Whether the operation's tags are stored with the entry. Such tags may include roles, which restrict access to the
+   * entry.
+   */
   readonly setsTags: boolean
-  /** Whether it may be one of the writes of an atomic group. */
+  /** Whether the operation is allowed as a write in an atomic group. */
   readonly isGroupable: boolean
-  /** Whether its time depends on what is stored, or on what others have subscribed to. */
+  /** Whether the operation's running time depends on the stored data or on the subscriptions of other clients. */
   readonly isSlow: boolean
-  /** Whether the node may refer to the bytes of the request after its first step. Others run without a copy of their frame. */
+  /**
+   * Whether the node may still need the request's bytes after the operation's first step. If not, the operation runs
+   * without a copy of its frame.
+   */
   readonly keepsFrame: boolean
-  /** Whether a region with `write` takes it, if it is a write. */
+  /** Whether this write is accepted in a region that is backed by a database (the setting `write`). */
   readonly withStore: 'allowed' | 'with-lease' | 'refused'
 }
 
@@ -111,7 +126,7 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   getEntry: row('read', READ),
   has: row('read', READ),
   ttl: row('read', READ),
-  // It grants the lease to load the entry, for which others wait.
+  // FETCH also needs `write`, because it grants the lease to load the entry, which makes other clients wait.
   fetch: row('fetch', { ...READ, since: 2, needs: ['read', 'write'] }),
   lease: row('lease', { since: 2, needs: ['write'] }),
   set: row('write', { ...SET, ...LENT, isGroupable: true }),
@@ -130,9 +145,10 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   rateLimit: row('write', { ...UPDATE, ...LENT, ...ANSWER }),
   atomic: row('write', { ...UPDATE, subject: 'members', needs: [], result: 'bytes', isSlow: true }),
   clear: row('write', { ...ALLOWED, subject: 'prefix', needs: ['delete'], result: 'count', isSlow: true }),
-  // Any entry may carry the tag.
+  // INVALIDATE needs its permission on the whole region, because any entry may carry the tag.
   invalidate: row('write', { ...ALLOWED, since: 2, subject: 'region', needs: ['delete'], isSlow: true }),
-  // The search refuses a tag that is also on entries which the caller may not delete.
+  // INVALIDATE_TAGS checks permissions while it searches, and refuses a tag that is also on entries that the caller may
+  // not delete.
   invalidateTags: row('search', { ...SEARCH, ...LENT, since: 7, needs: ['delete'] }),
   findPattern: row('search', { ...SEARCH, since: 7 }),
   findPrefix: row('search', { ...SEARCH, since: 7, subject: 'prefix', needs: ['delete'] }),
@@ -155,11 +171,12 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   settleRow: row('write', { ...SETTLE, since: 8 }),
   pending: row('pending', { ...SEARCH, since: 7 }),
   findPending: row('pending', { ...SEARCH, since: 7 }),
-  // It moves the sender's position, so its caller can keep changes from the other sites.
+  // FEED also needs `write` and `delete`. It advances the delivered position, so its caller could withhold changes from
+  // the other sites.
   feed: row('sites', { ...SITES, needs: ['read', 'write', 'delete'] }),
   import: row('sites', IMPORT),
   importUploaded: row('uploaded-write', { ...IMPORT, result: 'none' }),
-  // The other sites invalidate the tags on all keys.
+  // ANNOUNCE needs `delete` on the whole region, because the other sites invalidate the tags on all keys.
   announce: row('sites', { ...SITES, needs: ['delete'] }),
   invalidateAnnounced: row('search', { ...SITES, needs: ['delete'] }),
   importTags: row('sites', IMPORT),
@@ -172,7 +189,7 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
 const BY_OPCODE: OperationSpec[] = Array.from({ length: 256 }, () => SPECS.none)
 for (const [name, spec] of Object.entries(SPECS)) BY_OPCODE[Opcode[name as keyof typeof Opcode]] = spec
 
-/** An opcode that does not exist has the kind `none`. */
+/** Returns the properties of an opcode. An unknown opcode has the kind `none`. */
 export function specOf(opcode: number): OperationSpec {
   return BY_OPCODE[opcode] ?? SPECS.none
 }

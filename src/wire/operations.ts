@@ -20,7 +20,7 @@ import { ROLE_TAG, type RoleTags } from '../kernel/role-tags.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType } from './frames.ts'
 import { SESSION } from './handshake.ts'
 
-/** operation-specs.ts has a row for each. */
+/** The opcodes of all operations. Each opcode has a row in operation-specs.ts. */
 export const Opcode = {
   get: 0x01,
   getEntry: 0x02,
@@ -42,7 +42,7 @@ export const Opcode = {
   fill: 0x17,
   /** A fill whose value was uploaded on a bulk stream. */
   fillUploaded: 0x18,
-  /** Stores a value in another form, and keeps all else of its entry. */
+  /** Replaces a value by a different encoding of it, and leaves the rest of the entry unchanged. */
   rewrite: 0x19,
   /** A rewrite whose value was uploaded on a bulk stream. */
   rewriteUploaded: 0x1a,
@@ -57,7 +57,7 @@ export const Opcode = {
   unsubscribe: 0x26,
   /** Reads what changed after a position in the log (wire/watching.ts). */
   watch: 0x27,
-  /** Locks (wire/locks.ts). */
+  /** `lock`, `unlock` and `extendLock` acquire, release and extend a lock (wire/locks.ts). */
   lock: 0x29,
   unlock: 0x2a,
   extendLock: 0x2b,
@@ -65,9 +65,9 @@ export const Opcode = {
   locks: 0x2c,
   /** Invalidates tags in many partitions of one node (wire/searches.ts). */
   invalidateTags: 0x2d,
-  /** Tells which partitions have keys that match a pattern. */
+  /** Finds the partitions that have keys matching a pattern. */
   findPattern: 0x2e,
-  /** Tells which partitions have keys with a prefix. */
+  /** Finds the partitions that have keys with a given prefix. */
   findPrefix: 0x2f,
   /** Deletes an entry and returns its value. */
   getAndDelete: 0x30,
@@ -77,36 +77,47 @@ export const Opcode = {
   count: 0x32,
   /** Decides whether a call passes a rate limit. */
   rateLimit: 0x33,
-  /** Changes an entry, and leaves a pending record for its database (wire/pending.ts). */
+  /**
+   * Changes an entry, and creates a pending record, which tracks the write until the region's database has it
+   * (wire/pending.ts).
+   */
   store: 0x34,
-  /** A store whose value was uploaded on a bulk stream. */
+  /** A `store` operation whose value was uploaded on a bulk stream. */
   storeUploaded: 0x35,
-  /** A store of a deletion. */
+  /** Deletes an entry, and creates a pending record so that the row is also deleted from the region's database. */
   storeDeletion: 0x36,
-  /** Changes or removes a pending record. */
+  /** Updates or removes the pending record of a database write (see `SettleMode`). */
   settle: 0x37,
-  /** Lists pending records of one partition. */
+  /** Lists the pending database writes of one partition. */
   pending: 0x38,
-  /** Tells which partitions have pending records. */
+  /** Finds the partitions that have pending database writes. */
   findPending: 0x39,
-  /** Reads the changes that travel to other sites (wire/site-requests.ts). */
+  /** Reads the changes that are to be sent to other sites (wire/site-requests.ts). */
   feed: 0x3a,
   /** Applies changes of another site, in many partitions of one node. */
   import: 0x3b,
   /** Applies one change whose value was uploaded on a bulk stream. */
   importUploaded: 0x3c,
-  /** Records that tags are about to be invalidated. */
+  /** Logs that tags are about to be invalidated, so that the invalidation reaches the other sites. */
   announce: 0x3d,
-  /** Invalidates announced tags in many partitions of one node. Without tags it clears the region. */
+  /**
+   * Invalidates the tags of an earlier `announce` in many partitions of one node. Without tags, it clears the region.
+   */
   invalidateAnnounced: 0x3e,
-  /** Announces the tag invalidations of another site, or notes that they are done. */
+  /** Logs the start or the completion of tag invalidations that come from another site. */
   importTags: 0x3f,
-  /** Lists the announced tag invalidations, from which values of another site get their stamps. */
+  /**
+   * Lists the announced tag invalidations. An importer computes the write stamps of another site's values from this
+   * list.
+   */
   announcements: 0x40,
   /** Sends an entry to the other sites again. */
   copy: 0x41,
   siteStatus: 0x42,
-  /** A store of some members of a row. It replaces only a record whose members it has, too. */
+  /**
+   * Like `store`, but writes only some fields of a row. It replaces an earlier pending record only if it also includes
+   * that record's fields.
+   */
   amend: 0x43,
   /** An amend whose value was uploaded on a bulk stream. */
   amendUploaded: 0x44,
@@ -117,24 +128,36 @@ export const Opcode = {
 } as const
 export type Opcode = (typeof Opcode)[keyof typeof Opcode]
 
-/** Before an operation: the node follows its result with its times (`Status.timed`). Protocol version 7. */
+/**
+ * An operation prefix that asks the node to send its timings (`Status.timed`) after the result. Available from protocol
+ * version 7 on.
+ */
 export const TIMED = 0x7e
-/** Before an operation: it must not overtake the one so many request ids earlier (`Status.early`). */
+/**
+ * An operation prefix that forbids overtaking an earlier operation, which is given by its distance in request ids (see
+ * `Status.early`).
+ */
 export const FOLLOWS = 0x7d
 export const FOLLOWS_VERSION = 9
-/** Before an operation: the node logs its answer even if it changes nothing, so that others may follow it. */
+/**
+ * An operation prefix that makes the node log the answer even if the operation changes nothing, so that later
+ * operations can be ordered after it with FOLLOWS.
+ */
 export const RECORD = 0x7c
 /**
- * Before a write: its client made it before the invalidation with this invalidation stamp, or else the last one of this
- * tag.
+ * A prefix that says that the client issued a write before a certain tag invalidation. The invalidation is given by its
+ * stamp, or else as the latest invalidation of a tag.
  */
 export const BEFORE = 0x7b
-/** Before a FETCH: the ticket that its caller got when it had to wait. */
+/** A prefix for a repeated FETCH. It carries the ticket that the node issued when the call had to wait. */
 export const TICKET = 0x7a
-/** The protocol version that has RECORD, BEFORE and TICKET, and their parts of results. */
+/** The protocol version that introduced the prefixes RECORD, BEFORE and TICKET, and the related fields of results. */
 export const RECORD_VERSION = 10
 
-/** The invalidation stamp of BEFORE for a DELETE that spares no entry for its write stamp. */
+/**
+ * A stamp for the prefix BEFORE that exceeds every write stamp. A DELETE with this stamp removes the entry regardless
+ * of when it was written.
+ */
 export const BEFORE_ALL: number = 2 ** 48
 
 export function writeBefore(w: ByteWriter, stampOrTag: number | string): void {
@@ -146,11 +169,11 @@ export function writeBefore(w: ByteWriter, stampOrTag: number | string): void {
 export function readBefore(r: ByteReader, op: Operation): void {
   op.beforeStamp = r.varint()
   const tag = r.blob()
-  // A copy, because the frame may be lent.
+  // The tag is copied, because the frame's buffer may be reused after this call.
   op.beforeTag = tag.length === 0 ? undefined : Uint8Array.from(tag)
 }
 
-/** Whether the operation stores a value that it contains. */
+/** Returns whether the operation stores a value that is embedded in the request, as opposed to uploaded separately. */
 export function hasInlineValue(opcode: number): boolean {
   const { set, fill, rewrite, store, amend, settleRow } = Opcode
   return (
@@ -184,64 +207,82 @@ export function keepsExpiry({ opcode, ttlMs }: Operation): boolean {
   return ttlMs === TTL_KEPT && (opcode === Opcode.set || opcode === Opcode.setUploaded)
 }
 
-/** Bits of `flags`. Each names the operations it applies to. */
+/** The bits of an operation's `flags` byte. The same bit can have different meanings for different operations. */
 export const Flag = {
-  /** Any: a timeout follows. Otherwise HELLO's applies. */
+  /** A timeout follows the flags. Any operation may set this bit, and otherwise gets the timeout from HELLO. */
   timeout: 0x01,
   /**
-   * Writes: a time to live follows. Otherwise, set and increment of a new counter use the region's; other writes keep
-   * the entry's.
+   * The write includes a time to live. Without this bit, a set and the increment of a new counter use the region's
+   * default, and other writes keep the entry's expiry.
    */
   ttl: 0x02,
-  /** Writes: two bits, `Durability`. */
+  /** The two bits that hold the `DurabilityCode` of a write. */
   durability: 0x0c,
-  /** Set, delete, getAndDelete, getAndTouch, count: two bits, `Condition`. */
+  /** The two bits that hold the `ConditionCode` of a set, delete, getAndDelete, getAndTouch or count. */
   condition: 0x30,
-  /** Set: tags follow. Reads: further tags to check follow; version 2. */
+  /**
+   * The operation includes tags. A set stores them, and a read checks them for invalidations (from protocol version 2
+   * on).
+   */
   tags: 0x40,
-  /** Delete: keeps the entry as a stale one for its grace period; version 2. Scan: lists stale entries and loads, too; version 6. */
+  /**
+   * Makes a delete keep the entry as stale for its grace period (protocol version 2). Makes a scan also list stale
+   * entries and keys that are being loaded (version 6).
+   */
   stale: 0x40,
-  /** Clear: only in the other sites of the region. Version 7. */
+  /** Makes a clear apply only to the other sites of the region (protocol version 7). */
   elsewhere: 0x40,
-  /** Writes: the operation id belongs to another session of this client; its id follows. */
+  /** The write includes a session id, because its operation id belongs to another session of this client. */
   session: 0x80,
-  /** Get, getEntry, fetch: the client caches the answer, and is notified when it changes. Version 4. */
+  /**
+   * Set on a get, getEntry or fetch if the client caches the answer and wants to be notified when it changes (protocol
+   * version 4).
+   */
   track: 0x02,
-  /** With `track`: the client is sent the new value. */
+  /** Together with `track`, asks the node to include the new value in a change notification. */
   update: 0x80,
-  /** Without `track`: as `track` if the key is hot. Version 7; earlier nodes ignore it. */
+  /**
+   * On a read without `track`, enables tracking only if the key is hot. Nodes before protocol version 7 ignore this
+   * bit.
+   */
   trackIfHot: 0x80,
-  /** Reads: three bits, `ReadKind`. */
+  /** The three bits that hold the `ReadCode` of a read. */
   read: 0x1c,
-  /** Reads: may return a stale entry, or one from a node without recent contact. */
+  /** Allows a read to return a stale entry, or to be answered by a node that has lost contact with the cluster. */
   allowStale: 0x20,
-  /** Lease, at its end: the loader has found nothing. Version 10. */
+  /** Set when a load lease is released because the loader found no value (protocol version 10). */
   foundNothing: 0x20,
-  /** Subscribe: a weight follows. Version 10. */
+  /**
+   * The subscribe operation includes a weight, which is the number of subscribers that it represents (protocol version
+   * 10).
+   */
   weight: 0x40,
-  /** Publish: leaves out the subscriptions to patterns. Version 10. */
+  /** Makes a publish skip the subscriptions to patterns (protocol version 10). */
   withoutPatterns: 0x40,
 } as const
 
-/** 0: the region's setting. */
+/** The wire codes for the durability of a write. `region` selects the region's default. */
 export const DurabilityCode = { region: 0, one: 1, quorum: 2, all: 3 } as const
 export const ConditionCode = { none: 0, absent: 1, present: 2, version: 3 } as const
-/** What FETCH does if there is no fresh entry, or even if there is. */
+/** The modes of FETCH, which determine when the client gets the lease to load an entry. */
 export const FetchMode = {
-  /** Returns the fresh entry; otherwise grants the lease to load it, or waits for whoever has it. */
+  /**
+   * Returns the entry if it is fresh. Otherwise, grants the lease to load the entry, or waits for the current lease
+   * holder.
+   */
   load: 0,
-  /** As `load`, but grants the lease although the entry is fresh. */
+  /** Works like `load`, but grants the lease even if the entry is fresh. */
   reload: 1,
   /** Grants the lease if nobody has it, and never waits. */
   refresh: 2,
 } as const
-/** What the name of a subscription means. */
+/** Whether the name in a subscription is an exact channel name or a pattern. */
 export const NameKind = { channel: 0, pattern: 1 } as const
-/** How a rate limit counts (docs/guide/locks-messages-rate-limits.md). */
+/** The wire codes of the rate-limiting algorithms (docs/guide/locks-messages-rate-limits.md). */
 export const LimitAlgorithm = { fixed: 0, sliding: 1, tokenBucket: 2 } as const
-/** The u32 that begins the stored state of a rate limit, so that other bytes are not taken for one. */
+/** The magic u32 at the start of a stored rate-limit state, which distinguishes that state from other values. */
 export const LIMIT_MARK: number = 0x726c_0001
-/** 0: the region's setting. */
+/** The wire codes of the read modes. `region` selects the region's default. */
 export const ReadCode = {
   region: 0,
   primary: 1,
@@ -249,18 +290,20 @@ export const ReadCode = {
   nearest: 3,
   majority: 4,
   linearizable: 5,
-  /** As `majority`, but reads the pending record of the key instead of its entry. Protocol version 7. */
+  /** Works like `majority`, but reads the key's pending database write instead of its entry (protocol version 7). */
   record: 6,
 } as const
 
-/** Whether only the primary answers. @param readKind a ReadCode other than `region` */
+/**
+ * Returns whether a read in this mode must be answered by the primary. @param readKind a ReadCode other than `region`
+ */
 export function isOfPrimary(readKind: number): boolean {
   return readKind !== ReadCode.replica && readKind !== ReadCode.nearest
 }
 
 /**
- * Encoding of a value's bytes: the low three bits of the codec byte. Bit 3 (0x08): the bytes are a varint of the raw
- * length, then an LZ4 block. Nodes store the byte with the value and interpret only `counter`.
+ * The codec byte of a value. Its low three bits give the encoding. If bit 3 (0x08) is set, the value consists of its
+ * raw length as a varint, followed by an LZ4 block. Nodes store the byte with the value, and interpret only `counter`.
  */
 export const Codec = {
   bytes: 0,
@@ -269,83 +312,103 @@ export const Codec = {
   text: 3,
   counter: 4,
   custom: 5,
-  /** Encrypted by the client (client/codecs/encrypted-value.ts), with the codec of the value inside. */
+  /**
+   * The client has encrypted the value (client/codecs/encrypted-value.ts). The value's original codec is stored inside.
+   */
   encrypted: 6,
-  /** No value, in a FILL with a token (the load found nothing) or a pending record (a deletion). Protocol version 7. */
+  /**
+   * Marks the absence of a value (protocol version 7). In a FILL with a lease token it means that the load found
+   * nothing, and in a pending record it means a deletion.
+   */
   none: 7,
   lz4: 0x08,
   mask: 0x07,
 } as const
 
 /**
- * Added to the epoch of a condition that names the version of a value instead of that of an entry. Protocol version 4. No
- * epoch is as high.
+ * An offset that is added to a condition's epoch to compare the version of the value instead of the version of the
+ * entry (protocol version 4). No real epoch is this high.
  */
 export const OF_VALUE = 0x1_0000_0000
-/** The protocol version from which on clients know versions of values. */
+/** The first protocol version in which clients understand that a value can have an older version than its entry. */
 export const VALUES_VERSION = 4
-/** The protocol version from which on clients know roles among the tags of an entry. */
+/** The first protocol version in which clients understand roles in the tag list of an entry. */
 export const ROLES_VERSION = 5
-/** The protocol version from which on clients know pending records. */
+/** The first protocol version in which clients support pending records of database writes. */
 export const STORES_VERSION = 7
-/** The protocol version from which on clients know sites. */
+/** The first protocol version in which clients support replication between sites. */
 export const SITES_VERSION = 7
 
 /** Longest time to live, in milliseconds: 100 years. */
 export const TTL_MS_MAX: number = 100 * 365.25 * 86_400_000
-/** In place of the time to live of a SET: the entry expires when the fresh entry that it replaces would have, or else never. */
+/**
+ * A special time to live that makes a SET keep the expiry of the fresh entry that it replaces. If there is no such
+ * entry, the new entry never expires.
+ */
 export const TTL_KEPT: number = 2 ** 42
 export const TTL_KEPT_VERSION = 10
 export const TAGS_MAX: number = 64
-/** Most tags of one INVALIDATE_TAGS. */
+/** The maximum number of tags in one INVALIDATE_TAGS operation. */
 export const INVALIDATED_TAGS_MAX: number = 1024
 export const TAG_BYTES_MAX: number = 256
 
 /**
- * One operation read from a frame. Offsets are into the frame's body. Fields that the opcode does not use hold old
- * values.
+ * One operation read from a frame. Offsets are into the frame's body. The object is reused, so fields that the opcode
+ * does not use keep the values of earlier operations.
  */
 export class Operation {
   /** The client's protocol version. The same for the whole stream. */
   clientVersion = 0
-  /** Roles of the caller, for entries that are reserved for some. */
+  /** The caller's roles, which are checked against entries that are restricted to certain roles. */
   roles: RoleTags
-  /** Reads: one of the tags that it names has made the entry stale. Set when the entry is looked up. */
+  /** Whether a tag named by this read has made the entry stale. The entry lookup sets this field. */
   isStaleByTag = false
-  /** Reads: the invalidation stamp of a tag that it names has made the entry stale or absent. Set likewise. */
+  /**
+   * Whether the invalidation stamp of a tag named by this read has made the entry stale or absent. The entry lookup
+   * sets this field.
+   */
   hasInvalidationStamp = false
-  /** Whether it has the prefix RECORD. A read then has a `counter` and a `session`, like a write. */
+  /** Whether the operation has the prefix RECORD. A read then has a `counter` and a `session`, like a write. */
   isRecorded = false
-  /** The invalidation stamp of its prefix BEFORE; −1: none. */
+  /** The invalidation stamp in the operation's BEFORE prefix, or −1 if there is no such prefix. */
   beforeStamp = -1
-  /** The tag of that prefix, which counts in place of the invalidation stamp. */
+  /**
+   * The tag in the operation's BEFORE prefix. If it is set, the tag's latest invalidation stamp is used instead of
+   * `beforeStamp`.
+   */
   beforeTag: Uint8Array | undefined = undefined
-  /** Fetch: its prefix TICKET; 0: none. */
+  /** The ticket in the TICKET prefix of a FETCH, or 0 if there is no such prefix. */
   ticket = 0
   opcode = 0
   flags = 0
-  /** Milliseconds; 0: the stream's timeout. */
+  /** The operation's timeout in milliseconds, or 0 to use the stream's default. */
   timeoutMs = 0
   regionId = 0
-  /** The partition's epoch known to the client; 0: not given. */
+  /** The partition epoch that the client knows, or 0 if the client gave no epoch. */
   partitionEpoch = 0
   keyStart = 0
   keyEnd = 0
-  /** Writes: the operation's number in its session; 0: none, never retried. */
+  /** The number of a write within its session, or 0 for a write that has no id and is never retried. */
   counter = 0
-  /** Writes: the session of the operation id if it is not the stream's, else ''. */
+  /** The session of a write's operation id, or an empty string if that is the stream's own session. */
   session = ''
-  /** −1: not given. 0: no expiry. */
+  /** The time to live. It is −1 if the operation gives no time to live, and 0 for no expiry. */
   ttlMs = -1
-  /** With OF_VALUE: of the value. */
+  /**
+   * The epoch of the version that a condition expects. If OF_VALUE is added, the condition refers to the value's
+   * version instead of the entry's version.
+   */
   conditionEpoch = 0
   conditionSequence = 0
-  /** Amend: the version of the value of the record that it replaces. 0: none. */
+  /**
+   * `replacedEpoch` and `replacedSequence` give the value version of the pending record that an AMEND replaces, or are
+   * 0 if it names no record.
+   */
   replacedEpoch = 0
   replacedSequence = 0
-  /** Set: tags are in [tagsStart, tagsEnd), each a varint length and bytes. */
+  /** The number of tags. The tags lie in [tagsStart, tagsEnd), each encoded as a varint length and bytes. */
   tagCount = 0
-  /** How many of the tags are roles that the entry is reserved for (kernel/role-tags.ts). They come first. */
+  /** The number of leading tags that are really roles, to which the entry is restricted (kernel/role-tags.ts). */
   roleCount = 0
   tagsStart = 0
   tagsEnd = 0
@@ -353,48 +416,68 @@ export class Operation {
   valueStart = 0
   valueEnd = 0
   uploadId = 0
-  /** Fill: how long the entry stays available as a stale one. Invalidate: at most; 0: not at all. */
+  /**
+   * In a FILL, how long the entry stays available after it becomes stale. In an INVALIDATE, an upper limit on that
+   * time, where 0 removes the entries at once.
+   */
   graceMs = 0
-  /** Fill, lease: the lease to load the entry; 0: none. */
+  /** The token of the load lease in a FILL or LEASE, or 0 if the client has no lease. */
   token = 0
   /**
-   * Fetch: a FetchMode. Subscribe, watch: a NameKind. Count: 1 restarts the time to live. Rate limit: a LimitAlgorithm.
-   * Settle: a SettleMode. Pending: the states of the records.
+   * A mode whose meaning depends on the opcode:
+   * - FETCH has a `FetchMode`.
+   * - SUBSCRIBE and WATCH have a `NameKind`.
+   * - COUNT has 1 to restart the time to live.
+   * - RATE_LIMIT has a `LimitAlgorithm`.
+   * - SETTLE has a `SettleMode`.
+   * - PENDING has a bit mask of the record states to list.
    */
   mode = 0
-  /** Subscribe, unsubscribe: the subscription's number on its stream. */
+  /** The number that identifies the subscription of a SUBSCRIBE or UNSUBSCRIBE within its stream. */
   subscription = 0
-  /** Subscribe: the number of subscribers that it stands for. */
+  /** The number of subscribers that a SUBSCRIBE represents. */
   weight = 0
   /**
-   * Fetch: the longest time that loading may take. Lease: 0 ends it. Watch: how long to wait for a change. Lock: for the
-   * lock. Pending: the least age of the records.
+   * A duration whose meaning depends on the opcode:
+   * - In FETCH, it is the longest time that loading may take.
+   * - In LEASE, the value 0 ends the lease.
+   * - In WATCH, it is how long to wait for a change.
+   * - In LOCK, it is how long to wait for the lock.
+   * - In PENDING, it is the minimum age of the records to list.
    */
   leaseMs = 0
-  /** Increment, count. */
+  /** The amount that an INCREMENT or COUNT adds. `initial` is the starting value of a new counter. */
   by = 0
   initial = 0
-  /** Count: a step down ends here. */
+  /** The lower bound at which a decrementing COUNT stops. */
   floor = 0
-  /** Rate limit: how much passes in a window. */
+  /** The total cost that a RATE_LIMIT allows per window. */
   limit = 0
   windowMs = 0
-  /** Rate limit: how much the call takes of it. */
+  /** The amount of `limit` that this RATE_LIMIT call consumes. */
   cost = 0
-  /** Rate limit: how long all calls are refused after one that exceeds it. */
+  /** How long a RATE_LIMIT refuses all calls after a call has exceeded the limit. */
   blockMs = 0
-  /** Scan and clear: the partition's number in the cluster. */
+  /** The cluster-wide number of the partition that a SCAN or CLEAR addresses. */
   partition = 0
-  /** Scan: the first of the 64 buckets to return. Pending: the first hash. */
+  /** In a SCAN, the first of the 64 buckets to return. In PENDING, the key hash at which the listing starts. */
   bucket = 0
-  /** Scan: stop after the bucket that exceeds this many bytes of keys. */
+  /** The size limit for the keys in a SCAN result. The scan stops after the bucket that exceeds this limit. */
   bytesMax = 0
-  /** Scan: a glob pattern; clear: a key prefix (empty: everything). Uploaded import: its request. Announced tags: the announcement. Amend: its note. */
+  /**
+   * The bytes in [patternStart, patternEnd) depend on the opcode:
+   * - SCAN has a glob pattern, and CLEAR has a key prefix. An empty range matches every key.
+   * - IMPORT_UPLOADED has the import request.
+   * - INVALIDATE_ANNOUNCED has the announcement.
+   * - AMEND has the note that describes its changes.
+   */
   patternStart = 0
   patternEnd = 0
   /**
-   * Atomic: number of operations that follow; `readOperation` reads them one by one. Publish: number of messages in
-   * [valueStart, valueEnd). Watch: number of positions there. Searches: of partitions. Locks: how many to pass over.
+   * A count whose meaning depends on the opcode:
+   * - In ATOMIC, it counts the operations that follow, which `readOperation` reads one by one.
+   * - In PUBLISH, WATCH and searches, it counts the messages, positions or partitions in [valueStart, valueEnd).
+   * - In LOCKS, it is the number of locks to skip.
    */
   count = 0
 
@@ -422,7 +505,9 @@ export function beginRequest(
   w.varint(firstIncomplete)
 }
 
-/** Sets the number of a finished REQUEST to 0, which asks for no RESPONSE without results. */
+/**
+ * Sets the frame number of a finished REQUEST to 0, which asks the node to send a RESPONSE only when it has results.
+ */
 export function unnumberRequest(message: Uint8Array): void {
   message.fill(0, FRAME_HEADROOM + 1, FRAME_HEADROOM + 5)
 }
@@ -432,7 +517,10 @@ export function writeFollows(w: ByteWriter, requestId: number, earlierId: number
   w.varint((requestId - earlierId) >>> 0)
 }
 
-/** @param id of a read. A write has its own. */
+/**
+ * Writes the prefix RECORD.
+ * @param id the operation id for a read. A write omits it, because its body already contains an id.
+ */
 export function writeRecord(
   w: ByteWriter,
   id?: { readonly counter: number; readonly session: string },
@@ -442,14 +530,17 @@ export function writeRecord(
   if (id !== undefined) SESSION.write(w, id.session)
 }
 
-/** Reads what follows the byte RECORD. */
+/** Reads the fields of the prefix RECORD, after its first byte. */
 export function readRecord(r: ByteReader, op: Operation): void {
   op.isRecorded = true
   op.counter = r.varint()
   op.session = op.counter > 0 ? SESSION.read(r) : ''
 }
 
-/** Writes opcode, flags and timeout. Call it before the body. `timeoutMs` 0: the stream's timeout. */
+/**
+ * Writes the opcode, flags and timeout, which precede an operation's body. A `timeoutMs` of 0 selects the stream's
+ * default.
+ */
 export function writeOperationStart(w: ByteWriter, opcode: Opcode, flags: number, timeoutMs: number): void {
   w.uint8(opcode)
   if (timeoutMs > 0) {
@@ -475,7 +566,7 @@ export function writeTarget(
   w.raw(key, keyStart, keyEnd)
 }
 
-/** Writes the id of a write. `session` only with `Flag.session`. */
+/** Writes the operation id of a write. Pass `session` only if the operation has `Flag.session`. */
 export function writeOperationId(w: ByteWriter, counter: number, session?: string): void {
   if (session !== undefined) SESSION.write(w, session)
   w.varint(counter)
@@ -702,7 +793,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
       op.regionId = r.varint()
       return
     case Opcode.none:
-      // A cancelled operation keeps its place and its bytes, which are skipped.
+      // A cancelled operation still occupies its request id and its bytes in the frame, so the bytes are skipped.
       r.skip(r.varint())
       return
     default:
@@ -718,7 +809,8 @@ function readTarget(r: ByteReader, op: Operation): void {
 
 function readKey(r: ByteReader, op: Operation): void {
   const keyBytes = r.varint()
-  // Keys slightly above the limit are refused later with a specific error. Anything above this bound is not a key.
+  // A key far above the size limit is treated as a malformed frame. Keys only slightly too long are refused later, with
+  // a specific error.
   if (keyBytes > 4 * KEY_BYTES_MAX) throw new CacheError('PROTOCOL_ERROR', `a key of ${keyBytes} bytes`)
   op.keyStart = r.skip(keyBytes)
   op.keyEnd = op.keyStart + keyBytes
@@ -757,7 +849,7 @@ function readTags(r: ByteReader, op: Operation, countMax = TAGS_MAX): void {
   op.tagsEnd = r.at
 }
 
-/** Where the tags of an operation lie in its body, without their lengths. */
+/** Returns the byte range of each tag of an operation within `body`, excluding the length prefixes. */
 export function tagRanges(
   op: Operation,
   body: Uint8Array,
@@ -773,7 +865,9 @@ export function tagViews(op: Operation, body: Uint8Array): Uint8Array[] {
   return tagRanges(op, body).map(({ start, end }) => body.subarray(start, end))
 }
 
-/** Who wants or has a lock, and what is asked for. */
+/**
+ * Reads the fields of a LOCK, UNLOCK or EXTEND_LOCK: the requester's id, and the requested times or the lock's token.
+ */
 function readLock(r: ByteReader, op: Operation): void {
   if (op.opcode !== Opcode.extendLock) {
     op.session = SESSION.read(r)
@@ -788,7 +882,7 @@ function readLock(r: ByteReader, op: Operation): void {
   }
 }
 
-/** Each message is a codec byte and a blob. */
+/** Records the count and byte range of the messages of a PUBLISH. Each message is a codec byte and a blob. */
 function readMessages(r: ByteReader, op: Operation): void {
   op.count = r.varint()
   op.valueStart = r.at
@@ -799,7 +893,7 @@ function readMessages(r: ByteReader, op: Operation): void {
   op.valueEnd = r.at
 }
 
-/** A list whose items are `width` numbers each. */
+/** Records the count and byte range of a list whose items consist of `width` varints each. */
 function readNumbers(r: ByteReader, op: Operation, width: number): void {
   op.count = r.varint()
   op.valueStart = r.at

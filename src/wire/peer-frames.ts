@@ -28,23 +28,35 @@ export interface PeerHello {
   readonly versionMin: number
   readonly versionMax: number
   readonly clusterName: string
-  /** Empty while the sender knows no topology. */
+  /** The id of the sender's cluster, or an empty string while the sender knows no topology. */
   readonly clusterId: string
   readonly nodeId: string
   readonly incarnation: string
   readonly diskId: string
-  /** Where other nodes connect to the sender. */
+  /** The address at which other nodes can connect to the sender. */
   readonly address: string
-  /** The intended node, to detect a wrong address; empty when only the address is known. */
+  /**
+   * The node that the sender wants to reach, which lets the receiver detect a wrong address. It is empty if the sender
+   * knows only the address.
+   */
   readonly targetNodeId: string
-  /** The intended process: any other refuses. Empty on lanes that accept any process of the node. */
+  /**
+   * The process that the sender wants to reach. Any other process refuses the stream. It is empty on lanes that accept
+   * any process of the node.
+   */
   readonly targetIncarnation: string
-  /** Increases with each stream of this sender. A newer stream replaces the older ones of its lane. */
+  /**
+   * A number that increases with each stream of this sender. A newer stream replaces the older streams of the same
+   * lane.
+   */
   readonly streamNumber: number
   readonly lane: Lane
-  /** Feature levels the sender supports. Default: those of this release. */
+  /** The feature levels that the sender supports. Defaults to the levels of this release. */
   readonly levels?: LevelRange
-  /** Set if the sender knows a secret of its cluster: it can answer PEER_CHALLENGE. */
+  /**
+   * A nonce for mutual authentication. It is set if the sender knows a cluster secret, and so can answer
+   * PEER_CHALLENGE.
+   */
   readonly nonce?: Uint8Array | undefined
 }
 
@@ -53,14 +65,14 @@ export interface PeerWelcome {
   readonly nodeId: string
   readonly incarnation: string
   readonly diskId: string
-  /** Empty while the answering node knows no topology; then `epoch` is 0. */
+  /** The id of the answering node's cluster. While that node knows no topology, the id is empty and `epoch` is 0. */
   readonly clusterId: string
   readonly epoch: number
-  /** Feature levels the answering node supports. Default: those of this release. */
+  /** The feature levels that the answering node supports. Defaults to the levels of this release. */
   readonly levels?: LevelRange
 }
 
-/** What stands between the versions and the feature levels. */
+/** The layout of the PEER_HELLO fields between the protocol versions and the feature levels. */
 const PEER_HELLO = struct<Omit<PeerHello, 'versionMin' | 'versionMax'>>({
   clusterName: text(256),
   clusterId: text(64),
@@ -95,9 +107,10 @@ export function encodePeerHello(hello: PeerHello): Uint8Array {
 }
 
 /**
- * @param r positioned after the type byte. The bytes after the versions may differ in a version that is not supported
- *    here.
- * @throws CacheError PROTOCOL_ERROR, or VERSION_MISMATCH naming both ranges
+ * Decodes a PEER_HELLO frame. The versions are checked first, because an unsupported version may encode the remaining
+ * fields differently.
+ * @param r positioned after the type byte
+ * @throws CacheError PROTOCOL_ERROR, or VERSION_MISMATCH with the version ranges of both sides
  */
 export function decodePeerHello(r: ByteReader): PeerHello & { readonly levels: LevelRange } {
   const versionMin = r.uint16()
@@ -106,10 +119,14 @@ export function decodePeerHello(r: ByteReader): PeerHello & { readonly levels: L
   return { versionMin, versionMax, ...PEER_HELLO.read(r), levels: readLevels(r), nonce: readProof(r) }
 }
 
-/** Computes a proof over the body of a frame so far. */
+/** Computes a proof of knowing the cluster secret, over the frame body written so far. */
 export type Prove = (body: Uint8Array) => Uint8Array
 
-/** @param prove for a node that has proved itself and expects the same */
+/**
+ * Encodes a PEER_WELCOME frame.
+ * @param prove computes this node's proof of the cluster secret. Pass it if the peer has authenticated itself and
+ * expects a proof in return.
+ */
 export function encodePeerWelcome(welcome: PeerWelcome, prove?: Prove): Uint8Array {
   const w = new ByteWriter(256)
   beginFrame(w, FrameType.peerWelcome)
@@ -119,7 +136,10 @@ export function encodePeerWelcome(welcome: PeerWelcome, prove?: Prove): Uint8Arr
   return finishFrame(w)
 }
 
-/** @param r positioned after the type byte; afterwards at the proof, if there is one */
+/**
+ * Decodes a PEER_WELCOME frame, and leaves the reader at the optional proof.
+ * @param r positioned after the type byte
+ */
 export function decodePeerWelcome(r: ByteReader): PeerWelcome & { readonly levels: LevelRange } {
   return { ...PEER_WELCOME.read(r), levels: readLevels(r) }
 }
@@ -177,7 +197,10 @@ const REJECTED = list(
   'rejections',
 )
 
-/** @param w a writer to reuse, since a new one costs more than the frame */
+/**
+ * Encodes an ACK frame.
+ * @param w a writer to reuse, because allocating a writer costs more than encoding the frame
+ */
 export function encodeAck(
   frameNumber: number,
   rejected: readonly RejectedPartition[],
@@ -198,7 +221,10 @@ export function decodeAck(r: ByteReader): Ack {
   return { frameNumber: r.uint32(), rejected: REJECTED.read(r) }
 }
 
-/** STAGE: one chunk of a large value for a replica. Chunks of a stage arrive in order. Its `bytes` follow. */
+/**
+ * Encodes the header of a STAGE frame, which carries one chunk of a large value to a replica. The caller sends the
+ * chunk, of length `bytes`, after this header. The chunks of a value arrive in order.
+ */
 export function encodeStageHead(
   stageId: number,
   totalBytes: number,
@@ -227,7 +253,8 @@ export function decodeStage(r: ByteReader): StageChunk {
 }
 
 /**
- * STAGED: the replica holds every byte of the stage, or (ok = false) cannot store it. STAGE_DROP: discard the stage.
+ * Encodes a STAGED or STAGE_DROP frame. STAGED reports that the replica has received a whole large value or, if `ok` is
+ * false, cannot store it. STAGE_DROP asks the replica to discard the value.
  */
 export function encodeStageState(
   type: typeof FrameType.staged | typeof FrameType.stageDrop,

@@ -15,7 +15,7 @@ import { beginFrame, FrameType, finishFrame } from './frames.ts'
 
 /** Length of a nonce and of a proof. */
 export const PROOF_BYTES = 32
-/** A node accepts the present secret and the one before it. */
+/** The maximum number of cluster secrets that a node accepts: the current secret and the previous secret. */
 export const SECRETS_MAX = 2
 
 export function encodePeerChallenge(nonce: Uint8Array): Uint8Array {
@@ -33,7 +33,7 @@ export function encodePeerProof(proofs: readonly Uint8Array[]): Uint8Array {
   return finishFrame(w)
 }
 
-/** @throws CacheError PROTOCOL_ERROR if it is malformed */
+/** Returns the proofs in a PEER_PROOF frame. @throws CacheError PROTOCOL_ERROR if the frame is malformed */
 export function decodePeerProof(body: Uint8Array): Uint8Array[] {
   const r = new ByteReader(body, 1)
   const count = r.uint8()
@@ -47,9 +47,9 @@ export function decodePeerProof(body: Uint8Array): Uint8Array[] {
 }
 
 /**
- * A nonce or a proof at the end of a frame. Undefined if the frame ends before it, or if it is empty, which later
- * releases may write before further fields.
- * @throws CacheError PROTOCOL_ERROR if it has another length
+ * Reads an optional nonce or proof at the end of a frame. Returns undefined if the field is absent or empty. Later
+ * releases may write an empty field in order to append further fields.
+ * @throws CacheError PROTOCOL_ERROR if a non-empty field does not have PROOF_BYTES bytes
  */
 export function readProof(r: ByteReader): Uint8Array | undefined {
   const bytes = r.remaining === 0 ? undefined : r.blob()

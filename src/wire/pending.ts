@@ -1,23 +1,39 @@
 /**
- * What clients and nodes share about pending records: writes of a region that its database may not have yet
- * (docs/internals/replication.md, "Stores"). Results show a record as an entry. A deletion has the codec `none`.
+ * Definitions that clients and nodes share for pending records. A pending record is a write that the region's database
+ * may not have yet (docs/internals/replication.md, "Stores"). In results, a record is encoded like an entry, and a
+ * deletion has the codec `none`.
  */
 
-/** The first tag of a record. A failed record has a second one: REASON_PREFIX and why the database refused it. */
+/**
+ * The state of a pending record, stored as its first tag. A failed record has a second tag, made of REASON_PREFIX and
+ * the reason why the database refused the write.
+ */
 export type RecordState = 'pending' | 'failed'
-/** The `mode` of PENDING and FIND_PENDING has a bit for each state that they list, in this order. */
+/**
+ * The record states in the order of their bits in the `mode` of PENDING and FIND_PENDING, which selects the states to
+ * list.
+ */
 export const RECORD_STATES: readonly RecordState[] = ['pending', 'failed']
 export const REASON_PREFIX = 'reason: '
-/** The last tag of a record of AMEND: this prefix and its note, which tells clients what the record changes. */
+/**
+ * The prefix of the last tag of a pending record created by AMEND. The rest of the tag is a note that shows clients
+ * which fields the record changes.
+ */
 export const NOTE_PREFIX = 'note: '
 
-/** What SETTLE does with the record that its condition names. */
+/**
+ * The actions that SETTLE can apply to a pending record. The operation's condition gives the expected version of the
+ * record.
+ */
 export const SettleMode = {
-  /** The database has the write: removes the record. */
+  /** Removes the pending record, because the database has stored the write. */
   stored: 0,
-  /** As `stored`, and caches the value with the time to live, tags and grace period of the operation. */
+  /**
+   * Removes the pending record like `stored`, and also caches the value with the operation's time to live, tags and
+   * grace period.
+   */
   cached: 1,
-  /** Changes the version of the record, so that its writer can no longer drop it. */
+  /** Takes over the pending record by changing its version, so that its original writer can no longer drop it. */
   adopt: 2,
   /** Marks the record as failed. The operation's tag is the reason. */
   fail: 3,

@@ -1,7 +1,10 @@
 /** The version that a node reports. It is a constant because a bundled application has no package.json of ringcache. */
 
-/** `npm run check` compares it with package.json. */
+/** The version of this release. `npm run check` verifies that it matches package.json. */
 export const RELEASE_VERSION: string = '1.1.0'
 
-/** All releases whose nodes report no version have this one. */
+/**
+ * The version assumed for a node that reports no version. All releases that did not report a version were numbered
+ * 0.1.0.
+ */
 export const UNREPORTED_VERSION: string = '0.1.0'
