@@ -1,9 +1,9 @@
 /**
- * Calls a node from a stub made at run time of proto/cache.proto: what a program in any other language does, and
- * what to use where grpcurl is not installed.
+ * Calls a node through a gRPC stub that is generated at run time from proto/cache.proto, as a program in any other
+ * language would. The script can also replace grpcurl where that is not installed.
  *
- *   node examples/unary-call.mjs 127.0.0.1:7401 Set '{"key": "greeting", "value": {"data": "aGVsbG8=", "encoding": "TEXT"}}'
- *   node examples/unary-call.mjs 127.0.0.1:7402 Get '{"key": "greeting"}'
+ *     node examples/unary-call.mjs 127.0.0.1:7401 Set '{"key": "greeting", "value": {"data": "aGVsbG8=", "encoding": "TEXT"}}'
+ *     node examples/unary-call.mjs 127.0.0.1:7402 Get '{"key": "greeting"}'
  *
  * As in grpcurl, bytes are written in base64.
  */

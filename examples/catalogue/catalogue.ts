@@ -1,10 +1,11 @@
 /**
- * Products behind a cache. Three things that most applications need of one:
+ * A product catalogue behind a cache. It shows three patterns that most applications need:
  *
- * - Reads ask the cache, and load what is missing once for all servers; that a product does not exist is remembered, too.
- * - A change is written to the source first, then to the cache.
- * - The source is the truth: when the cache fails, reads go to the source. When the source fails, reads get what the cache
- *   still has, for up to an hour.
+ * - Reads go to the cache, and a missing product is loaded only once across all servers. The fact that a product does
+ *   not exist is cached too.
+ * - A change is written to the source first, and then to the cache.
+ * - The source is authoritative. When the cache fails, reads go to the source. When the source fails, reads get stale
+ *   values from the cache for up to an hour.
  */
 
 import type { Cache } from 'ringcache'
@@ -38,7 +39,7 @@ export class Catalogue {
     return { value: await this.#cache.getOrSet(id, load, LOADED), from }
   }
 
-  /** In the order of the ids, without those that do not exist. One query for all that the cache has not. */
+  /** Returns the existing products in the order of `ids`. All cache misses are loaded with a single query. */
   async products(ids: readonly string[]): Promise<Found<Product[]>> {
     let from: Found<Product>['from'] = 'cache'
     const load = async (missing: readonly string[]): Promise<Map<string, Product>> => {
@@ -55,7 +56,7 @@ export class Catalogue {
     return product
   }
 
-  /** Counts a view in the cluster and returns how many there were. */
+  /** Increments a product's view counter in the cluster, and returns the new count. */
   view(id: string): Promise<number> {
     return this.#views.increment(id)
   }

@@ -7,7 +7,7 @@ nodes:
   - { id: node2, address: '127.0.0.1:7402', http: '127.0.0.1:7502', zone: b }
   - { id: node3, address: '127.0.0.1:7403', http: '127.0.0.1:7503', zone: c }
 
-# This number balances up to 14 nodes. It is fixed when the cluster first starts.
+# 64 partitions spread the keys evenly over up to 14 nodes. The number cannot change after the cluster's first start.
 replication:
   partitions: 64
 

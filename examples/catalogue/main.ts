@@ -1,14 +1,12 @@
 /**
- * Runs the API. Without arguments the cache lives in this process; with the addresses of a cluster (`npm start` runs one)
- * any number of these processes share it:
+ * Runs the API. Without arguments the cache lives in this process; with the addresses of a cluster (`npm start` runs
+ * one) any number of these processes share it:
  *
- *   npx tsx examples/catalogue/main.ts
- *   PORT=8080 npx tsx examples/catalogue/main.ts 127.0.0.1:7401 127.0.0.1:7402
+ *   npx tsx examples/catalogue/main.ts PORT=8080 npx tsx examples/catalogue/main.ts 127.0.0.1:7401 127.0.0.1:7402
  *
- *   curl -i localhost:8080/products/7      the first time from the source, then from the cache
- *   curl -i 'localhost:8080/products?ids=7,8,9'
- *   curl -X PUT -d '{"priceCents": 999}' localhost:8080/products/7/price
- *   curl -X POST localhost:8080/products/7/views
+ *   curl -i localhost:8080/products/7      the first time from the source, then from the cache curl -i
+ *   'localhost:8080/products?ids=7,8,9' curl -X PUT -d '{"priceCents": 999}' localhost:8080/products/7/price curl -X
+ *   POST localhost:8080/products/7/views
  */
 
 import { connect } from 'ringcache'
@@ -19,7 +17,9 @@ import { createApi } from './server.ts'
 const nodes = process.argv.slice(2)
 const port = Number(process.env['PORT'] ?? 8080)
 
-/** In a cluster, cluster.yaml names the regions; see examples/catalogue/cluster.yaml. */
+/**
+ * These regions are used only by the embedded cache. A cluster defines its regions in examples/catalogue/cluster.yaml.
+ */
 const regions = [
   { name: 'products', size: '64mb', policy: 'lru' },
   { name: 'views', maxEntries: 100_000 },

@@ -1,4 +1,4 @@
-/** Stands for the database of a shop: correct, shared, and slow. */
+/** Simulates the database of a shop, which is authoritative and shared, but slow. */
 
 export interface Product {
   readonly id: string
@@ -10,7 +10,7 @@ export interface Product {
 export class ProductSource {
   readonly #products = new Map<string, Product>()
   readonly #latencyMs: number
-  /** Queries so far: what the cache is there to keep low. */
+  /** The number of queries so far, which the cache is meant to keep low. */
   queries = 0
 
   constructor(productCount: number, latencyMs: number) {
@@ -31,7 +31,7 @@ export class ProductSource {
     return ids.flatMap((id) => this.#products.get(id) ?? [])
   }
 
-  /** @returns the product as stored, or undefined when there is none */
+  /** Changes a product's price. @returns the updated product, or undefined if the product does not exist */
   async changePrice(id: string, priceCents: number): Promise<Product | undefined> {
     await this.#query()
     const product = this.#products.get(id)

@@ -1,11 +1,14 @@
-/** The HTTP API in front of the catalogue. Each answer says in `x-from` whether the cache or the source gave it. */
+/**
+ * The HTTP API in front of the catalogue. The response header `x-from` shows whether the data came from the cache or
+ * from the source.
+ */
 
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { Cache } from 'ringcache'
 import type { Catalogue } from './catalogue.ts'
 
 const BODY_BYTES_MAX = 10_000
-/** Requests of one caller per minute. */
+/** The maximum number of requests per caller and minute. */
 const REQUESTS_MAX = 10_000
 
 interface Answer {
@@ -16,12 +19,15 @@ interface Answer {
 
 const NOT_FOUND: Answer = { status: 404, body: { error: 'not found' } }
 
-/** @param cache of the whole application: holds the request counters that all servers share */
+/**
+ * Creates the HTTP server.
+ * @param cache the application's cache, which holds the request counters that all servers share
+ */
 export function createApi(catalogue: Catalogue, cache: Cache): Server {
   const limits = cache.region<number>('limits')
 
   async function answer(request: IncomingMessage): Promise<Answer> {
-    // The counter begins anew a minute after its first request, on whichever server that arrived.
+    // All servers share one counter per caller, which expires a minute after the first request that it counted.
     const caller = request.socket.remoteAddress ?? 'unknown'
     if ((await limits.increment(caller, 1, { ttl: '1m' })) > REQUESTS_MAX) {
       return { status: 429, body: { error: 'too many requests; try again in a minute' } }

@@ -1,4 +1,7 @@
-/** The routes of the shop. Pages are the same for everybody and cached; only the cart and the checkout know the customer. */
+/**
+ * The routes of the shop. Pages are cached, because they are the same for everybody. The cart and the checkout are the
+ * only routes that depend on the customer.
+ */
 
 import express, { type ErrorRequestHandler, type Express, type RequestHandler } from 'express'
 import type { ShopCache } from './cache.ts'
@@ -12,7 +15,7 @@ const CART_ITEMS_MAX = 50
 export function createShop(database: Database, cache: ShopCache): Express {
   const app = express()
   app.set('trust proxy', 'loopback') // a load balancer on this machine names the client in X-Forwarded-For
-  app.set('etag', false) // it would hash each page again for each request
+  app.set('etag', false) // ETags would hash the page again for each request
   const form = express.urlencoded()
 
   app.get('/', async (_request, response) => {
@@ -30,7 +33,7 @@ export function createShop(database: Database, cache: ShopCache): Express {
     response.send(page)
   })
 
-  // The database first, then the cache. A real shop would ask for a login here.
+  // Changes a price in the database, and then invalidates the cached pages. A real shop would require a login here.
   app.post('/products/:id/price', form, async (request, response) => {
     const id = wholeNumber(request.params.id, 'The product')
     if (!(await database.setPrice(id, wholeNumber(request.body?.cents, 'The price')))) throw noProduct(id)
@@ -78,7 +81,10 @@ function tagOf(id: number): string {
   return `product:${id}`
 }
 
-/** Takes one item from the stock, if there is one. The token keeps out a process that was paused and lost the lock. */
+/**
+ * Takes one item from a product's stock, and returns false if it is sold out. The fencing token makes the database
+ * reject a process that was paused and has lost the lock.
+ */
 function sell(id: number, database: Database, cache: ShopCache): Promise<boolean> {
   return cache.withLock(`stock:${id}`, async (token) => {
     const stock = await database.stock(id, token)

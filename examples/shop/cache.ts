@@ -1,4 +1,4 @@
-/** Everything that the shop asks of its cache, and how ringcache does it. */
+/** The cache operations that the shop needs, and their implementation with ringcache. */
 
 import type { Store } from 'express-session'
 import { connect, type DataStore, type StoredCache } from 'ringcache'
@@ -10,7 +10,10 @@ import type { Cart } from './database.ts'
 
 export interface ShopCache {
   readonly sessions: Store
-  /** Only if the database has a table of carts. Reads load from it, and writes reach it about a second later. */
+  /**
+   * The region of carts, present only if the database has a table of carts. Misses are loaded from that table, and
+   * writes reach it about a second later.
+   */
   readonly carts?: StoredCache<Cart> | undefined
   /** Returns the cached page, or renders it. The page is dropped when one of its tags is invalidated. */
   page(
@@ -18,28 +21,38 @@ export interface ShopCache {
     tags: readonly string[],
     render: () => Promise<string | undefined>,
   ): Promise<string | undefined>
-  /** Once this has returned, no process of this site serves an older page with the tag. Other sites follow. */
+  /**
+   * Invalidates a tag. Once the promise has resolved, no process of this site serves an older page with the tag. Other
+   * sites get the invalidation asynchronously.
+   */
   invalidate(tag: string): Promise<unknown>
-  /** Counts a request of this client in all processes. */
+  /** Counts a request against the client's rate limit, which all processes share. */
   admit(client: string): Promise<{ readonly allowed: boolean; readonly retryAfterMs: number }>
   /** Runs `work` in one process at a time. The token rises with each grant of the lock. */
   withLock<T>(name: string, work: (fencingToken: bigint) => Promise<T>): Promise<T>
   close(): Promise<void>
 }
 
-/** For a shop that runs in several sites. They share the database, and `ringcache site add` has linked their pages. */
+/**
+ * The settings of a shop that runs in several sites. The sites share the database, and their `pages` regions are linked
+ * by `ringcache site add`.
+ */
 export interface ShopSite {
   readonly name: string
-  /** Locks do not span sites, so all sites take theirs from the cluster with these addresses. */
+  /**
+   * The addresses of the cluster from which all sites take their locks, because locks are not replicated between sites.
+   */
   readonly lockNodes: readonly string[]
 }
 
 export const REQUESTS_PER_MINUTE = 120
 
 /**
- * @param nodes addresses of a cluster with the regions of cluster.yaml. Without any, the cache is in this process.
- * @param cartTable the table of carts, if the database has one
- * @param outbox of a database whose triggers name the pages that a commit outdates
+ * Connects to the cache.
+ * @param nodes the addresses of a cluster with the regions of cluster.yaml. With an empty list, the cache runs in this
+ * process.
+ * @param cartTable the table of carts, if the database has such a table
+ * @param outbox the connection pool of a database whose triggers record which pages each commit makes outdated
  */
 export async function openCache(
   nodes: readonly string[],
@@ -56,12 +69,14 @@ export async function openCache(
   const pages = await connect({
     ...(nodes.length > 0 ? { nodes, nearCache: true } : { embedded: { regions } }),
     region: 'pages',
-    name: 'shop', // as the dashboard shows it
+    name: 'shop', // the client's name in the dashboard
     timeout: '10s', // a customer would rather wait for a failover than see an error
   })
-  // One process of each site is elected to send the invalidations to the others. It ends with the client.
+  // One process per site is elected to send the invalidations to the other sites. The synchronizer stops when the
+  // client is closed.
   if (site) await synchronizer(pages, { site: site.name })
-  // Lazy, so that the shop starts and shows its pages while the site with the locks is cut off.
+  // The client for locks connects lazily, so that the shop starts and serves pages even while the site with the locks
+  // is unreachable.
   const locks = site
     ? await connect({ nodes: site.lockNodes, region: 'pages', timeout: '10s', lazy: true })
     : pages
@@ -77,22 +92,27 @@ export async function openCache(
     carts,
     page: (key, tags, render) =>
       pages.getOrSet(key, render, { ttl: '1d', grace: '1h', tags, returnEarly: true }),
-    // With several sites, the invalidator of another one may get the row, and this site would only follow.
+    // With several sites, the tag is invalidated directly instead of by flushing the outbox. Another site's invalidator
+    // might take the outbox row, and this site would then get the invalidation late.
     invalidate: (tag) => (invalidator && !site ? invalidator.flush() : pages.invalidateTags(tag)),
     admit: (client) =>
       limits.rateLimit(client, { limit: REQUESTS_PER_MINUTE, window: '1m', whenUnavailable: 'allow' }),
-    // On a busy machine the queue for a popular product can take longer than the default of 10 s.
+    // `waitTimeout` is raised, because on a busy machine the wait for a popular product's lock can exceed the default
+    // of 10 s.
     withLock: (name, work) =>
       locks.withLock(name, ({ fencingToken }) => work(fencingToken), { waitTimeout: '25s' }),
     async close() {
       await invalidator?.close()
-      await pages.close() // flushes the carts
+      await pages.close() // also writes pending carts to the database
       await locks.close()
     },
   }
 }
 
-/** Loads those of the carts that the cache lacks, in batches. It replaces nothing that a customer changes meanwhile. */
+/**
+ * Loads the given carts in batches, unless they are already cached. A cart that a customer changes meanwhile is never
+ * overwritten.
+ */
 export async function warmCarts(carts: StoredCache<Cart>, ids: readonly string[]): Promise<number> {
   const { stored } = await new Warmer(carts).warm(ids)
   return stored

@@ -1,4 +1,4 @@
-/** Where the cart of a customer is: in the session, or in a region that writes to the database. */
+/** Stores a customer's cart either in the session, or in a cache region that writes to the database. */
 
 import { randomUUID } from 'node:crypto'
 import type { Request, RequestHandler, Response } from 'express'
@@ -12,19 +12,22 @@ declare module 'express-session' {
   }
 }
 
-/** A cart is a list of the ids of products, one for each item. */
+/** Reads and saves carts. A cart is a list with one product id per item. */
 export interface Carts {
-  /** Runs before the routes that use a cart. */
+  /** The middleware that must run before any route that uses a cart. */
   readonly middleware: RequestHandler[]
   read(request: Request): Promise<number[]>
-  /** Await it before the answer, because a browser follows a redirect at once, perhaps to another process. */
+  /**
+   * Saves the cart. Await this before responding, because a browser follows a redirect at once, possibly to another
+   * process.
+   */
   save(request: Request, response: Response, products: number[]): Promise<void>
 }
 
 const DAY_MS = 24 * 60 * 60_000
 const CART_COOKIE = /(?:^|; )cart=([\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12})(?:;|$)/
 
-/** These carts end with the cache. */
+/** Keeps carts in the session, so they last only as long as the cache. */
 export function sessionCarts(store: Store, secret: string): Carts {
   const cookie = { maxAge: DAY_MS, sameSite: 'lax' } as const
   return {
@@ -39,7 +42,10 @@ export function sessionCarts(store: Store, secret: string): Carts {
   }
 }
 
-/** These carts outlast the cache and its sessions, so they have a cookie of their own, with a random id. */
+/**
+ * Keeps carts in a region that is backed by the database. These carts outlive the cache and its sessions, so a separate
+ * cookie holds each cart's random id.
+ */
 export function storedCarts(carts: StoredCache<Cart>): Carts {
   const idOf = (request: Request): string | undefined => CART_COOKIE.exec(request.headers.cookie ?? '')?.[1]
   return {

@@ -7,15 +7,16 @@ nodes:
   - { id: node2, address: '127.0.0.1:7402', http: '127.0.0.1:7502', zone: b }
   - { id: node3, address: '127.0.0.1:7403', http: '127.0.0.1:7503', zone: c }
 
-# This number balances up to 14 nodes. It is fixed when the cluster first starts.
+# 64 partitions spread the keys evenly over up to 14 nodes. The number cannot change after the cluster's first start.
 replication:
   partitions: 64
 
 regions:
-  # No budget: pages take the memory that is left. Coherent: no near cache keeps a price once its change has returned.
+  # Pages have no size limit, and use the remaining memory. `coherent` ensures that no near cache still has the old
+  # price once a price change has completed.
   pages: { coherent: true }
-  # Within its budget a region loses nothing, however many pages there are.
+  # A region that stays within its `size` loses no entries to eviction, however many pages are cached.
   sessions: { size: 16mb }
   limits: { size: 8mb }
-  # Only used with PostgreSQL. The cluster keeps each change of a cart until the database has it.
+  # This region is used only with PostgreSQL. The cluster keeps each change of a cart until the database has stored it.
   carts: { write: behind, ttl: 1h }

@@ -1,4 +1,7 @@
-/** What the shop asks of its database, which is SQLite (sqlite-database.ts) or PostgreSQL (postgres-database.ts). */
+/**
+ * The database interface of the shop, implemented for SQLite (sqlite-database.ts) and PostgreSQL
+ * (postgres-database.ts).
+ */
 
 export interface Product {
   readonly id: number
@@ -7,30 +10,36 @@ export interface Product {
 }
 
 export interface DescribedProduct extends Product {
-  /** Plain text, one paragraph per line. */
+  /** The product description as plain text, with one paragraph per line. */
   readonly description: string
 }
 
 /** A row of the table `carts`, which only PostgreSQL has. */
 export interface Cart {
-  /** Ids of products, one for each item. */
+  /** The product id of each item in the cart. */
   readonly products: number[]
   readonly changed: Date
 }
 
 export interface Database {
-  /** Signs session cookies. It is in the database so that all processes have the same. */
+  /** The secret that signs session cookies. It is stored in the database, so that all processes share it. */
   readonly secret: string
   product(id: number): Promise<DescribedProduct | undefined>
-  /** In the order of the ids, without those that do not exist. */
+  /** Returns the products in the order of `ids`, omitting ids that do not exist. */
   products(ids: readonly number[]): Promise<Product[]>
-  /** @returns whether the product exists. */
+  /** Sets a product's price. @returns whether the product exists. */
   setPrice(id: number, cents: number): Promise<boolean>
-  /** Reads the stock, and shuts out earlier holders of the product's lock. @throws if a later one has been here. */
+  /**
+   * Reads a product's stock and records the fencing token, which blocks earlier holders of the product's lock.
+   * @throws if a later lock holder has already recorded a higher token.
+   */
   stock(id: number, token: bigint): Promise<number>
-  /** @throws if a later holder of the product's lock has been here. */
+  /** Writes a product's stock. @throws if a later lock holder has recorded a higher fencing token. */
   setStock(id: number, token: bigint, stock: number): Promise<void>
-  /** A newer cache has higher fencing tokens. Forgetting them lets the shop go back to an older cluster. */
+  /**
+   * Resets the recorded fencing tokens. This lets the shop return to an older cluster, whose tokens are lower than the
+   * tokens of a newer cache.
+   */
   forgetTokens(): Promise<void>
 }
 

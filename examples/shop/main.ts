@@ -1,9 +1,8 @@
 /**
- * Runs the shop (README.md in this folder). Without arguments the cache is in this process. With the addresses of a cluster, any
- * number of processes share it. The database is an SQLite file, or PostgreSQL if SHOP_DATABASE is its URL:
+ * Runs the shop (README.md in this folder). Without arguments the cache is in this process. With the addresses of a
+ * cluster, any number of processes share it. The database is an SQLite file, or PostgreSQL if SHOP_DATABASE is its URL:
  *
- *   npm run shop
- *   PORT=8081 npm run shop -- 127.0.0.1:7401 127.0.0.1:7402
+ *   npm run shop PORT=8081 npm run shop -- 127.0.0.1:7401 127.0.0.1:7402
  *   SHOP_DATABASE=postgres://user:password@127.0.0.1/shop npm run shop
  *
  * In several sites, each shop names its site, and all name the same cluster for their locks:

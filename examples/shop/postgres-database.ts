@@ -1,4 +1,4 @@
-/** The shop's database in PostgreSQL. It also has the carts, which only the cache reads and writes. */
+/** The shop's database in PostgreSQL. It also has a table of carts, which only the cache reads and writes. */
 
 import pg from 'pg'
 import type { DataStore } from 'ringcache'
@@ -15,7 +15,10 @@ const TABLES = `
   );
   CREATE TABLE carts (id uuid PRIMARY KEY, products integer[] NOT NULL, changed timestamptz NOT NULL)`
 
-/** Pages follow every change of a product, also one made in SQL. They don't show its stock. */
+/**
+ * The triggers that invalidate a product's pages whenever its row changes, even by plain SQL. The stock column is
+ * excluded, because pages do not show it.
+ */
 const triggers = [
   {
     table: 'products',
@@ -24,7 +27,10 @@ const triggers = [
     columns: ['name', 'cents', 'description_id'],
   },
 ]
-/** It also removes triggers for an outbox in the schema `public`, which no invalidator of the shop works off. */
+/**
+ * The SQL that installs the triggers. It also removes any triggers for an outbox in the schema `public`, because the
+ * shop never processes that outbox.
+ */
 const TRIGGERS =
   invalidatorSql({ schema: 'ringcache_outbox', triggers }).up + invalidatorSql({ triggers }).down
 
@@ -39,10 +45,10 @@ export class PostgresDatabase implements Database {
     this.pool = pool
   }
 
-  /** @param products how many a new database gets. */
+  /** @param products the number of sample products with which a new database is filled. */
   static async open(url: string, products: number): Promise<PostgresDatabase> {
     const pool = new pg.Pool({ connectionString: url, connectionTimeoutMillis: 10_000 })
-    pool.on('error', () => {}) // an idle connection was closed, and the pool opens another
+    pool.on('error', () => {}) // the pool replaces an idle connection that was closed
     await fillOnce(pool, products)
     const { rows } = await pool.query('SELECT secret FROM shop')
     return new PostgresDatabase(pool, rows[0].secret)
@@ -80,7 +86,7 @@ export class PostgresDatabase implements Database {
     await this.pool.query('UPDATE products SET token = 0 WHERE token <> 0')
   }
 
-  /** The ids of the carts that were changed last. */
+  /** Returns the ids of the most recently changed carts. */
   async recentCarts(count: number): Promise<string[]> {
     const { rows } = await this.pool.query('SELECT id FROM carts ORDER BY changed DESC LIMIT $1', [count])
     return rows.map(({ id }) => id)
@@ -91,7 +97,10 @@ export class PostgresDatabase implements Database {
   }
 }
 
-/** Does nothing if the tables exist. Of processes that start together, one fills them and the others wait. */
+/**
+ * Creates and fills the tables, unless they exist. If several processes start together, one process does the work while
+ * the other processes wait.
+ */
 async function fillOnce(pool: pg.Pool, products: number): Promise<void> {
   const client = await pool.connect()
   try {

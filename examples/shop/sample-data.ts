@@ -1,9 +1,9 @@
-/** Made-up products. They share 1,000 descriptions, so that the database stays small. */
+/** Generates sample products. The products share 1,000 descriptions, so that the database stays small. */
 
 import { randomBytes } from 'node:crypto'
 import type { Product } from './database.ts'
 
-/** Items of each product in a new shop. */
+/** The initial stock of each product. */
 export const STOCK = 10
 export const DESCRIPTIONS = 1000
 
@@ -22,7 +22,7 @@ export function sampleProduct(id: number): Product & { readonly descriptionId: n
   return { id, name, cents: 499 + 100 * ((id * 37) % 200), descriptionId: (id * 617) % DESCRIPTIONS }
 }
 
-/** Filler text that makes a page of 2 to 60 kB. Each doubling of the size is equally common. */
+/** Returns filler text for a page of 2 to 60 kB. The sizes are spread evenly on a logarithmic scale. */
 export function description(id: number): string {
   let seed = id + 1
   const below = (limit: number): number => {

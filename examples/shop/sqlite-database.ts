@@ -5,13 +5,13 @@ import { type Database, type DescribedProduct, lockLost, type Product } from './
 import { DESCRIPTIONS, description, newSecret, STOCK, sampleProduct } from './sample-data.ts'
 
 export class SqliteDatabase implements Database {
-  /** Statements run since it was opened. */
+  /** The number of statements run since the database was opened. */
   queries = 0
   readonly secret: string
   readonly #sqlite: Sqlite.Database
   readonly #statements = new Map<string, Sqlite.Statement<unknown[]>>()
 
-  /** @param products how many a new database gets. */
+  /** @param products the number of sample products with which a new database is filled. */
   constructor(file: string, products: number) {
     this.#sqlite = new Sqlite(file)
     this.#sqlite.exec('PRAGMA busy_timeout = 30000; PRAGMA synchronous = NORMAL')
@@ -64,7 +64,10 @@ export class SqliteDatabase implements Database {
   }
 }
 
-/** SQLite ignores `busy_timeout` if two processes switch at the same moment: one of them fails at once. */
+/**
+ * Switches the database to WAL mode, with retries. If two processes switch at the same moment, SQLite ignores
+ * `busy_timeout` and fails one process at once.
+ */
 function useWal(sqlite: Sqlite.Database, attempts = 100): void {
   try {
     sqlite.exec('PRAGMA journal_mode = WAL')
@@ -74,7 +77,10 @@ function useWal(sqlite: Sqlite.Database, attempts = 100): void {
   }
 }
 
-/** Does nothing if the tables exist. Of processes that start together, one fills them and the others wait. */
+/**
+ * Creates and fills the tables, unless they exist. If several processes start together, one process does the work while
+ * the other processes wait.
+ */
 function fillOnce(sqlite: Sqlite.Database, products: number): void {
   const fill = sqlite.transaction(() => {
     if (sqlite.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'shop'").all().length > 0) return
@@ -99,7 +105,10 @@ function fillOnce(sqlite: Sqlite.Database, products: number): void {
   fill.immediate()
 }
 
-/** Fencing tokens can have more bits than the integers of SQLite. Strings of one length compare like their numbers. */
+/**
+ * Converts a fencing token to a zero-padded string that sorts like the number, because a token can be too large for an
+ * SQLite integer.
+ */
 function sortable(token: bigint): string {
   return token.toString().padStart(40, '0')
 }

@@ -47,7 +47,7 @@ ready: eu is at 127.0.0.1:${EU_PORT}, and us at 127.0.0.1:${US_PORT}
 }
 
 async function demonstrate(eu: Cache<string[]>, us: Cache<string[]>): Promise<void> {
-  // No synchronizer runs yet, so neither set knows of the other.
+  // These two writes conflict, because no synchronizer runs yet and neither site sees the other site's write.
   await eu.set('cart:1', ['tea'])
   await us.set('cart:1', ['coffee'])
   for (const site of [eu, us]) {
@@ -71,7 +71,7 @@ async function open(port: string): Promise<Cache<string[]>> {
   return client
 }
 
-/** Waits for a value, and returns the milliseconds that it took. */
+/** Waits until the key has the given value in this site, and returns the elapsed milliseconds. */
 async function arrival(site: Cache<string[]>, key: string, value: string[] | undefined): Promise<number> {
   const startMs = performance.now()
   while (!isDeepStrictEqual(await site.get(key), value)) {

@@ -48,9 +48,9 @@ import {
   varint,
 } from './layouts.ts'
 
-/** Most partitions in one ASK frame. */
+/** The maximum number of partitions in one ASK frame. */
 export const ASKS_PER_FRAME = 4096
-/** 64 buckets of two words. */
+/** The length of a partition digest, which has 64 buckets of two 32-bit words each. */
 const DIGEST_WORDS = 128
 /** The fields that every message here begins with. */
 const AT = { partition: varint, partitionEpoch: varint }
@@ -58,7 +58,10 @@ const AT = { partition: varint, partitionEpoch: varint }
 export interface Ask {
   readonly partition: number
   readonly partitionEpoch: number
-  /** The commit that added the learner; 0: the ASK goes to a member of the in-sync set. */
+  /**
+   * The learner's sync session, which is the epoch of the commit that added the learner. It is 0 if the ASK goes to an
+   * in-sync member.
+   */
   readonly session: number
 }
 
@@ -73,7 +76,7 @@ export function decodeAsk(r: ByteReader): readonly Ask[] {
 }
 
 export const PositionStatus = {
-  /** The node has adopted the epoch; the other fields are its position. */
+  /** The node has adopted the requested epoch, and the other fields of `Position` describe its log. */
   adopted: 0,
   /** The node is in a later epoch already. */
   later: 1,
@@ -83,16 +86,16 @@ export const PositionStatus = {
 
 export interface Position {
   readonly partition: number
-  /** The epoch of the ASK. */
+  /** The partition epoch from the ASK frame that this position answers. */
   readonly partitionEpoch: number
   readonly status: number
-  /** The epoch of the answering node. */
+  /** The partition epoch that the answering node currently has. */
   readonly heldEpoch: number
   readonly lastEpoch: number
   readonly lastSequence: number
   readonly digestLow: number
   readonly digestHigh: number
-  /** Longest remaining time of the lease that it granted to another primary. */
+  /** An upper bound on the remaining time of the lease that the answering node has granted to another primary. */
   readonly leaseMs: number
 }
 
@@ -119,7 +122,7 @@ export function decodePositions(r: ByteReader): readonly Position[] {
 export interface FetchTail {
   readonly partition: number
   readonly partitionEpoch: number
-  /** The epoch of the requester's last entry. Its log must be a prefix of the log it requests. */
+  /** The epoch of the requester's last log entry. The requester's log must be a prefix of the requested log. */
   readonly lastEpoch: number
   readonly fromSequence: number
 }
@@ -135,11 +138,16 @@ export function decodeFetchTail(r: ByteReader): FetchTail {
 }
 
 export const TailStatus = {
-  /** Entries follow, from the requested sequence on. Request the next ones after applying them. */
+  /**
+   * The frame contains log entries from the requested sequence on. The requester applies them and then asks for more.
+   */
   entries: 0,
-  /** The next entry's large value is still on its way: ask again. */
+  /** The requester must ask again, because the large value of the next entry is still in transit. */
   later: 1,
-  /** The backlog no longer has the entry, or the requester's log diverges: it cannot continue from there. */
+  /**
+   * The requester cannot continue from its position, because the backlog no longer has the entry or the two logs
+   * diverge.
+   */
   unavailable: 2,
 } as const
 
@@ -201,10 +209,12 @@ const DIGESTS: Layout<Uint32Array> = {
 }
 
 export interface SyncBegin {
-  /** End of the primary's log: the learner follows from there. */
+  /**
+   * `lastEpoch` and `lastSequence` give the end of the primary's log. The learner follows the log from that position.
+   */
   readonly lastEpoch: number
   readonly lastSequence: number
-  /** End of the log when its primary began to serve, and the epoch of that. */
+  /** The epoch in which the primary began to serve. `termSequence` is the end of the log at that moment. */
   readonly termEpoch: number
   readonly termSequence: number
   readonly clockMs: number
@@ -233,12 +243,12 @@ export function encodeSyncBegin(
   return finishFrame(w)
 }
 
-/** Leaves the reader at the invalidated tags, or at the end if there are none. */
+/** Decodes a SYNC_BEGIN frame. The reader is left at the optional list of invalidated tags. */
 export function decodeSyncBegin(r: ByteReader): SyncBegin {
   return SYNC_BEGIN.read(r)
 }
 
-/** What a replica holds at one position of the log. */
+/** The entry count and digests of a replica at one position of the log. */
 export interface ContentSummary {
   readonly entries: number
   readonly digests: Uint32Array
@@ -246,7 +256,9 @@ export interface ContentSummary {
 
 export interface SyncEnd {
   readonly lastSequence: number
-  /** That of the primary at `lastSequence`. Releases without feature level 8 neither send nor read it. */
+  /**
+   * The summary of the primary's content at `lastSequence`. Releases without feature level 8 neither send nor read it.
+   */
   readonly content: ContentSummary | undefined
 }
 
@@ -263,18 +275,24 @@ export function writeSyncEnd(
   CONTENT_SUMMARY.write(w, content)
 }
 
-/** Reads what follows the name. */
+/** Decodes the fields of a SYNC_END frame that follow its `SyncName`. */
 export function decodeSyncEnd(r: ByteReader): SyncEnd {
   return { lastSequence: r.uint48(), content: r.remaining > 0 ? CONTENT_SUMMARY.read(r) : undefined }
 }
 
-/** Form of an entry in a SYNC_RANGE. */
+/** The ways in which a SYNC_RANGE frame can represent an entry. */
 export const HeldCode = {
-  /** The complete entry of the primary. */
+  /** The frame contains the primary's complete entry. */
   entry: 0,
-  /** The learner has this entry or receives it from the log: it was stored after the session began. */
+  /**
+   * The frame contains only the key. The entry was stored after the sync session began, so the learner gets it from the
+   * log.
+   */
   kept: 1,
-  /** The learner has this version: it listed it, and no other entry has that hash. */
+  /**
+   * The frame contains only the key hash and version, because the learner has reported this version and no other entry
+   * has that hash.
+   */
   listed: 2,
 } as const
 
@@ -291,7 +309,7 @@ export function writeListed(w: ByteWriter, hash: number, versionEpoch: number, s
   w.uint48(sequence)
 }
 
-/** Reads one into `entry`. */
+/** Reads a key hash and version into the reusable object `entry`. */
 export function readListed(r: ByteReader, entry: ListedEntry): void {
   entry.hash = r.uint32()
   entry.versionEpoch = r.varint()
@@ -299,17 +317,19 @@ export function readListed(r: ByteReader, entry: ListedEntry): void {
 }
 
 export const SyncStatus = {
-  /** The session has begun; `value` marks which of the 64 buckets differ. */
+  /** The sync session has begun. `low` and `high` of the `SyncState` form a bit mask of the 64 buckets that differ. */
   begun: 0,
-  /** `value` low: the number of the last range applied. */
+  /** Reports progress. `SyncState.low` is the number of the last SYNC_RANGE that the learner has applied. */
   applied: 1,
-  /** Everything has arrived and is applied. */
+  /** The learner has received and applied all data of the session. */
   caughtUp: 2,
-  /** No capacity for another session: retry later. */
+  /** The learner has no capacity for another sync session, so the primary must retry later. */
   busy: 3,
-  /** The learner does not know this session, or could not apply it: start again. */
+  /** The sync must start again, because the learner does not know this session or could not apply its data. */
   broken: 4,
-  /** Everything has arrived, but the learner's content is not that of SYNC_END: start again. */
+  /**
+   * The sync must start again. All data has arrived, but the learner's content does not match the summary in SYNC_END.
+   */
   differs: 5,
 } as const
 
@@ -336,7 +356,7 @@ export interface Compare {
   readonly digests: Uint32Array
 }
 
-/** Most comparisons in one frame. */
+/** The maximum number of partitions in one COMPARE frame. */
 export const COMPARES_PER_FRAME = 64
 
 const COMPARES = rest(struct<Compare>({ ...AT, lastSequence: uint48, digests: DIGESTS }))
@@ -356,7 +376,10 @@ export interface Compared {
   readonly partitionEpoch: number
   readonly lastSequence: number
   readonly status: number
-  /** If it differs: the member's digest, all buckets combined. Below feature level 8: which buckets differ. */
+  /**
+   * With the status `differs`, `low` and `high` hold the follower's digest over all buckets. Below feature level 8,
+   * they hold a bit mask of the differing buckets instead.
+   */
   readonly low: number
   readonly high: number
 }
@@ -393,7 +416,7 @@ export function decodeVerify(r: ByteReader): Verify {
 
 export interface Verified {
   readonly question: number
-  /** Empty: the replica is at another position. */
+  /** The checksum of the replica's values, or an empty string if the replica is not at the requested log position. */
   readonly checksum: string
 }
 

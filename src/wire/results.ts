@@ -35,79 +35,115 @@ import { ROLE_TAG } from '../kernel/role-tags.ts'
 import { TAG_BYTES_MAX, TAGS_MAX } from './operations.ts'
 
 /**
- * In place of the number of changes in NOTICES_ACK: the client has dropped all cached answers, and needs no more
- * changes.
+ * A special value for the change count in NOTICES_ACK. It means that the client has dropped all cached answers and
+ * needs no further change notices.
  */
 export const TRACKS_NOTHING = 0xffff_ffff
 
 export const Status = {
-  /** Success; the payload is that of the operation. */
+  /** The operation succeeded. The payload depends on the operation. */
   ok: 0,
-  /** The entry does not exist. Fetch: its deletion is pending. No payload. */
+  /**
+   * The entry does not exist. In answer to FETCH, this means that its deletion from the database is pending. There is
+   * no payload.
+   */
   absent: 1,
   /**
-   * The condition did not hold. Set, delete: a byte 1 and the entry as GET_ENTRY returns it, a byte 2 and the entry
-   * without its value when that is too large for this frame, or a byte 0 when absent. Atomic: varint index of the check
-   * that failed.
+   * The condition did not hold. The payload of an atomic group is the varint index of the failed check. The payload of
+   * a set or delete begins with a byte:
+   * - 0 means that the entry is absent.
+   * - 1 is followed by the entry, as GET_ENTRY returns it.
+   * - 2 is followed by the entry without its value, which is too large for this frame.
    */
   conditionFailed: 2,
   /**
-   * Get, getEntry: the value is too large for this frame; request it on a bulk stream. Payload: varint of its length.
-   * GetAndDelete, getAndTouch: the same, and nothing was changed.
+   * The value is too large for this frame, and must be requested on a bulk stream. The payload is the value's length as
+   * a varint. This answers get, getEntry, getAndDelete and getAndTouch, and the entry stays unchanged.
    */
   large: 3,
-  /** On a bulk stream: as `ok`, but with the value's length in place of the value. The bytes follow in VALUE frames. */
+  /**
+   * A success on a bulk stream. The payload is as for `ok`, with the value's length instead of the value. The value
+   * follows in VALUE frames.
+   */
   chunked: 4,
   /**
-   * Fetch: the client may load the entry. Payload: varint of the token, then the stale entry as in `conditionFailed`.
+   * A FETCH has been granted the lease to load the entry. The payload is the lease token as a varint, followed by the
+   * stale entry as in `conditionFailed`.
    */
   granted: 5,
-  /** Fetch: another client loads the entry. Payload: the stale entry, as in `conditionFailed`. */
+  /**
+   * A FETCH gets the stale entry, because another client is loading the key. The payload is encoded as in
+   * `conditionFailed`.
+   */
   stale: 6,
   /**
-   * Fetch: the wait is over, ask again. Payload from version 10 on: varint of the caller's ticket, and a byte 1 if the node
-   * let it wait. Store: another write of the key is under way. No payload.
+   * The client must send the operation again.
+   *
+   * A FETCH gets this status when its wait is over. From protocol version 10 on, the payload is the caller's ticket as
+   * a varint, and a byte that is 1 if the node let the call wait. A STORE gets this status, without a payload, while
+   * another write of the key is in progress.
    */
   again: 7,
   /**
-   * No result, but a note about the next one, which has the same request id: the client is notified when that answer
-   * changes. Payload: see `Tracked`. Version 4, like the following ones.
+   * A notice that precedes the result with the same request id, and promises that the client will be notified when that
+   * answer changes. The payload is a `Tracked`. This notice and the next four notices need protocol version 4.
    */
   tracked: 8,
-  /** Not a result: an answer has changed. The number of its record stands in place of the request id. No payload. */
+  /**
+   * A notice that a tracked answer has changed. The request id field holds the answer's `Tracked.record` number. There
+   * is no payload.
+   */
   changed: 9,
-  /** As `changed`, with the new answer: lifetime, tags, codec and value. */
+  /** A notice like `changed` that also carries the new answer: its lifetime, tags, codec and value. */
   replaced: 10,
   /**
-   * Not a result: the node no longer says what changes in a partition, whose number stands in place of the request id; −1:
-   * in none. Payload: varint, 0 or the region's number plus 1, if only that region is meant.
+   * A notice that the node has stopped reporting the changes of a partition. The request id field holds the partition
+   * number, or −1 for all partitions. The payload is a varint, which is 0 for all regions, or else the id of a single
+   * region plus 1.
    */
   forgotten: 11,
-  /** Not a result: a tag was invalidated in a partition. Payload: varint of the region, text. */
+  /**
+   * A notice that a tag was invalidated in a partition. The payload is the region id as a varint, followed by the tag
+   * as text.
+   */
   invalidated: 12,
-  /** Not a result: the times of the result before, whose operation asked for them. Payload: see `writeTimes`. Version 7. */
+  /**
+   * A notice with the timings of the preceding result, if its operation asked for them (protocol version 7).
+   * `writeTimes` defines the payload.
+   */
   timed: 13,
-  /** Not carried out, because it could have overtaken an operation that it follows: send it again. No payload. Version 9. */
+  /**
+   * The operation was not executed, because it might have overtaken an operation that it must follow. The client must
+   * send it again. There is no payload (protocol version 9).
+   */
   early: 14,
-  /** Fetch: a value that another client has loaded, and that may not be stored. Payload: as for GET. Version 10. */
+  /**
+   * A FETCH gets a value that another client has loaded, whether or not that value was stored. The payload is as for
+   * GET (protocol version 10).
+   */
   passed: 15,
-  /** Lowest error status: 0x80 + the error's wire number. Payload: a string. */
+  /**
+   * The base of the error statuses. An error has the status 0x80 plus its wire number, and its message as the payload.
+   */
   error: 0x80,
 } as const
 
-/** What `tracked` says about an answer. */
+/** The payload of `Status.tracked`, which describes an answer that the client may keep in its near cache. */
 export interface Tracked {
   partition: number
-  /** Names the answer when it changes. */
+  /** The number by which later change notices refer to this answer. */
   record: number
-  /** Milliseconds for which the entry is fresh; 0: it does not expire. */
+  /** How long the entry stays fresh, in milliseconds, or 0 if it does not expire. */
   freshMs: number
-  /** For so long it may be used after it was last renewed, in milliseconds; 0: as long as the client wants. */
+  /** How long the client may use the cached answer after the last lease renewal, in milliseconds, or 0 for no limit. */
   leaseMs: number
   tags: readonly string[]
 }
 
-/** partition:varint record:varint freshMs:varint leaseMs:varint; tags follow */
+/**
+ * Writes the numeric fields of a `Tracked` as `partition:varint record:varint freshMs:varint leaseMs:varint`. The
+ * caller appends the tags.
+ */
 export function writeTracked(
   w: ByteWriter,
   partition: number,
@@ -131,7 +167,7 @@ export function readTracked(r: ByteReader): Tracked {
   }
 }
 
-/** count:varint text* */
+/** Reads a list of tags, encoded as `count:varint text*`. Pass `count` if it has already been read. */
 export function readTagList(r: ByteReader, count: number = r.varint()): readonly string[] {
   if (count === 0) return NO_TAGS
   if (count > TAGS_MAX) throw new CacheError('PROTOCOL_ERROR', `an entry has ${count} tags`)
@@ -140,7 +176,10 @@ export function readTagList(r: ByteReader, count: number = r.varint()): readonly
   return tags
 }
 
-/** The roles that an entry is reserved for, which come before its tags. @param count of roles and tags together */
+/**
+ * Reads the roles to which an entry is restricted, which precede its tags.
+ * @param count the total number of roles and tags
+ */
 export function readRoleList(r: ByteReader, count: number): readonly string[] {
   if (count === 0) return NO_TAGS
   const roles: string[] = []
@@ -160,12 +199,16 @@ export function readRoleList(r: ByteReader, count: number): readonly string[] {
 const NO_TAGS: readonly string[] = []
 
 /**
- * Added to the number of tags of an entry if the version of its value follows them: two varints. It does if only the expiry
- * changed since, and the client knows protocol version 4.
+ * A flag that is added to an entry's tag count if the version of its value follows the tags, as two varints. That
+ * version is sent if only the expiry has changed since the value was written, and the client supports protocol version
+ * 4.
  */
 export const OLDER_VALUE = 0x80
 
-/** Metadata of a value in GET_ENTRY. Times are wall-clock milliseconds; 0: none. */
+/**
+ * The metadata of an entry in a GET_ENTRY result. Times are wall-clock milliseconds, and 0 means that a time is not
+ * set.
+ */
 export interface EntryMeta {
   partitionEpoch: number
   sequence: number
@@ -179,7 +222,10 @@ export function writeResult(w: ByteWriter, requestId: number, status: number): v
   w.uint8(status)
 }
 
-/** Two varints, in microseconds: from the arrival of the frame to the start of the operation, and from there to its result. */
+/**
+ * Writes a `timed` notice with two varints in microseconds: the time from the frame's arrival to the operation's start,
+ * and the time from that start to the result.
+ */
 export function writeTimes(w: ByteWriter, requestId: number, queueMs: number, workMs: number): void {
   writeResult(w, requestId, Status.timed)
   w.varint(Math.round(queueMs * 1000))
@@ -196,12 +242,15 @@ export function writeErrorResult(w: ByteWriter, requestId: number, code: ErrorCo
   w.text(message)
 }
 
-/** The error for a status of at least `Status.error`. `r` is positioned after the status. */
+/** Reads the error of a result whose status is at least `Status.error`. `r` must be positioned after the status. */
 export function readErrorResult(r: ByteReader, status: number, node: string): CacheError {
   return new CacheError(errorCodeFromWire(status - Status.error), r.text(), { node })
 }
 
-/** version:(varint, varint) createdAt:f64 expiresAt:f64 staleAt:f64; tags and the value follow. */
+/**
+ * Writes an entry's metadata as `version:(varint, varint) createdAt:f64 expiresAt:f64 staleAt:f64`. The caller appends
+ * the tags and the value.
+ */
 export function writeEntryMeta(w: ByteWriter, meta: EntryMeta): void {
   w.varint(meta.partitionEpoch)
   w.varint(meta.sequence)

@@ -1,12 +1,14 @@
 /**
- * Encodes the lists of partitions in searches: INVALIDATE_TAGS, FIND_PATTERN and FIND_PREFIX (docs/internals/wire-format.md,
- * "Searches").
+ * Encodes the partition lists of searches, which are the requests that visit many partitions of a node:
+ * INVALIDATE_TAGS, FIND_PATTERN and FIND_PREFIX (docs/internals/wire-format.md, "Searches").
  *
  * ```
  * asked   := count:varint (skipped:varint partitionEpoch:varint)*
  * covered := count:varint (2 × skipped + isFound :varint)*
  * ```
- * Partitions ascend. `skipped` is the number of partitions between one and the one before it, or before the first.
+ *
+ * Partitions are listed in ascending order. `skipped` is the number of partitions omitted since the previous item, or
+ * before the first item.
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -18,15 +20,18 @@ export interface AskedPartition {
   readonly partitionEpoch: number
 }
 
-/** What an answer says of the partitions that a client wanted. Both lists ascend. */
+/** A node's answer about the partitions that a client asked it to search. Both lists are in ascending order. */
 export interface SearchAnswer {
-  /** Those that have what was looked for. */
+  /** The partitions in which the search found a match. */
   readonly found: readonly number[]
-  /** Those that it does not cover. */
+  /** The requested partitions that this answer does not cover. */
   readonly left: readonly number[]
 }
 
-/** Clients with the same topology send a node one list for each group of partitions. */
+/**
+ * The number of decoded partition lists to cache. A few suffice, because clients with the same topology send a node the
+ * same list for each placement group.
+ */
 const RECENT_LISTS_MAX = 16
 
 export function writeAsked(
@@ -43,7 +48,10 @@ export function writeAsked(
   }
 }
 
-/** @throws CacheError INVALID_ARGUMENT unless there is one at least, and all are below `partitionCount` */
+/**
+ * Decodes the partitions that a search request asks for.
+ * @throws CacheError INVALID_ARGUMENT if the list is empty, or a partition is not below `partitionCount`
+ */
 export function readAsked(op: Operation, body: Uint8Array, partitionCount: number): AskedPartition[] {
   const r = new ByteReader(body, op.valueStart, op.valueEnd)
   const asked: AskedPartition[] = []
@@ -59,11 +67,13 @@ export function readAsked(op: Operation, body: Uint8Array, partitionCount: numbe
   return asked
 }
 
-/** Reads lists of asked partitions. The same bytes as in a recent request give the same array. */
+/**
+ * Decodes the partition lists of search requests, and returns the cached array if a recent request had the same bytes.
+ */
 export class AskedLists {
   readonly #recent: { readonly bytes: Buffer; readonly asked: readonly AskedPartition[] }[] = []
 
-  /** @throws what `readAsked` throws */
+  /** Returns the partitions that a search request asks for. @throws the errors of `readAsked` */
   read(op: Operation, body: Uint8Array, partitionCount: number): readonly AskedPartition[] {
     const given = body.subarray(op.valueStart, op.valueEnd)
     for (const { bytes, asked } of this.#recent)
@@ -74,10 +84,13 @@ export class AskedLists {
   }
 }
 
-/** Encodes the answers that cover the same partitions. They differ in one bit for each partition that was found. */
+/**
+ * Encodes search answers for a fixed set of covered partitions. Such answers differ only in one bit per partition,
+ * which marks a match.
+ */
 export class CoveredList {
   readonly #bytes: Uint8Array
-  /** Where the number of each partition begins. */
+  /** The offset of each partition's varint in `#bytes`. */
   readonly #starts = new Map<number, number>()
 
   constructor(covered: readonly { readonly partition: number }[]) {
@@ -92,7 +105,10 @@ export class CoveredList {
     this.#bytes = w.toBytes()
   }
 
-  /** The result must not be changed. @param found those that are not covered are ignored */
+  /**
+   * Returns the encoded answer. The bytes may be shared, so the caller must not modify them.
+   * @param found the partitions with a match. Partitions outside the covered set are ignored.
+   */
   encode(found: readonly number[]): Uint8Array {
     if (found.length === 0) return this.#bytes
     const bytes = Buffer.from(this.#bytes)
@@ -105,8 +121,9 @@ export class CoveredList {
 }
 
 /**
- * Skips the list if it covers as many partitions as were asked for. A node covers no others, so none is left then.
- * @returns false, and reads nothing, if it covers fewer
+ * Skips the list of covered partitions if it is as long as the requested list. The two lists are then equal, because a
+ * node covers only requested partitions.
+ * @returns false, without consuming any bytes, if fewer partitions are covered
  */
 export function skipIfAllCovered(r: ByteReader, askedCount: number): boolean {
   const start = r.at
@@ -116,7 +133,11 @@ export function skipIfAllCovered(r: ByteReader, askedCount: number): boolean {
   return isWhole
 }
 
-/** @param wanted ascending @throws CacheError PROTOCOL_ERROR */
+/**
+ * Decodes the covered partitions of a search answer, and compares them with the requested partitions.
+ * @param wanted the requested partitions in ascending order
+ * @throws CacheError PROTOCOL_ERROR
+ */
 export function readCovered(r: ByteReader, wanted: readonly number[]): SearchAnswer {
   const found: number[] = []
   const left: number[] = []

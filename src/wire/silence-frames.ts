@@ -13,7 +13,7 @@ import type { FrameType } from './frames.ts'
 import { encodeFrame, list, struct, text, varint } from './layouts.ts'
 
 export interface Silence {
-  /** Number of the question. */
+  /** The number of the SILENCE request, which the SILENT answer repeats. */
   readonly round: number
   readonly incarnations: readonly string[]
 }

@@ -1,9 +1,9 @@
 /**
- * Changes on their way from one site to another (docs/internals/sites.md).
+ * The format of the changes that one site sends to another (docs/internals/sites.md).
  *
- * A *stream* is the changes that a site makes in one partition of a region, numbered within the region from 0. One more
- * stream, with the number of partitions as its number, has the site's tag invalidations. It lies in the log of the region's
- * first partition.
+ * A *stream* is the sequence of changes that a site makes in one partition of a region. Streams are numbered from 0
+ * within the region. An additional stream, whose number equals the partition count, carries the site's tag
+ * invalidations. This tag stream is stored in the log of the region's first partition.
  */
 
 import { ByteReader } from '../kernel/bytes.ts'
@@ -25,15 +25,18 @@ import {
 } from './layouts.ts'
 import { TAG_BYTES_MAX, TAGS_MAX } from './operations.ts'
 
-/** A record in a log. Epochs are compared first, since sequences start again after a loss. */
+/**
+ * The position of a record in a log. Epochs are compared first, because sequences restart after a partition has lost
+ * its data.
+ */
 export interface Position {
   readonly epoch: number
   readonly sequence: number
 }
 
-/** Up to where a stream of another site has arrived. */
+/** The position up to which the changes of another site have been received. */
 export interface Cursor extends Position {
-  /** The id of the member. */
+  /** The id of the site (`SiteMember.id`). */
   readonly site: number
 }
 
@@ -59,7 +62,7 @@ export function covers(cursors: readonly Cursor[], others: readonly Cursor[]): b
   return others.every((other) => hasSeen(cursors, other.site, other))
 }
 
-/** The cursors, with that of the site at the position or beyond it. */
+/** Returns the cursors with the cursor of `site` advanced to `position`. A cursor never moves backwards. */
 export function advanced(cursors: readonly Cursor[], site: number, position: Position): readonly Cursor[] {
   const own = cursorOf(cursors, site)
   if (own !== undefined && !isAfter(position, own)) return cursors
@@ -69,12 +72,12 @@ export function advanced(cursors: readonly Cursor[], site: number, position: Pos
   )
 }
 
-/** Added to the id of a site in a cursor, it says that a copy is for that site. */
+/** An offset that is added to the site id of a cursor to mark that site as a recipient of a resent entry. */
 const ADDRESSEE = 2 ** 32
 
 /**
- * The cursors of a copy that is for these sites only (X16). The further ones are at START, so a release that does not know them
- * ignores them, and stores the copy.
+ * Appends marker cursors that restrict a resent entry to the given sites (X16). The markers are at START, so a release
+ * that does not know them ignores them and stores the entry.
  */
 export function addressed(seen: readonly Cursor[], sites: readonly number[]): readonly Cursor[] {
   return sites.length === 0 ? seen : [...seen, ...sites.map((site) => ({ ...START, site: ADDRESSEE + site }))]
@@ -84,28 +87,28 @@ export function isFor({ seen }: SiteChange, site: number): boolean {
   return seen.every((one) => one.site < ADDRESSEE) || cursorOf(seen, ADDRESSEE + site) !== undefined
 }
 
-/** The positions in this list are stored in logs and messages. */
+/** The kinds of change. Logs and messages store a kind by its index in this list, so the order must not change. */
 const KINDS = [
   'set',
-  /** The value of a loader. */
+  /** A value that a loader has stored. */
   'load',
-  /** A present entry, sent again. */
+  /** An existing entry that is sent again. */
   'copy',
   'delete',
-  /** A delete in place of a value that could not travel. */
+  /** A delete that replaces a value that could not be sent. */
   'dropped',
   /** A delete that keeps the entry for its grace period. */
   'stale',
   'expiry',
-  /** Of the keys that begin with `name`. */
+  /** A removal of all keys that begin with the change's `name`. */
   'clear',
-  /** The partition has started over, and changes may be lost. */
+  /** The partition has restarted its log after losing data, so changes may be missing. */
   'restart',
   /** A tag was invalidated in this partition. */
   'tag',
-  /** In the stream of tags: a tag was invalidated in all partitions. */
+  /** A tag was invalidated in all partitions. This kind occurs only in the stream of tag invalidations. */
   'regionTag',
-  /** In the stream of tags: as `restart`. */
+  /** The equivalent of `restart` in the stream of tag invalidations. */
   'regionRestart',
 ] as const
 export type ChangeKind = (typeof KINDS)[number]
@@ -122,41 +125,46 @@ export interface ChangedValue {
   readonly codec: number
   readonly tagCount: number
   readonly tags: Uint8Array
-  /** Whether tags that it does not carry may have been invalidated since it was written. */
+  /** Whether tags other than the value's own tags may have been invalidated since the value was written. */
   readonly isOld: boolean
-  /** What it had seen of the streams of tags, that of its own site included. */
+  /** The positions up to which the writer knew the tag invalidations of each site, including its own site. */
   readonly tagsSeen: readonly Cursor[]
   readonly bytes: Uint8Array
 }
 
-/** Times are those of the wall clock in its site. */
+/**
+ * One change that is replicated to other sites. Its times come from the wall clock of the site that made the change.
+ */
 export interface SiteChange {
   readonly kind: ChangeKind
-  /** The changes of an atomic group share one. */
+  /** The log position of the change. All changes of an atomic group have the same position. */
   readonly position: Position
   readonly timeMs: number
-  /** The cursors of its partition when it was made. */
+  /** The positions up to which the partition had received the other sites' changes when this change was made. */
   readonly seen: readonly Cursor[]
-  /** A key, a prefix or a tag. */
+  /** The key, key prefix or tag that the change affects, depending on `kind`. */
   readonly name: Uint8Array
-  /** 0: never. Of an unnamed removal: the digest of its key. */
+  /** The entry's expiry time, or 0 for no expiry. `unnamedRemoval` reuses this field for the digest of the key. */
   readonly expiresAtMs: number
-  /** Of a value. Of a tag: how long its entries stay as stale ones at most. */
+  /**
+   * The grace period of a value. In a tag invalidation, this is the longest time for which the tagged entries stay
+   * available as stale.
+   */
   readonly graceMs: number
   readonly value: ChangedValue | undefined
 }
 
-/** All changes of a stream after `from`, up to `to`. A heartbeat has none. */
+/** All changes of one stream after the position `from` and up to `to`. A heartbeat is a section without changes. */
 export interface Section {
   readonly stream: number
   readonly from: Position
   readonly to: Position
-  /** The stream had nothing further at this time. */
+  /** The wall-clock time at which the stream had no changes beyond this section. */
   readonly asOfMs: number
   readonly changes: readonly SiteChange[]
 }
 
-/** Who sends, and how its keys are divided. */
+/** Identifies the sending site, and gives the region id and partition count that map its keys to partitions. */
 export interface Origin {
   readonly site: number
   readonly clusterId: string
@@ -164,14 +172,14 @@ export interface Origin {
   readonly partitionCount: number
 }
 
-/** What a bus carries: a list of sections, or one part of it. */
+/** A message on the bus between sites. It carries a list of sections, or one part of a list that was split. */
 export interface SiteMessage {
   readonly format: number
   readonly region: string
   readonly origin: Origin
-  /** The highest id of a member that the sender knew. */
+  /** The highest site id that the sender knew. */
   readonly newestSite: number
-  /** The same in all parts of a list. */
+  /** An id that all parts of a split message share. */
   readonly id: number
   readonly part: number
   readonly parts: number
@@ -179,12 +187,12 @@ export interface SiteMessage {
 }
 
 export const MESSAGE_FORMAT = 1
-/** No list of cursors is longer. */
+/** The maximum length of a list of cursors. */
 const CURSORS_MAX = 16
 
 export const CHANGE_KIND: Layout<ChangeKind> = choice(KINDS, 'kind of change')
 
-// By hand, since each change has several.
+// The layout of a position. It is written by hand for speed, because each change contains several positions.
 export const POSITION: Layout<Position> = {
   write(w, { epoch, sequence }) {
     w.varint(epoch)
@@ -262,14 +270,15 @@ export const SITE_MESSAGE: Layout<SiteMessage> = struct<SiteMessage>({
   bytes: blob,
 })
 
-/** A change without a value, a time or anything that it had seen. */
+/** Creates a change that removes entries. Such a change has no value, no time and no `seen` cursors. */
 export function removal(kind: ChangeKind, name: Uint8Array, position: Position, graceMs = 0): SiteChange {
   return { kind, position, timeMs: 0, seen: [], name, expiresAtMs: 0, graceMs, value: undefined }
 }
 
 /**
- * The removal of a key whose name the synchronizer may not learn (X14). It has the form of a clear of the whole partition, so a
- * release that does not know it removes too much, and never too little.
+ * Creates the removal of a key that the synchronizer is not allowed to see, which carries only a digest of the key
+ * (X14). It is encoded as a clear of the whole partition, so a release that does not know this form removes too much,
+ * but never too little.
  */
 export function unnamedRemoval(key: Uint8Array, position: Position): SiteChange {
   return { ...removal('clear', new Uint8Array(0), position), expiresAtMs: digestOf(key) }
@@ -279,12 +288,12 @@ export function isUnnamed({ kind, expiresAtMs }: SiteChange): boolean {
   return kind === 'clear' && expiresAtMs > 0
 }
 
-/** Above 0, and the same in all sites. */
+/** Returns a hash of the key that is greater than 0 and the same in all sites. */
 export function digestOf(key: Uint8Array): number {
   return 1 + (xxh32(key, 0, key.length, 0) >>> 0)
 }
 
-/** @throws CacheError PROTOCOL_ERROR */
+/** Decodes the tags of a value. @throws CacheError PROTOCOL_ERROR if the tags are malformed */
 export function tagsOf({ tagCount, tags }: ChangedValue): Uint8Array[] {
   if (tagCount === 0 && tags.length === 0) return []
   const r = new ByteReader(tags)

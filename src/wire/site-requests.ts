@@ -1,11 +1,13 @@
 /**
- * The operations of a synchronizer (docs/internals/wire-format.md, "Sites"). All have the same frame:
+ * The requests and answers with which a synchronizer replicates between sites (docs/internals/wire-format.md, "Sites").
+ * All these operations use the same envelope:
  *
  * ```
  * body   := region:varint partitionEpoch:varint partition:varint request:blob
  * result := answer:blob
  * ```
- * IMPORT is answered as a search is (searches.ts).
+ *
+ * The answer to IMPORT has the format of a search answer (searches.ts).
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -49,19 +51,19 @@ export function encode<T>(layout: Layout<T>, value: T): Uint8Array {
   return w.toBytes()
 }
 
-/** @throws CacheError PROTOCOL_ERROR */
+/** Decodes exactly one value from `bytes`. @throws CacheError PROTOCOL_ERROR */
 export function decode<T>(layout: Layout<T>, bytes: Uint8Array): T {
   const r = new ByteReader(bytes)
   return atEnd(r, layout.read(r))
 }
 
-/** How far a sender has read a stream. */
+/** The position up to which a sender has read one stream of changes. */
 export interface FeedPlace {
   readonly stream: number
   readonly read: Position
-  /** For the node that wrote it, to find its place. */
+  /** A node-local record number, with which the node that returned this position finds it again. */
   readonly record: number
-  /** Under which it was last read. */
+  /** The partition epoch in which the stream was last read. */
   readonly partitionEpoch: number
 }
 
@@ -69,32 +71,40 @@ export interface FeedRequest {
   /** The id of the sender's site. */
   readonly site: number
   readonly waitMs: number
-  /** How far the streams of tags have come in this site. */
+  /** The positions up to which this site knows the tag invalidations of each site. */
   readonly tagsSeen: readonly Cursor[]
-  /** `delivered`: all other sites have the changes up to there. */
+  /**
+   * The streams to read. `delivered` is the position up to which all other sites have received the stream's changes.
+   */
   readonly places: readonly { readonly place: FeedPlace; readonly delivered: Position }[]
   readonly receivers: readonly FeedReceiver[]
 }
 
-/** How another site takes the changes of this one. */
+/** The progress of delivering this site's changes to one other site. */
 export interface FeedReceiver {
-  /** Its id. */
+  /** The id of the receiving site. */
   readonly site: number
-  /** The age of the oldest section that it has not got. */
+  /** The age of the oldest section of changes that the site has not received yet. */
   readonly waitedMs: number
-  /** The streams in which it has got further than `delivered`. */
+  /** The streams in which this site is ahead of the common `delivered` position in `FeedRequest.places`. */
   readonly ahead: readonly { readonly stream: number; readonly delivered: Position }[]
 }
 
 export interface FeedPart {
   readonly place: FeedPlace
-  /** `behind`: more is to be read. `elsewhere`: another node is primary. */
+  /**
+   * Whether the stream was read to its end. `behind` means that more changes remain, and `elsewhere` that another node
+   * is the primary.
+   */
   readonly state: 'current' | 'behind' | 'elsewhere'
-  /** Set if the changes up to there were not read: they are delivered, or lost. */
+  /** If set, the changes up to this position were skipped, because they were already delivered or are lost. */
   readonly from: Position | undefined
-  /** Set if the cursors of the other sites have to move there. */
+  /** If set, the position to which the other sites must advance their cursors. */
   readonly to: Position | undefined
-  /** A copy whose value is too large for a frame has no bytes, and `large` names the version of that value. */
+  /**
+   * The changes that were read. If a resent entry's value is too large for a frame, its bytes are omitted and `large`
+   * holds the value's version.
+   */
   readonly changes: readonly { readonly change: SiteChange; readonly large: Position | undefined }[]
 }
 
@@ -107,7 +117,7 @@ export interface RivalValue {
 
 export interface SiteConflict {
   readonly key: Uint8Array
-  /** Of the entry that the import has left. */
+  /** The version that the entry has after the import. */
   readonly version: Position
   readonly winner: RivalValue
   readonly loser: RivalValue
@@ -115,18 +125,21 @@ export interface SiteConflict {
 
 export interface FeedAnswer {
   readonly wallMs: number
-  /** Streams without a part have nothing new. */
+  /** The results per stream. Streams without new changes are omitted. */
   readonly parts: readonly FeedPart[]
-  /** The cursors of the other sites' streams of tags, if this node has them. */
+  /** The positions up to which the other sites' tag invalidations have been imported, if this node knows them. */
   readonly tagsSeen: readonly Cursor[]
   readonly conflicts: readonly SiteConflict[]
 }
 
-/** Of a value: no invalidation that it had not seen has an invalidation stamp up to these. */
+/**
+ * The write stamps of an imported value. Every tag invalidation that the value's writer did not know of has a higher
+ * stamp.
+ */
 export interface Stamps {
-  /** For the tags that it carries. */
+  /** The write stamp that is checked against the invalidations of the value's own tags. */
   readonly ofOwn: number
-  /** For all other tags. It is stored with this one. */
+  /** The write stamp that applies to all other tags. The entry is stored with this stamp. */
   readonly ofOthers: number
 }
 
@@ -134,20 +147,26 @@ export const NO_STAMPS: Stamps = { ofOwn: 0, ofOthers: 0 }
 
 export interface ImportedSection {
   readonly section: Section
-  /** Whether no earlier section of its stream is under way, so that a missing range is a gap. */
+  /**
+   * Whether no earlier section of the same stream is in flight. If so, a missing range before this section is a real
+   * gap.
+   */
   readonly isFirst: boolean
-  /** For each change. */
+  /** The write stamps for each of the section's changes. */
   readonly stamps: readonly Stamps[]
 }
 
 export interface ImportRequest {
   readonly origin: Origin
-  /** Ascending. Empty in IMPORT_UPLOADED. */
+  /** The target partitions in ascending order. The list is empty in IMPORT_UPLOADED. */
   readonly partitions: readonly AskedPartition[]
   readonly sections: readonly ImportedSection[]
 }
 
-/** `begin` precedes the invalidation of the tags in a range of the stream of tags, and `finish` follows it. */
+/**
+ * The request of IMPORT_TAGS for a range of another site's tag invalidations. It is sent with the step `begin` before
+ * the tags are invalidated, and with `finish` afterwards.
+ */
 export interface TagImportRequest {
   readonly origin: Origin
   readonly step: 'begin' | 'finish'
@@ -155,13 +174,16 @@ export interface TagImportRequest {
   readonly to: Position
   readonly asOfMs: number
   readonly changes: number
-  /** The last `regionRestart` among the changes. */
+  /** The position of the last `regionRestart` change in the range, if there is any. */
   readonly restart: Position | undefined
-  /** Of the changes, with `begin`. None if they are too many. */
+  /** The invalidated tags, which are sent with the step `begin`. The list is empty if there are too many tags. */
   readonly tags: readonly { readonly tag: Uint8Array; readonly position: Position }[]
 }
 
-/** An invalidation that the stream of tags has recorded. The invalidation stamps of its tags must exceed `invalidationStamp`. */
+/**
+ * A tag invalidation that was logged before being applied. Its tags must then get stamps higher than
+ * `invalidationStamp`.
+ */
 export interface Announcement {
   readonly site: number
   readonly position: Position
@@ -169,15 +191,18 @@ export interface Announcement {
 }
 
 export interface TagImportAnswer {
-  /** The changes up to there are known already. */
+  /** The position up to which the cluster has already imported the site's tag invalidations. */
   readonly cursor: Position
-  /** Undefined: nothing is left to do. */
+  /** The announcement under which the tags must now be invalidated, or undefined if nothing is left to do. */
   readonly announcement: Announcement | undefined
   /** Whether the whole region has to be cleared. */
   readonly clears: boolean
 }
 
-/** How far the announcements have been read. The record counts within its generation only. */
+/**
+ * The position up to which the announced tag invalidations have been read. `record` is valid only within the same
+ * `generation`, which changes with the primary or the list of sites.
+ */
 export interface AnnouncementsPlace {
   readonly generation: number
   readonly record: number
@@ -185,11 +210,11 @@ export interface AnnouncementsPlace {
 
 export interface AnnouncementsAnswer {
   readonly place: AnnouncementsPlace
-  /** For each site, the last announcement that may have left the backlog. */
+  /** The position of each site's last announcement that may have been dropped from the node's backlog. */
   readonly lost: readonly Cursor[]
-  /** An empty tag stands for any. */
+  /** The announced invalidations. An empty tag matches every tag. */
   readonly announced: readonly { readonly announcement: Announcement; readonly tag: Uint8Array }[]
-  /** The highest invalidation stamp. Undefined: more is to be read. */
+  /** The highest invalidation stamp, or undefined if more announcements remain to be read. */
   readonly highest: number | undefined
 }
 
@@ -201,7 +226,7 @@ export interface AnnounceRequest {
 export interface CopyRequest {
   readonly key: Uint8Array
   readonly mayBeLarge: boolean
-  /** The ids of the sites that it is for. None: all. */
+  /** The ids of the sites that should get the entry. An empty list means all sites. */
   readonly sites: readonly number[]
 }
 
@@ -332,12 +357,15 @@ export const SITE_STATUS: Layout<readonly SiteLinkStatus[]> = list(
   'sites',
 )
 
-/** The payload of a result. */
+/** Encodes an answer as the blob that forms the payload of a result. */
 export function answerOf<T>(layout: Layout<T>, value: NoInfer<T>): Uint8Array {
   return encode(blob, encode(layout, value))
 }
 
-/** Reads what `answerOf` has written. The value does not refer to the frame. */
+/**
+ * Returns a function that decodes the output of `answerOf`. The bytes are copied, so the decoded value does not refer
+ * to the frame.
+ */
 export function readAnswer<T>(layout: Layout<T>): (r: ByteReader) => T {
   return (r) => decode(layout, new Uint8Array(r.blob()))
 }

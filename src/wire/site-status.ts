@@ -1,44 +1,50 @@
-/** What nodes know about the changes that other sites send them. */
+/** The status that nodes report about the replication between sites. */
 
-/** Above this lag, events, the dashboard and `ringcache site status` report a link. */
+/** The lag above which events, the dashboard and `ringcache site status` report a link between sites as lagging. */
 export const LAGGING_MS = 10_000
 
-/** Of one region and one site that sends to it, over the partitions that a node leads. Counts are since the node started. */
+/**
+ * The status of one region's replication from one other site, over the partitions of which a node is the primary. The
+ * counts begin at the node's start.
+ */
 export interface SiteLinkStatus {
   readonly region: string
-  /** The site that sends. */
+  /** The name of the sending site. */
   readonly site: string
   /**
-   * Changes that the site made this long ago have arrived in all partitions. Heartbeats renew it every second, so it is
-   * up to a second above the delay of the link. It grows while the link is cut or no synchronizer runs. It compares the wall
-   * clocks of the two sites.
+   * The replication lag: all changes that the site made at least this long ago have arrived in all partitions.
+   * Heartbeats update the lag every second, so it can exceed the link's delay by up to a second. The lag grows while
+   * the link is down or no synchronizer runs. It is measured by comparing the wall clocks of the two sites.
    */
   readonly lagMs: number
-  /** Time since the last message. Undefined: none has arrived at this node. */
+  /** The time since the site's last message, or undefined if no message has arrived at this node. */
   readonly silentMs: number | undefined
-  /** Changes that have arrived. */
+  /** The number of changes that have arrived from the site. */
   readonly imported: number
-  /** How often changes were missing in a partition. */
+  /** The number of times that a partition has missed some of the site's changes. */
   readonly gaps: number
-  /** Sets that arrived while a set of this site was on its way there. */
+  /** The number of sets that arrived while a local set of the same key was still on its way to the other site. */
   readonly conflicts: number
-  /** Values whose key was removed instead: they were too large, waited too long, or could not be compared. */
+  /**
+   * The number of values whose key was removed instead of being set, because the value was too large, had waited too
+   * long, or could not be ordered against local changes.
+   */
   readonly dropped: number
 }
 
-/** Of one region and one site that this one sends to. */
+/** The status of one region's replication to one other site. */
 export interface SiteDelivery {
   readonly region: string
-  /** The site that receives. */
+  /** The name of the receiving site. */
   readonly site: string
   /**
-   * How long the oldest change or heartbeat has waited for that site, or for the broker. It also grows while no synchronizer
-   * runs in this site.
+   * The age of the oldest change or heartbeat that has not reached the site or the broker. This age also grows while no
+   * synchronizer runs in the local site.
    */
   readonly waitedMs: number
 }
 
-/** Why a partition of a linked region is emptied without a command. */
+/** The reasons for which cross-site replication clears a partition of a region automatically. */
 export const EMPTYING_CAUSES = {
   restart: 'this site started over without its last changes',
   'other-restart': 'another site started over without its last changes',
@@ -49,7 +55,7 @@ export const EMPTYING_CAUSES = {
 } as const
 export type EmptyingCause = keyof typeof EMPTYING_CAUSES
 
-/** How often a partition that held entries of the region was emptied for this cause, since the node started. */
+/** Counts how often a non-empty partition of the region was cleared for one cause, since the node started. */
 export interface SiteEmptying {
   readonly region: string
   readonly cause: EmptyingCause

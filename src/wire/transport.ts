@@ -1,128 +1,142 @@
 /**
- * Port for streams of frames. Three implementations share one contract suite: gRPC, the in-process pair of embedded
- * mode, and the simulated network.
+ * The interface for streams of frames. Three implementations share one suite of contract tests: gRPC, the in-process
+ * streams of embedded mode, and the simulated network.
  *
- * Rules: frames arrive whole and in order, or the stream closes. `closed` is called exactly once and last. Nothing is
+ * Frames arrive whole and in order, or the stream closes. `closed` is called exactly once and last. Nothing is
  * delivered from inside `open` or `send`. After `close()`, no handler is called except `closed`.
  */
 
 import type { CacheError } from '../kernel/errors.ts'
 
-/** `cache`: operations of clients. `cluster`: node to node. */
+/**
+ * The service of a stream. `cache` carries the operations of clients, and `cluster` carries the traffic between nodes.
+ */
 export type StreamService = 'cache' | 'cluster'
 
-/** Implemented by the owner of a stream. */
+/** The callbacks through which the owner of a stream receives its frames and events. */
 export interface FrameHandler {
   /**
-   * Receives a frame's body. The handler may keep the bytes, except those of some types (`isLent`), which are valid
-   * until it returns.
+   * Receives a frame's body. The handler may keep the bytes, unless `isLent` is true for the frame type. In that case,
+   * the bytes are valid only during this call.
    */
   frame(body: Uint8Array): void
   /** Called after `send` returned false, once the buffer has drained: sending may continue. */
   drained(): void
   /**
-   * The stream has ended. `undefined` when either side closed it in an orderly way. The accepting side may mistake an
-   * abort for an orderly end (over HTTP/2 the two can look alike), but never the death of a process.
+   * Called when the stream has ended. `error` is undefined if either side closed the stream gracefully. The accepting
+   * side may mistake an abort for a graceful end, because the two can look alike over HTTP/2. The death of a process is
+   * always reported as an error.
    */
   closed(error: CacheError | undefined): void
 }
 
 export interface FrameStream {
-  /** `send` copies the frame, so the sender may reuse its bytes once it returns. */
+  /** Set if `send` copies the frame, so that the caller may reuse the bytes after the call. */
   readonly copies?: true
   /**
    * Queues a frame with its envelope, as `finishFrame` returns it. The stream owns the bytes from then on.
-   * @returns false when the stream's buffer is above its mark: the frame is queued, but wait for `drained`. After the
-   *    stream closed, frames are dropped and true is returned.
+   * @returns false if the stream's buffer is above its high-water mark. The frame is still queued, but the caller
+   * should wait for `drained`. A closed stream drops the frame and returns true.
    */
   send(message: Uint8Array): boolean
   /**
-   * Like `send`, for a frame in several buffers: `head`, with the envelope, then `parts`. The parts may be sent without
-   * a copy, so their bytes must not change until `sent` is called. It is called once, also when the stream ends.
+   * Works like `send` for a frame in several buffers: `head`, which contains the envelope, followed by `parts`. The
+   * parts may be sent without a copy, so they must not change until `sent` is called. `sent` is called exactly once,
+   * even if the stream ends.
    */
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent?: () => void): boolean
-  /** Lets the frames that are sent from now until the end of this turn share a write. */
+  /** Combines the frames that are sent during the rest of this event-loop turn into one socket write. */
   join?(): void
   /** Bytes queued here and not yet passed to the network. */
   readonly queuedBytes: number
-  /** Asks for `drained` once the queued bytes have been written, although `send` has not returned false. */
+  /** Requests a call of `drained` once the queued bytes have been written, even if `send` has not returned false. */
   awaitDrain?(): void
   /** Stops delivering frames; flow control slows down the sender. */
   pause(): void
   resume(): void
   /** Enlarges the flow-control window, if capacity allows. */
   widen?(kind: WideStream): void
-  /** Ends the stream. Queued frames are still sent, unless `abort`. */
+  /** Ends the stream. Queued frames are still sent, unless `abort` is true. */
   close(abort?: boolean): void
 }
 
 export interface DialOptions {
   readonly service: StreamService
-  /** Limit for connecting. Default 1,000 ms. */
+  /** The time limit for establishing the connection. Default 1,000 ms. */
   readonly connectTimeoutMs?: number
-  /** Streams with different lanes never share a connection, so that bulk data cannot delay small frames. */
+  /**
+   * The stream's class of traffic. Streams of different lanes never share a connection, so that bulk data cannot delay
+   * small frames.
+   */
   readonly lane?: Lane
 }
 
 /**
- * `operations`: small frames. `bulk`: large values. Between nodes only: `gossip` for liveness, `control` for ownership.
+ * A class of traffic. `operations` carries small frames, and `bulk` carries large values. Between nodes, there are also
+ * `gossip` for failure detection and `control` for deciding who owns which partition.
  */
 export type Lane = 'operations' | 'bulk' | 'gossip' | 'control'
 
 /**
- * Opens streams. A failure to connect is reported through `closed` with UNAVAILABLE. Its `failure` distinguishes a
- * refused connection from a timeout: the first is evidence that no process listens, the second is not.
+ * Opens streams. A failure to connect is reported through `closed` with UNAVAILABLE. The error's `failure`
+ * distinguishes a refused connection from a timeout, because only a refusal proves that no process is listening.
  */
 export interface Dialer {
   open(address: string, options: DialOptions, handler: FrameHandler): FrameStream
   /**
-   * Resolves when the streams that are closing in an orderly way have ended, or reached their time limit. Absent if
-   * `close` does not drop their queued frames.
+   * Resolves when all gracefully closing streams have ended or timed out. A dialer omits this method if its `close`
+   * never drops their queued frames.
    */
   flush?(): Promise<void>
-  /** Closes resources kept between streams (connections). */
+  /** Releases the resources that the dialer keeps between streams, such as connections. */
   close(): void
 }
 
-/** `direct`: our own handling of HTTP/2, between two of our ends. `http2`: that of node:http2. The wire is gRPC on both. */
+/**
+ * The HTTP/2 implementation of a connection. `direct` is ringcache's own implementation, used when both ends are
+ * ringcache, and `http2` is node:http2. Both speak gRPC on the wire.
+ */
 export type TransportPath = 'direct' | 'http2'
 
 /** The other end of an accepted stream, as far as the transport knows it. */
 export interface Remote {
-  /** For logs: `host:port`, or the name of the process. */
+  /** The remote `host:port` or process name, for logs. */
   readonly address: string
-  /** The stream began in this process. */
+  /** Whether the stream was opened from within this process. */
   readonly isLocal?: boolean
-  /** Set where there is a socket. */
+  /** The HTTP/2 implementation in use. It is absent if the stream has no socket. */
   readonly path?: TransportPath
-  /** Set where the connection is encrypted. */
+  /** The TLS details, present only if the connection is encrypted. */
   readonly tls?: RemoteTls
 }
 
 export interface RemoteTls {
   /** The certificate that the other end presented, if a trusted authority signed it. */
   readonly certificate?: RemoteCertificate
-  /** Why the certificate that the other end presented does not count. */
+  /** The reason why the other end's certificate was rejected. */
   readonly refused?: string
 }
 
 export interface RemoteCertificate {
-  /** The common name of its subject. */
+  /** The common name (CN) of the certificate's subject. */
   readonly name: string
-  /** The organizational units of its subject. */
+  /** The organizational units (OU) of the certificate's subject. */
   readonly units: readonly string[]
   /** SHA-256 of the certificate, in hexadecimal. */
   readonly fingerprint: string
-  /** When it ends, in milliseconds since the Unix epoch. */
+  /** The time at which the certificate expires, in milliseconds since the Unix epoch. */
   readonly expiresAtMs: number
-  /** Whether it may serve, which those of nodes may and those of clients may not. */
+  /** Whether the certificate may be used by a server. Node certificates may, and client certificates may not. */
   readonly isServer: boolean
-  /** Whether it is valid for the host: a name or an IP address. */
+  /** Returns whether the certificate is valid for a host name or IP address. */
   covers(host: string): boolean
 }
 
-/** Accepts streams: called once per stream, returns its handler. */
+/** Accepts an incoming stream, and returns the handler for its frames. */
 export type Accept = (service: StreamService, stream: FrameStream, remote: Remote) => FrameHandler
 
-/** Why a stream needs a wide window: it carries batches and medium values, or large values, or comes from another site. */
+/**
+ * The reason why a stream needs a large flow-control window. It carries batches and medium-sized values (`operations`),
+ * carries large values (`bulk`), or comes from another site (`far`).
+ */
 export type WideStream = 'operations' | 'bulk' | 'far'

@@ -1,22 +1,25 @@
 /**
- * Positions in the logs of partitions, and the changes after them (docs/internals/wire-format.md, "Watching").
+ * The wire format of WATCH: positions in the logs of partitions, and the changes after these positions
+ * (docs/internals/wire-format.md, "Watching").
  *
  * ```
  * position := partition:varint epoch:varint next:varint record:varint
  * section  := partition:varint state:u8 change* 0:u8 epoch:varint next:varint record:varint
  * change   := kind:u8 epoch:varint next:varint key:blob [codec:u8 value:blob]
  * ```
- * `next` is 1 + the sequence up to which everything is known. `record` is for the node that wrote it, to find its place.
+ *
+ * `next` is the first sequence that the watcher has not seen. `record` is a node-local number, with which the node that
+ * returned the position finds it again.
  */
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 
-/** A place in the log of a partition. */
+/** A watcher's position in the log of a partition. */
 export interface LogPosition {
   readonly partition: number
-  /** In which the operation at the position was ordered; 0: unknown. */
+  /** The partition epoch in which the operation at this position was logged, or 0 if the epoch is unknown. */
   readonly epoch: number
-  /** 1 + the sequence up to which everything is known; 0: the present end. */
+  /** The first sequence that the watcher has not seen, or 0 to start at the current end of the log. */
   readonly next: number
   readonly record: number
 }
@@ -29,13 +32,13 @@ export const ChangeKind = {
   expired: 4,
   /** All keys with the prefix `key` were deleted. */
   cleared: 5,
-  /** A set whose value is not included. */
+  /** A set whose value is too large to be included in the change. */
   setLarge: 6,
 } as const
 
 export const SectionState = {
   known: 0,
-  /** Changes between the asked position and this section are missing. */
+  /** Some changes between the requested position and the start of this section are missing. */
   gap: 1,
   /** This node is not the primary of the partition. */
   elsewhere: 2,

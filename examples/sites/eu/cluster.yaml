@@ -1,4 +1,4 @@
-# The site eu of examples/sites. A real site has three nodes or more, and a data directory for each.
+# The cluster of the example site `eu`. A real site has at least three nodes, each with a data directory.
 
 name: eu
 
@@ -10,7 +10,7 @@ nodes:
       dataDir: none,
     }
 
-# This number balances up to 14 nodes. It is fixed when the cluster first starts.
+# 64 partitions spread the keys evenly over up to 14 nodes. The number cannot change after the cluster's first start.
 replication:
   partitions: 64
 
