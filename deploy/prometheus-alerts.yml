@@ -79,7 +79,8 @@ groups:
         annotations:
           summary: 'The database refused writes of the region {{ $labels.region }}.'
       - alert: RingcacheWritesNotFlushed
-        # Many keys, or half of the bytes at which writes are refused: maxPendingBytes, or an eighth of a node's memory.
+        # Fires if many writes are pending, or if their bytes exceed half of the limit at which writes are refused. That
+        # limit is maxPendingBytes, or an eighth of a node's memory.
         expr: >-
           sum by (job, region) (ringcache_region_unflushed_writes{state="pending"}) > 10000
           or sum by (job, region) (ringcache_region_unflushed_bytes)

@@ -7,7 +7,8 @@ rule_files:
   - prometheus-alerts.yml
 
 scrape_configs:
-  # The alert rules and the Grafana dashboard expect a job whose name begins with ringcache: one for each cluster.
+  # Use one job per cluster, with a name that begins with ringcache, as the alert rules and the Grafana dashboard
+  # expect.
   - job_name: ringcache
     static_configs:
       - targets: ['127.0.0.1:7501', '127.0.0.1:7502', '127.0.0.1:7503']

@@ -1,13 +1,15 @@
 /**
- * Keeps the number of files small that a node loads at its start, however many entry points the package has.
+ * Groups modules so that a node loads few files at startup, however many entry points the package has.
  *
- * esbuild makes a file for each set of entry points that share a module, and every dynamic import is an entry point. So the
- * modules of a start are put into groups, and whoever imports one module of a group imports all of it: they take one file.
- * Modules are in the same group if they need the same packages and have the same users among these four: the command, the
- * client, the core of a node, and any entry point that does not load that core. So no entry point loads a package or the core
- * that it would not load otherwise.
+ * esbuild creates a chunk file for each set of entry points that share a module, and every dynamic import is an entry
+ * point. To get fewer chunks, the modules needed at startup are put into groups. Importing one module of a group
+ * imports the whole group, so each group becomes one file.
  *
- * Imports lead to groups with more users or fewer packages, never back. So groups add no cycle.
+ * Modules are in the same group if they need the same packages and have the same users among these four: the CLI, the
+ * client, the core of a node, and the entry points that do not load that core. Grouping therefore never makes an entry
+ * point load an extra package or the core.
+ *
+ * An import always leads to a group with more users or fewer packages, so the groups add no import cycle.
  */
 
 import fs from 'node:fs'
@@ -16,7 +18,7 @@ import path from 'node:path'
 const STATIC_IMPORT = /^(?:import|export) (?:[^'"\n]* from )?['"]([^'"]+)['"]/gm
 const DYNAMIC_IMPORT = /\bimport\(['"](\.[^'"]+)['"]\)/g
 
-/** Reads the modules that `entries` reach, as tsc wrote them. */
+/** Reads the import graph of all modules that are reachable from `entries`, from the output of tsc. */
 function readModules(entries) {
   const modules = new Map()
   const files = new Set(entries)

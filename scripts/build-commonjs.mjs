@@ -1,13 +1,13 @@
 /**
- * Completes dist after tsc. Builds dist/commonjs, for tools that cannot load ECMAScript modules, such as Jest. Node.js itself
- * loads the modules in dist for `import` and `require` alike (the condition `module-sync`), so that a process never holds
- * two copies.
+ * Runs after tsc and builds dist/commonjs, for tools that cannot load ECMAScript modules, such as Jest. Node.js itself
+ * loads the ECMAScript modules in dist for both `import` and `require` (the export condition `module-sync`), so a
+ * process never holds two copies.
  *
- * One file holds the code of all entry points and runs a module when it is first needed. Each entry point has a small file
- * beside it.
+ * One bundle holds the code of all entry points, and evaluates each module when it is first needed. Each entry point is
+ * a small file that requires the bundle.
  *
- * The package's only copy of the type declarations is here, too: the declarations of an ECMAScript module can export those
- * of a CommonJS module, but not the other way round.
+ * dist/commonjs also holds the package's only copy of the type declarations, because ECMAScript declarations can
+ * re-export CommonJS declarations, but not the other way round.
  */
 
 import fs from 'node:fs'
@@ -21,12 +21,18 @@ const target = path.join(dist, 'commonjs')
 const BUNDLE = 'ringcache.cjs'
 const manifest = JSON.parse(fs.readFileSync(path.join(root, 'package.json'), 'utf8'))
 
-/** The entry points of package.json that are built, as paths in dist without an ending: `node/index`. */
+/**
+ * The entry points of package.json that have been built, as paths in dist without the file extension, such as
+ * `node/index`.
+ */
 const entries = Object.values(manifest.exports)
   .map((conditions) => /^\.\/dist\/commonjs\/(.+)\.js$/.exec(conditions.require?.default ?? '')?.[1])
   .filter((entry) => entry !== undefined && fs.existsSync(path.join(dist, `${entry}.js`)))
 
-/** A module finds other files from its own place in dist. Programs of threads and processes, the AWS SDK and package-loaders.cjs are in dist/lib. */
+/**
+ * An esbuild plugin that rewrites `import.meta.url`, so that a bundled module resolves files from its original location
+ * in dist. The scripts of threads and child processes, the AWS SDK and package-loaders.cjs are taken from dist/lib.
+ */
 const originalPlaces = {
   name: 'original-places',
   setup({ onLoad, onResolve }) {
@@ -63,7 +69,7 @@ async function bundle() {
     platform: 'node',
     format: 'cjs',
     target: 'node20.19',
-    // Jest has no import() for CommonJS.
+    // Dynamic imports are converted to `require`, because Jest does not support import() in CommonJS.
     supported: { 'dynamic-import': false },
     charset: 'utf8',
     legalComments: 'none',
@@ -75,7 +81,7 @@ async function bundle() {
   })
 }
 
-/** How the file `from` in dist/commonjs imports the file `to`. */
+/** Returns the relative specifier with which the file `from` imports the file `to`, both in dist/commonjs. */
 function specifier(from, to) {
   const relative = path.posix.relative(path.posix.dirname(from), to)
   return relative.startsWith('../') ? relative : `./${relative}`
@@ -86,13 +92,17 @@ function writeEntry(entry) {
   fs.mkdirSync(path.dirname(file), { recursive: true })
   fs.writeFileSync(file, `module.exports = require('${specifier(entry, BUNDLE)}')['${entry}']()\n`)
   const from = `from './${path.basename(file)}'\n`
-  // `export *` leaves the default export out, and the default of a CommonJS module is the whole module.
+  // A default export is re-exported by its name, because `export *` omits it and the default of a CommonJS module is
+  // the whole module.
   const name = /^export default (\w+);/m.exec(fs.readFileSync(path.join(dist, `${entry}.d.ts`), 'utf8'))?.[1]
   const named = name === undefined ? '' : `export { ${name} as default } ${from}`
   fs.writeFileSync(path.join(target, `${entry}.d.mts`), `export * ${from}${named}`)
 }
 
-/** Copies the declarations that the entry points reach. All but their own go into one folder, since each folder takes a block. */
+/**
+ * Copies the declaration files that the entry points reach. Apart from the entry points' own files, they are flattened
+ * into one folder, because each folder costs a disk block.
+ */
 function copyDeclarations() {
   const placeOf = (name) => (entries.includes(name) ? name : `types/${name.replaceAll('/', '.')}`)
   fs.mkdirSync(path.join(target, 'types'))

@@ -1,11 +1,11 @@
 /**
- * Makes dist/lib after tsc: the modules of the package and of the `ringcache` command in a few files, which load in half the
- * time. Our code is not minified, so that users can read it and its stack traces.
- * What only some uses need is in files of its own, as the modules import it on demand.
+ * Runs after tsc and builds dist/lib, which bundles the package and the `ringcache` command into a few files that load
+ * in half the time. Our own code is not minified, so that users can read it and its stack traces. Code that is imported
+ * on demand stays in separate files.
  *
- * Some development dependencies are bundled, with their licences: the library that creates certificates, the AWS SDK, croner,
- * and Preact and uPlot in the dashboard's page.
- * The SDK is one CommonJS file, so that dist/commonjs can load the same copy. So is src/client/package-loaders.ts.
+ * Some development dependencies are bundled, with their licences: the library that creates certificates, the AWS SDK,
+ * croner, and Preact and uPlot for the dashboard's page. The AWS SDK and src/client/package-loaders.ts each become one
+ * CommonJS file, so that dist/commonjs can load the same copy.
  */
 
 import fs from 'node:fs'
@@ -24,12 +24,12 @@ const {
   peerDependencies,
 } = JSON.parse(fs.readFileSync(path.join(root, 'package.json'), 'utf8'))
 
-/** A worker thread or another process runs this file. */
+/** Matches a reference to a script that runs in a worker thread or a child process. */
 const PROGRAM = /new URL\('\.\/([\w-]+)\.js', import\.meta\.url\)/g
 
 const OWN_REQUIRE = /^(import \{ createRequire \}|const require =) .*$/gm
 
-/** What is imported from outside, by its name in dist/lib: `ringcache/keyv` is keyv.js. */
+/** The entry points, by their file name in dist/lib. For example, `ringcache/keyv` becomes keyv.js. */
 const modules = { program: path.join(dist, 'cli', 'program.js') }
 for (const [name, { require: conditions }] of Object.entries(entries)) {
   if (conditions === undefined) continue
@@ -38,7 +38,7 @@ for (const [name, { require: conditions }] of Object.entries(entries)) {
     conditions.default.replace('commonjs/', ''),
   )
 }
-/** Whatever threads and processes of their own run. */
+/** The scripts that run in worker threads or child processes, by name. */
 const programs = {}
 for (const name of fs.readdirSync(dist, { recursive: true })) {
   if (!name.endsWith('.js') || /^(lib|commonjs)\W/.test(name)) continue
@@ -47,7 +47,10 @@ for (const name of fs.readdirSync(dist, { recursive: true })) {
     programs[program] = path.join(path.dirname(file), `${program}.js`)
 }
 
-/** The text of a module. Programs are in dist/lib, too. Other files are found from the place of the module in dist. */
+/**
+ * Returns a module's source with `import.meta.url` adjusted for bundling. The scripts of threads and child processes
+ * resolve to dist/lib, and other files resolve from the module's original location in dist.
+ */
 function placed(file) {
   const place = JSON.stringify(path.relative(target, file).split(path.sep).join('/'))
   return fs
@@ -89,7 +92,9 @@ const grouped = {
   },
 }
 
-/** esbuild leaves other characters in comments and regular expressions, whatever its `charset` is. */
+/**
+ * Replaces the non-ASCII characters that esbuild leaves in comments and regular expressions despite `charset: 'ascii'`.
+ */
 function inAscii(code) {
   const signs = { '−': '-', '∞': 'Infinity', '×': '*', '±': '+/-', '→': '->' }
   return code
@@ -107,7 +112,7 @@ function licencesOf(files) {
   for (const folder of [...new Set(folders)].sort()) {
     const { name, version, license } = JSON.parse(fs.readFileSync(path.join(folder, 'package.json'), 'utf8'))
     const file = fs.readdirSync(folder).find((one) => /^licen[cs]e/i.test(one))
-    // Some packages of the AWS SDK only name their licence. The S3 client has its text.
+    // Some packages of the AWS SDK have no licence file, so the licence text of the S3 client is used for them.
     const isLikeS3 = name.startsWith('@aws-sdk/') && license === 'Apache-2.0'
     if (file === undefined && !isLikeS3) throw new Error(`${name} has no licence file`)
     const source = file === undefined ? path.join(folder, '../client-s3/LICENSE') : path.join(folder, file)
@@ -127,7 +132,8 @@ const settings = {
   format: 'esm',
   target: 'node20.19',
   chunkNames: '[name]-[hash]',
-  // One character outside ASCII would make V8 keep the whole file in two bytes per character, and load it more slowly.
+  // The output is pure ASCII, because a single other character would make V8 store the whole file with two bytes per
+  // character and load it more slowly.
   charset: 'ascii',
   legalComments: 'none',
   logLevel: 'warning',
@@ -141,12 +147,13 @@ const { metafile } = await build({
 })
 for (const file of Object.keys(metafile.outputs))
   fs.writeFileSync(file, inAscii(fs.readFileSync(file, 'utf8')))
-// Each is one file: parts that it shared would divide those of all other uses.
+// Each script for a thread or child process is bundled as one self-contained file. Sharing code with these scripts
+// would split the main build into more chunks.
 await build({ ...settings, entryPoints: programs })
 await build({
   ...settings,
   stdin: {
-    // CommonJS has a `require` of its own.
+    // The module's `createRequire` lines are removed, because CommonJS already provides `require`.
     contents: fs
       .readFileSync(path.join(dist, 'client', 'package-loaders.js'), 'utf8')
       .replace(OWN_REQUIRE, ''),
@@ -160,14 +167,14 @@ const sdk = await build({
   entryPoints: [path.join(dist, 'adapters', 'backup', 's3', 'aws-sdk.js')],
   format: 'cjs',
   outExtension: { '.js': '.cjs' },
-  // The SDK is large. Its functions and classes keep their names.
+  // The SDK is minified because it is large, but its functions and classes keep their names.
   minify: true,
   lineLimit: 160,
   keepNames: true,
-  // Only from the SDK's ECMAScript modules can unused code be dropped.
+  // The SDK's ECMAScript modules are preferred, because tree shaking does not work on its CommonJS modules.
   mainFields: ['module', 'main'],
   conditions: ['module'],
-  // Jest has no import() for CommonJS.
+  // Dynamic imports are converted to `require`, because Jest does not support import() in CommonJS.
   supported: { 'dynamic-import': false },
   plugins: [],
 })

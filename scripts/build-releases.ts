@@ -1,6 +1,7 @@
 /**
- * `tsx scripts/build-releases.ts`: builds the earlier releases that tests run, unless they are built. A test would build its
- * release itself, but beside the clusters of other tests. A release with other packages than this checkout needs the registry.
+ * `tsx scripts/build-releases.ts` builds the earlier releases that tests run, unless they are already built. Otherwise
+ * a test would build its release itself, and compete with the running clusters of other tests. Building a release whose
+ * dependencies differ from this checkout needs access to the npm registry.
  */
 
 import { buildRelease, hasCommit, isBuilt, RELEASES } from '../test/support/earlier-release.ts'

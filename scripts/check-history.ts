@@ -1,6 +1,6 @@
 /**
- * `npm run check-history -- FILE…`: checks whether recorded histories (lines of JSON, see src/testing/history.ts) are
- * linearizable. Exits with 0 only if all are.
+ * `npm run check-history -- FILE…` checks whether recorded histories (JSON lines, see src/testing/history.ts) are
+ * linearizable. The exit code is 0 only if every history is linearizable.
  */
 
 import { readFileSync } from 'node:fs'

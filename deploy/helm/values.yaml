@@ -1,6 +1,6 @@
 # docs/guide/kubernetes.md explains how to install, scale and upgrade.
 
-# Decommission the last nodes before you lower this number.
+# The number of nodes. Before you lower it, decommission the nodes with the highest numbers.
 replicas: '' # default: 3, or `replicaCount` if that is higher
 
 # No image is published: build the Dockerfile and push it to your registry.
@@ -10,17 +10,17 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: [] # such as [{ name: registry }]
 
-# `memory.limit` of each node, such as 2048 or 2Gi. Its container gets 128 MiB more, for probes and commands. It also
-# sets how many clients can connect: 4 for each MiB, unless `config.limits.streams` is set.
+# The `memory.limit` of each node, such as 2048 or 2Gi. The container gets 128 MiB more, for probes and commands. This
+# value also limits the number of clients to 4 per MiB, unless `config.limits.streams` is set.
 memoryMiB: '' # default: 128 MiB less than `resources.limits.memory`, or else 1024
-cpu: '' # the request; default: `resources.limits.cpu`, or else 500m
-# Requests and limits of a node's container. What you leave out follows from the two values above.
+cpu: '' # each node's CPU request; default: `resources.limits.cpu`, or else 500m
+# The requests and limits of a node's container. Omitted values are derived from `memoryMiB` and `cpu`.
 resources: {}
 
 # How long a stopping node may take for its last snapshot.
 stopTimeoutSeconds: 60
 
-# Each node's volume. Snapshots need three times the data of a node.
+# The persistent volume of each node. Snapshots need three times the size of the node's data.
 storage:
   size: 4Gi
   className: ''
@@ -36,42 +36,45 @@ config:
 
 # Names of your own Secrets. By default the chart generates both, and keeps them across upgrades.
 secrets:
-  # ca.crt, tls.crt and tls.key. The certificate is for *.<service>.<namespace>.svc.<clusterDomain>.
+  # A Secret with the keys ca.crt, tls.crt and tls.key. The certificate must cover
+  # *.<service>.<namespace>.svc.<clusterDomain>.
   tls: ''
-  # node-secret, and admin-token, app-token and monitor-token, each with its hash: admin-hash and so on.
+  # A Secret with the keys node-secret, admin-token, app-token and monitor-token, and with the tokens' hashes in
+  # admin-hash, app-hash and monitor-hash.
   auth: ''
 
-# Places the copies of an entry in different zones. An init container reads the zones from the Kubernetes API, for which
-# the chart creates a ClusterRole that may get nodes.
+# Places the copies of an entry in different zones. An init container reads the zones from the Kubernetes API, so the
+# chart creates a ClusterRole with permission to read Kubernetes nodes.
 zones:
   enabled: false
   label: topology.kubernetes.io/zone
 
-# Needs the Prometheus Operator.
+# Creates a ServiceMonitor that scrapes the nodes. This requires the Prometheus Operator.
 serviceMonitor:
   enabled: false
   interval: 15s
   labels: {}
 
 clusterDomain: cluster.local
-listenHost: 0.0.0.0 # '[::]' with IPv6
+listenHost: 0.0.0.0 # use '[::]' for IPv6
 ports:
   grpc: 7401
   http: 7501
 
-# Further variables of the nodes, such as the credentials for backups.
+# Additional environment variables for the nodes, such as the credentials for backups.
 env: []
 # Further volumes of the nodes, such as a folder for backups.
 extraVolumes: []
 extraVolumeMounts: []
 
-# The chart creates an account if `create` is set, or if there is no `name` and `annotations` or `zones` need one.
+# The chart creates a service account if `create` is true. It also does so if `name` is empty and either `annotations`
+# or `zones.enabled` is set.
 serviceAccount:
   create: false
   name: ''
   annotations: {}
 
-# Where the platform assigns ids, as OpenShift does, set runAsUser, runAsGroup and fsGroup to null.
+# If the platform assigns user and group ids, as OpenShift does, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000
@@ -79,7 +82,7 @@ podSecurityContext:
   fsGroup: 1000
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
-# Of each container.
+# The security context of each container.
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -94,5 +97,5 @@ podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
-# Default: different machines where possible.
+# The affinity of the pods. By default, pods are placed on different machines where possible.
 affinity: {}

@@ -1,9 +1,9 @@
 /**
- * The init container of a node: `node zones.mjs FROM TO` copies cluster.yaml, and replaces each ZONE_OF(pod) with the
+ * The init container of a node. `node zones.mjs FROM TO` copies cluster.yaml, and replaces each ZONE_OF(pod) with the
  * zone of that pod's machine.
  *
- * A node needs only its own zone, except the first one when it founds the cluster. So only that node waits for the other
- * pods to be scheduled, and only while it has no data.
+ * A node normally needs only its own zone, but the first node needs all zones when it creates the cluster. The first
+ * node therefore waits for the other pods to be scheduled, unless it already has data.
  */
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
@@ -15,7 +15,7 @@ const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = process
 const API = `https://${host.includes(':') ? `[${host}]` : host}:${port}/api/v1`
 const mayFound = POD_NAME.endsWith('-0') && !existsSync(DATA_DIR)
 
-/** Undefined if there is no such object. */
+/** Fetches an object from the Kubernetes API. Returns undefined if the object does not exist. */
 async function get(path) {
   const headers = { authorization: `Bearer ${readFileSync(TOKEN_FILE, 'utf8').trim()}` }
   const response = await fetch(`${API}/${path}`, { headers, signal: AbortSignal.timeout(10_000) })

@@ -1,19 +1,19 @@
 /**
  * A cache strategy for Vendure 3 that keeps its entries in a ringcache cluster. Copy this file into your project.
  *
- * Vendure logs what a strategy throws and goes on with its database, so failures need no handling here.
- * It waits only 50 ms for its session cache. A logout still follows a write that takes longer, because the calls of a client
- * on one key keep their order.
+ * Failures need no handling here, because Vendure logs a strategy's errors and falls back to its database. Vendure
+ * waits only 50 ms for its session cache. If a session write takes longer, a logout is still applied after that write,
+ * because a client keeps the order of its calls on one key.
  */
 
 import type { SystemOptions } from '@vendure/core'
 import { type Cache, type ConnectOptions, connect } from 'ringcache'
 
-/** Vendure does not export these by name. */
+/** These two types are derived from `SystemOptions`, because Vendure does not export them by name. */
 type CacheStrategy = NonNullable<SystemOptions['cacheStrategy']>
 type SetCacheKeyOptions = Parameters<CacheStrategy['set']>[2]
 
-/** Vendure never repeats a removal, so it waits for the cluster as long as a call can. */
+/** Deletes and invalidations use the longest timeout that a call can have, because Vendure never retries them. */
 const REMOVAL_TIMEOUT_MS = 30_000
 
 export class RingcacheStrategy implements CacheStrategy {
@@ -24,7 +24,10 @@ export class RingcacheStrategy implements CacheStrategy {
     this.#options = options
   }
 
-  /** Vendure may use the cache before it calls this, and may start again with the same strategy, as after `populate`. */
+  /**
+   * Opens the client, or reopens a closed client. Vendure may use the cache before it calls `init`, and may restart
+   * with the same strategy object, for example after `populate`.
+   */
   async init(): Promise<void> {
     if ((await this.#opened)?.status === 'closed') this.#opened = undefined
     await this.#open()
@@ -44,7 +47,7 @@ export class RingcacheStrategy implements CacheStrategy {
     try {
       await cache.set(key, value, { ttl: ttl || 'never', tags })
     } catch (error) {
-      // The old value must not stay.
+      // After a failed write, the key is deleted so that its outdated value is not served.
       await cache.delete(key)
       throw error
     }
@@ -60,7 +63,10 @@ export class RingcacheStrategy implements CacheStrategy {
     await cache.invalidateTags(tags, { timeout: REMOVAL_TIMEOUT_MS })
   }
 
-  /** Not in the constructor, because tools that only read the configuration would never exit. */
+  /**
+   * Connects on first use. Connecting in the constructor would prevent tools that only read the configuration from
+   * exiting.
+   */
   #open(): Promise<Cache> {
     this.#opened ??= connect({ longKeys: 'hash', ...this.#options, lazy: true })
     return this.#opened

@@ -1,6 +1,7 @@
 /**
- * Checks the documents: generated ones are up to date, every link has a target, every error code is explained, the
- * chapters of the guide are linked in order, and no file contains a path of the machine it was written on.
+ * Checks the documentation. Generated documents must be up to date, every link must have a target, every error code
+ * must be explained, and the chapters of the guide must be linked in order. No file may contain a path of the machine
+ * on which it was written.
  */
 
 import { execFileSync } from 'node:child_process'
@@ -11,7 +12,9 @@ import { generatedDocs } from '../docs/generated.ts'
 
 const CONTENTS = 'docs/README.md'
 const ERRORS_DOC = 'docs/reference/errors.md'
-/** Absolute paths below a home or working folder. Loopback URLs and absolute paths in containers are allowed. */
+/**
+ * Matches absolute paths below a home or working folder. Loopback URLs and absolute paths in containers are allowed.
+ */
 const MACHINE_PATH = /(?<![\w.])\/(?:home|Users|work|root|mnt)\/[\w.-]+/
 const TEXT_FILE = /\.(?:ts|mjs|cjs|js|json|jsonc|md|ya?ml|proto|sh|grit)$|(?:^|\/)(?:Dockerfile|run|LICENSE)$/
 
@@ -28,7 +31,7 @@ export function docProblems(root: string): string[] {
   ]
 }
 
-/** Files in the repository, and new ones that are not ignored. */
+/** Returns the files that git tracks, plus untracked files that are not ignored. */
 function committedFiles(root: string): string[] {
   const output = execFileSync('git', ['ls-files', '--cached', '--others', '--exclude-standard', '-z'], {
     cwd: root,
@@ -83,7 +86,10 @@ function headings(path: string): Set<string> {
   return anchors
 }
 
-/** The table of contents lists every page but the decisions, and each chapter of the guide ends with a link to the next. */
+/**
+ * Checks that the table of contents lists every page except the decision records, and that each chapter of the guide
+ * ends with a link to the next chapter.
+ */
 export function contentsProblems(root: string, documents: readonly string[]): string[] {
   const read = (file: string): string => readFileSync(join(root, file), 'utf8')
   const listed = [...read(CONTENTS).matchAll(/\]\(([^)#]+\.md)\)/g)].map(([, path]) => `docs/${path}`)
@@ -104,7 +110,10 @@ export function contentsProblems(root: string, documents: readonly string[]): st
   return problems
 }
 
-/** Every code needs its own section with a correct statement about retrying, and every section an existing code. */
+/**
+ * Checks that the error reference has a section for every error code, that each section states correctly whether the
+ * error is retryable, and that no section describes an unknown code.
+ */
 export function errorCodeProblems(root: string): string[] {
   const path = join(root, ERRORS_DOC)
   if (!existsSync(path)) return [`${ERRORS_DOC} is missing`]

@@ -11,9 +11,9 @@ import { join } from 'node:path'
 export interface LayerReport {
   /** One line per violation, `rule: from → to`. */
   readonly violations: readonly string[]
-  /** Modules of src that were checked. */
+  /** The number of modules in src that dependency-cruiser checked. */
   readonly modulesCruised: number
-  /** TypeScript files in src. */
+  /** The number of TypeScript files in src. */
   readonly modulesExpected: number
 }
 
@@ -35,7 +35,8 @@ const OUTPUT_BYTES_MAX = 256 * 1024 * 1024
 export function checkLayers(root: string): LayerReport {
   const cruiser = join(root, 'node_modules/dependency-cruiser/bin/dependency-cruise.mjs')
   const trees = TREES.filter((tree) => existsSync(join(root, tree)))
-  // The json reporter exits with 0 even when it finds violations, so an exception means that it did not run.
+  // An exception here means that dependency-cruiser could not run, because its JSON reporter exits with 0 even when it
+  // finds violations.
   const output = execFileSync(process.execPath, [cruiser, '--output-type', 'json', ...trees], {
     cwd: root,
     encoding: 'utf8',
@@ -52,7 +53,7 @@ export function checkLayers(root: string): LayerReport {
   }
 }
 
-/** Returns the problems, one line each. */
+/** Returns a line for each violated import rule, and a further line if the check missed modules. */
 export function layerProblems(report: LayerReport): string[] {
   const problems = [...report.violations]
   if (report.modulesExpected === 0) problems.push('src holds no TypeScript file')

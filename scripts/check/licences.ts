@@ -1,6 +1,6 @@
 /**
- * Checks the licences of all packages in package-lock.json against lists of allowed ones. Packages that users install
- * need a licence that asks for no more than a notice. Tools of the development may have others, too.
+ * Checks the licences of all packages in package-lock.json against allowlists. Production dependencies need a licence
+ * that requires no more than a notice. Development dependencies have a longer allowlist.
  */
 
 import { readFileSync } from 'node:fs'
@@ -14,7 +14,7 @@ interface LockEntry {
   readonly optionalDependencies?: Readonly<Record<string, string>>
 }
 
-/** Identifiers of SPDX (https://spdx.org/licenses/). */
+/** The licences allowed for production dependencies, as SPDX identifiers (https://spdx.org/licenses/). */
 const PRODUCTION: readonly string[] = [
   'Apache-2.0',
   'MIT',
@@ -50,14 +50,17 @@ function nameOf(path: string): string {
 }
 
 /**
- * npm writes no licence for packages of other platforms that the registry did not serve. These are builds of the package
- * that names them, and have its licence.
+ * Returns the licence of the package that lists `name` as an optional dependency. npm records no licence for builds for
+ * other platforms that the registry did not serve, but such builds share the licence of their parent package.
  */
 function licenceOfBuilds(packages: Readonly<Record<string, LockEntry>>, name: string): string | undefined {
   return Object.values(packages).find((entry) => entry.optionalDependencies?.[name] !== undefined)?.license
 }
 
-/** @param licence an SPDX expression. In one with both AND and OR, every part has to be allowed. */
+/**
+ * Returns whether a licence expression is allowed.
+ * @param licence an SPDX expression. If it mixes AND and OR, every licence in it must be allowed.
+ */
 function isAllowed(licence: string, allowed: readonly string[]): boolean {
   const parts = licence.replace(/[()]/g, '').split(/ (?:AND|OR) /)
   const isChoice = licence.includes(' OR ') && !licence.includes(' AND ')

@@ -1,6 +1,6 @@
 /**
- * `npm run check`: all static checks. Two steps run at a time, and all run even if one fails; the exit code is 1 if any failed.
- * `npm run check -- types layers` runs only those.
+ * `npm run check` runs all static checks, two steps at a time. Every step runs even after a failure, and the exit code
+ * is 1 if any step failed. `npm run check -- types layers` runs only the named steps.
  */
 
 import { execFile } from 'node:child_process'
@@ -17,13 +17,13 @@ import { askForVulnerabilities } from './vulnerabilities.ts'
 interface Step {
   readonly name: string
   readonly what: string
-  /** Returns the problems. */
+  /** Runs the check, and returns the problems that it found. */
   run(): readonly string[] | Promise<readonly string[]>
 }
 
 const root: string = resolve(import.meta.dirname, '../..')
 
-/** Also generates declarations, because some of their errors are only found then. The output is discarded. */
+/** The arguments that make tsc emit declarations, because some errors appear only then. The output is discarded. */
 const DECLARATIONS = [
   '--noEmit',
   'false',
@@ -32,7 +32,7 @@ const DECLARATIONS = [
   'node_modules/.cache/declarations',
 ]
 
-/** Runs a tool of node_modules by its script. Its output is the problem, if it fails. */
+/** Runs a script from node_modules. If the script fails, its output is returned as the problem. */
 function tool(script: string, ...args: string[]): Promise<string[]> {
   const path = join(root, 'node_modules', script)
   return new Promise((resolve) => {

@@ -1,6 +1,12 @@
-/** A version stands for one protocol version, one feature level and one set of formats, and all files name the same version. */
+/**
+ * Checks that the protocol version, feature level and storage formats in the source match the package's release
+ * version, and that all files state the same release version.
+ */
 
-/** The file and the constant of each number. Most are private to their modules, so they are read from the source. */
+/**
+ * The source file and constant that define each version number. The numbers are parsed from the source, because most of
+ * these constants are not exported.
+ */
 const SOURCES = {
   protocol: ['wire/frames.ts', 'PROTOCOL_VERSION_MAX'],
   featureLevel: ['wire/feature-levels.ts', 'SUPPORTED_LEVELS'],
@@ -16,7 +22,10 @@ const SOURCES = {
   siteMessage: ['wire/site-changes.ts', 'MESSAGE_FORMAT'],
 } as const
 
-/** Add an entry for each new version. Never change that of a version which has been released. */
+/**
+ * The version numbers of each release. Add an entry for each new release, and never change the entry of a published
+ * release.
+ */
 const RELEASES: Readonly<Record<string, Readonly<Record<string, number>>>> = {
   '1.0.0': {
     protocol: 9,
@@ -54,7 +63,7 @@ export function releaseProblems(read: (path: string) => string): string[] {
   const released = RELEASES[version]
   if (released === undefined) return [`add version ${version} to RELEASES in scripts/check/release.ts`]
   const changes = Object.entries(SOURCES).flatMap(([name, [file, constant]]) => {
-    // The last number of the line, which is the upper end of a range.
+    // The regular expression captures the last number on the constant's line, which for a range is its upper end.
     const [, found] = new RegExp(`const ${constant}\\b.* (\\d+)( })?$`, 'm').exec(read(`src/${file}`)) ?? []
     if (Number(found) === released[name]) return []
     return `${constant} in src/${file} is ${found ?? 'missing'}, but version ${version} has ${released[name]}: raise the version (see "Releases" in CONTRIBUTING.md)`

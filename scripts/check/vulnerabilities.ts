@@ -1,13 +1,13 @@
 /**
- * Asks the registry for known vulnerabilities of the packages that users install. Mirrors often can't answer, and a
- * machine may have no network. That is a notice, not a problem.
+ * Asks the npm registry for known vulnerabilities of the production dependencies. A missing answer gives only a notice
+ * and does not fail the check, because mirrors often cannot answer and a machine may be offline.
  */
 
 import { spawnSync } from 'node:child_process'
 
 export interface AuditAnswer {
   readonly problems: readonly string[]
-  /** Why nothing is known. */
+  /** The reason why the audit could not be performed. */
   readonly notice?: string
 }
 
@@ -17,7 +17,7 @@ const OUTPUT_BYTES_MAX = 64 * 1024 * 1024
 interface Advisory {
   readonly title: string
   readonly url: string
-  /** The versions that are concerned. */
+  /** The range of affected package versions. */
   readonly range: string
 }
 
@@ -27,7 +27,7 @@ interface NpmAudit {
       string,
       {
         readonly severity: string
-        /** Advisories, or names of packages that bring the vulnerability along. */
+        /** The package's own advisories, or the names of the dependencies that make it vulnerable. */
         readonly via: readonly (string | Advisory)[]
       }
     >
@@ -38,7 +38,8 @@ interface NpmAudit {
 
 export function askForVulnerabilities(root: string): AuditAnswer {
   const options = ['audit', '--omit=dev', '--json', '--fetch-retries=0', `--fetch-timeout=${TIMEOUT_MS}`]
-  // Set by `npm run`. npm itself is a script that Windows starts through a shell only.
+  // npm is started through Node.js, with the path that `npm run` sets, because on Windows the `npm` command is a script
+  // that needs a shell.
   const npm = process.env['npm_execpath']
   const [program, args] = npm === undefined ? ['npm', options] : [process.execPath, [npm, ...options]]
   const { stdout, error } = spawnSync(program, args, {
@@ -52,7 +53,10 @@ export function askForVulnerabilities(root: string): AuditAnswer {
   return readAnswer(stdout)
 }
 
-/** @param output of `npm audit --json` */
+/**
+ * Converts the output of `npm audit --json` into a list of problems.
+ * @param output the text that the command printed
+ */
 export function readAnswer(output: string): AuditAnswer {
   let answer: NpmAudit
   try {

@@ -1,23 +1,26 @@
 /**
- * Which suites a run without names has time for. The choice depends on the history and the declared minutes, never on a clock,
- * so one commit always runs the same tests.
+ * Chooses the test suites that fit the time budget when `.ci/run` is called without suite names. The choice depends
+ * only on the git history and each suite's declared minutes, never on a clock, so the same commit always runs the same
+ * tests.
  */
 
 import { spawnSync } from 'node:child_process'
 import { suitesOf } from './membership.ts'
 import type { Suite } from './suites.ts'
 
-/** How many commits count as the last ones. A merge is one commit, with all that it brings. */
+/**
+ * The number of recent commits whose changes give a suite priority. A merge counts as one commit, with all its changes.
+ */
 const COMMITS_MAX = 10
 
 export interface History {
-  /** The paths that the last commits changed. */
+  /** The paths that the last COMMITS_MAX commits changed. */
   readonly changedPaths: readonly string[]
-  /** The number of all commits. It says whose turn it is. */
+  /** The total number of commits, which is used to rotate the order of the suites. */
   readonly commitCount: number
 }
 
-/** Outside a repository, the history is empty. */
+/** Reads the recently changed paths and the commit count from git. Outside a repository, the history is empty. */
 export function readHistory(root: string): History {
   const git = (...args: string[]): string =>
     spawnSync('git', args, { cwd: root, encoding: 'utf8', maxBuffer: 1 << 26 }).stdout ?? ''
@@ -45,7 +48,10 @@ export function isTouched(suite: Suite, suites: readonly Suite[], { changedPaths
   )
 }
 
-/** The suites that fit into the minutes: first those that are touched, and then the others. Within both, they take turns. */
+/**
+ * Returns the suites that fit into `minutes`, preferring suites that recent commits have touched. Within the touched
+ * and the untouched suites, the order rotates with each commit.
+ */
 export function chooseSuites(
   core: Suite,
   suites: readonly Suite[],

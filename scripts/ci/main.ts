@@ -1,6 +1,7 @@
 /**
- * `.ci/run`, once that has installed the current Node.js. This folder uses only Node.js itself, because it runs before `npm ci`.
- * Steps with tests run one after the other, so that nothing computes beside a test on real time.
+ * The main program of `.ci/run`, started once that script has installed the current Node.js. This folder uses no npm
+ * packages, because it runs before `npm ci`. Test steps run one after another, so that nothing competes for the CPU
+ * with tests that depend on real time.
  */
 
 import { readFileSync } from 'node:fs'
@@ -12,7 +13,7 @@ import { Report, timeLine } from './report.ts'
 import { npmRun, Steps } from './steps.ts'
 import { CORE, RUN_MINUTES_MAX, SUITES, type Suite } from './suites.ts'
 
-/** `npm test` runs on the oldest release of Node.js that is supported. */
+/** The oldest supported release of Node.js, on which CI runs `npm test`. */
 const OLDEST_NODE = '20.19.0'
 
 const KNOWN = [CORE, ...SUITES]
@@ -63,7 +64,7 @@ async function runSuite(steps: Steps, suite: Suite): Promise<void> {
   if (suite.packages !== undefined) await steps.packages(`${suite.name}: packages`, suite.packages)
 }
 
-/** @returns a line with the time of each suite. */
+/** Installs and builds the project, and runs the suites. @returns a line per suite with its duration. */
 async function runSuites(steps: Steps, suites: readonly Suite[]): Promise<string[]> {
   const installed = await steps.command('install and build', [
     'npm',

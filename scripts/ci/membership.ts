@@ -1,17 +1,21 @@
-/** Which suite runs which test. */
+/** Assigns tests to CI suites, and checks that each test belongs to exactly one suite. */
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { join, sep } from 'node:path'
 import type { Suite } from './suites.ts'
 
-/** The folders of the projects of vitest.config.ts. A file elsewhere would never run. */
+/**
+ * Matches the folders that the projects of vitest.config.ts include. A test file in any other folder would never run.
+ */
 const RUNNABLE = /^(bench\/)?test\/(unit|cluster|simulation|contract|integration|acceptance|services)\//
 const TABLE = 'scripts/ci/suites.ts'
 
 export interface Tests {
-  /** Paths relative to the root, with slashes. */
+  /** The test files, as paths relative to the repository root with forward slashes. */
   readonly files: readonly string[]
-  /** Cases of test/packages, as `CASE:SOURCE`. */
+  /**
+   * The test cases in test/packages, each as `CASE:SOURCE`, where SOURCE is the installation source, such as `tarball`.
+   */
   readonly packages: readonly string[]
 }
 
@@ -31,7 +35,10 @@ export function findTests(root: string): Tests {
   }
 }
 
-/** The suites that match the file best. A valid table has exactly one for each file. */
+/**
+ * Returns the suites with the longest path prefix that matches the file. If the suites are defined correctly, each test
+ * file has exactly one such suite.
+ */
 export function suitesOf(file: string, suites: readonly Suite[]): Suite[] {
   const lengths = suites.map(({ files = [] }) =>
     Math.max(0, ...files.filter((start) => file.startsWith(start)).map((start) => start.length)),
@@ -40,7 +47,7 @@ export function suitesOf(file: string, suites: readonly Suite[]): Suite[] {
   return suites.filter((_, index) => lengths[index] === longest)
 }
 
-/** Returns what is wrong with the table, one line each. */
+/** Returns a line for each test that is not in exactly one suite, and for each suite entry that matches no test. */
 export function membershipProblems(tests: Tests, suites: readonly Suite[]): string[] {
   const isCase = (entry: string, test: string): boolean => test === entry || test.startsWith(`${entry}:`)
   const problemsOf = (test: string, owners: readonly Suite[]): string[] => {

@@ -1,18 +1,18 @@
-/** Counts the results of a run of `.ci/run`. Each test counts as one, and so does each step that runs no tests. */
+/** Collects the results of `.ci/run`. Each test counts as one result, and so does each step that runs no tests. */
 
 import { relative } from 'node:path'
 
 const SLOWEST_FILES = 12
 
-/** An entry of .ci/skips.json. */
+/** An entry of .ci/skips.json, which lists the tests that may be skipped. */
 export interface AllowedSkip {
   readonly file: string
-  /** A part of the name of the test. */
+  /** A substring of the test's full name. */
   readonly test: string
   readonly reason: string
 }
 
-/** What is used of the JSON report of vitest. */
+/** The fields of Vitest's JSON report that this module uses. */
 export interface TestReport {
   readonly testResults: readonly {
     readonly name: string
@@ -50,13 +50,16 @@ export class Report {
     else this.#failures.push(`${name}: the step failed; its output is above`)
   }
 
-  /** In full size, a skipped test counts as failed unless its reason is listed: a missing server must not pass unnoticed. */
+  /**
+   * Adds the results of a Vitest run. In a `full` run, a skipped test counts as failed unless .ci/skips.json lists it,
+   * so that a missing server does not go unnoticed.
+   */
   addTests(name: string, isPassed: boolean, report: TestReport | undefined, size: 'quick' | 'full'): void {
     const failedBefore = this.#failures.length
     for (const result of report?.testResults ?? []) {
       const file = relative(this.#root, result.name)
       this.#fileTimes.push({ file, seconds: (result.endTime - result.startTime) / 1000 })
-      // A file that could not be loaded, or whose hook failed, has no test that failed.
+      // A file that could not be loaded, or whose hook failed, is reported as a whole, because it has no failed test.
       if (result.status === 'failed' && result.assertionResults.every(({ status }) => status !== 'failed'))
         this.#failures.push(`${file}: ${shortened(result.message)}`)
       for (const { status, fullName, failureMessages } of result.assertionResults) {
@@ -70,7 +73,7 @@ export class Report {
       this.addStep(name, false)
   }
 
-  /** Takes the output of `npm run test:packages`, which has a line for each case. */
+  /** Adds the results from the output of `npm run test:packages`, which prints a line per test case. */
   addPackages(name: string, isPassed: boolean, output: string): void {
     this.#passedCount += output.match(/^ok /gm)?.length ?? 0
     const failed = output.match(/^FAILED .*(\n {2,}.*)*/gm) ?? []
@@ -84,7 +87,10 @@ export class Report {
     if (!isPassed && failed.length === 0) this.addStep(name, false)
   }
 
-  /** The slowest files, the skips and the failures. Failures are named again because often only the end of a log is kept. */
+  /**
+   * Returns report lines for the slowest files, the skipped tests and the failures. Failures are repeated here, because
+   * often only the end of a log is kept.
+   */
   details(): string[] {
     const slowest = this.#fileTimes.toSorted((a, b) => b.seconds - a.seconds).slice(0, SLOWEST_FILES)
     return [
@@ -110,7 +116,10 @@ export function timeLine(seconds: number, what: string): string {
   return `${String(Math.round(seconds)).padStart(6)} s  ${what}`
 }
 
-/** Cuts each line, so that a long counterexample leaves room for the cause that follows it. */
+/**
+ * Shortens a failure message. Each line is truncated separately, so that a long counterexample does not crowd out the
+ * cause that follows it.
+ */
 function shortened(message: string): string {
   const lines = message.split('\n').filter((line) => line.trim() !== '' && !/^\s+at /.test(line))
   return lines

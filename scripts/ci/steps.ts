@@ -6,11 +6,11 @@ import { join } from 'node:path'
 import { type Report, timeLine } from './report.ts'
 
 export class Steps {
-  /** A line for each step that has ended. */
+  /** A report line with the duration of each finished step. */
   readonly times: string[] = []
   readonly #root: string
   readonly #report: Report
-  /** Keeps the JSON reports of vitest, which have the time of every test, until the next run. */
+  /** The folder that keeps Vitest's JSON reports, with the duration of every test, until the next run. */
   readonly #folder: string
 
   constructor(root: string, report: Report) {
@@ -21,14 +21,17 @@ export class Steps {
     mkdirSync(this.#folder, { recursive: true })
   }
 
-  /** A step that counts as one. @returns its standard output, if it passed. */
+  /** Runs a command, which counts as one result in the report. @returns its standard output, if it succeeded. */
   async command(name: string, command: readonly string[]): Promise<string | undefined> {
     const { isPassed, output } = await this.#run(name, command)
     this.#report.addStep(name, isPassed)
     return isPassed ? output : undefined
   }
 
-  /** `npm test`, or the slow tests that it leaves out, on the release of Node.js in this folder. */
+  /**
+   * Runs either the fast tests of `npm test` or the slow tests that it omits, with the Node.js installed in
+   * `nodeFolder`.
+   */
   quickTests(name: string, selection: 'fast' | 'slow', nodeFolder: string): Promise<void> {
     return this.#tests(name, 'quick', [], {
       RINGCACHE_TESTS: selection,
@@ -37,7 +40,8 @@ export class Steps {
   }
 
   fullTests(name: string, files: readonly string[]): Promise<void> {
-    // Vitest takes a relative path as a part that other paths may contain too.
+    // The paths are made absolute, because Vitest treats a relative path as a substring filter that other files may
+    // match too.
     return this.#tests(name, 'full', ['--project=*', ...files.map((file) => join(this.#root, file))])
   }
 

@@ -1,14 +1,11 @@
-{{/* The name of the StatefulSet and its Service. Kubernetes appends up to 11 characters to it in a label of 63. */}}
+{{/* The name of the StatefulSet and its Service. Kubernetes appends up to 11 characters to this name for a label, which is limited to 63 characters. */}}
 {{- define "ringcache.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-ringcache" .Release.Name) (contains "ringcache" .Release.Name) -}}
 {{- if gt (len $name) 52 }}{{ fail "the name of the release is too long: use at most 42 characters" }}{{ end -}}
 {{- $name -}}
 {{- end }}
 
-{{/*
-The number of nodes. `replicaCount`, the name in other charts, can only raise the default: a cluster may run with three nodes
-in spite of a lower one, and would lose its majority with the pods.
-*/}}
+{{/* The number of nodes. `replicaCount`, as other charts call it, is ignored below the default of 3: an existing cluster may run three nodes despite a lower value, and removing pods would cost it its majority. */}}
 {{- define "ringcache.replicas" -}}
 {{- $count := int .Values.replicaCount -}}
 {{- $replicas := ternary $count 3 (and (gt $count 3) (le $count 100)) -}}
@@ -17,7 +14,7 @@ in spite of a lower one, and would lose its majority with the pods.
 {{- $replicas -}}
 {{- end }}
 
-{{/* Each pod has a name in this domain. */}}
+{{/* The DNS domain in which each pod has its host name. */}}
 {{- define "ringcache.domain" -}}
 {{ include "ringcache.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
@@ -46,13 +43,13 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ $account.name | default (ternary (include "ringcache.name" .) "" (not (empty (include "ringcache.createsAccount" .)))) }}
 {{- end }}
 
-{{/* Not empty if the chart creates the service account. */}}
+{{/* Renders "true" if the chart creates the service account, and otherwise nothing. */}}
 {{- define "ringcache.createsAccount" -}}
 {{- $account := .Values.serviceAccount | default dict -}}
 {{- if or $account.create (and (not $account.name) (or .Values.zones.enabled $account.annotations)) }}true{{ end -}}
 {{- end }}
 
-{{/* What all pods share. `--reuse-values` leaves out the defaults that are new in a chart, so they stand here too. */}}
+{{/* The settings that all pods share. Defaults are repeated here, because `--reuse-values` omits defaults that are new in a chart. */}}
 {{- define "ringcache.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -67,10 +64,10 @@ nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
 {{- end }}
 
-{{/* What all containers share. */}}
+{{/* The settings that all containers share. */}}
 {{- define "ringcache.container" -}}
 {{- $repository := required "set image.repository to the image that you built from the Dockerfile" .Values.image.repository -}}
-{{- /* YAML reads the tag 20261228 as a float, which only toJson prints without an exponent. */ -}}
+{{- /* toJson is needed because YAML reads a tag such as 20261228 as a float, which would print with an exponent. */ -}}
 {{- $tag := .Values.image.tag | default .Chart.AppVersion | toJson | trimAll "\"" -}}
 image: {{ printf "%s:%s" $repository $tag | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -79,7 +76,7 @@ securityContext:
   {{- omit (.Values.securityContext | default $usual) "enabled" "fsGroup" | toYaml | nindent 2 }}
 {{- end }}
 
-{{/* cluster.yaml without its nodes. A change of it restarts the pods, which a change of their number must not. */}}
+{{/* Renders cluster.yaml without the node list. A change of this text restarts the pods, which scaling must not do. */}}
 {{- define "ringcache.settings" -}}
 {{- $config := deepCopy (.Values.config | default dict) -}}
 {{- range list "nodes" "tls" "insecure" -}}

@@ -1,4 +1,4 @@
-{{/* A quantity in MiB, rounded down. Takes the quantity and the bytes that a bare number stands for. */}}
+{{/* Converts a Kubernetes quantity to whole MiB. The arguments are the quantity and the unit, in bytes, of a number without a suffix. */}}
 {{- define "ringcache.mebibytes" -}}
 {{- $text := index . 0 | toJson | trimAll "\"" -}}
 {{- $number := regexFind "^[0-9.]+" $text -}}
@@ -6,14 +6,13 @@
 {{- divf (mulf $number (get $units (trimPrefix $number $text))) 1048576 | floor | int64 -}}
 {{- end }}
 
-{{/* A quantity of CPU in thousandths. */}}
+{{/* Converts a Kubernetes CPU quantity to millicores. */}}
 {{- define "ringcache.millicores" -}}
 {{- $text := toString . -}}
 {{- mulf (trimSuffix "m" $text) (ternary 1 1000 (hasSuffix "m" $text)) | int64 -}}
 {{- end }}
 
-{{/* The MiB that `resources.limits.memory` must have, if it has fewer. Probes and commands need 128 MiB beside the node,
-which gets less than 256 MiB only from `memoryMiB`. */}}
+{{/* Renders the required MiB if `resources.limits.memory` is too low. The node needs `memoryMiB`, or 256 MiB if that is unset, and probes and commands need another 128 MiB. */}}
 {{- define "ringcache.unmetMiB" -}}
 {{- with ((.Values.resources | default dict).limits).memory -}}
   {{- $needed := add (include "ringcache.mebibytes" (list ($.Values.memoryMiB | default 256) 1048576)) 128 -}}
@@ -21,12 +20,12 @@ which gets less than 256 MiB only from `memoryMiB`. */}}
 {{- end -}}
 {{- end }}
 
-{{/* The requests and limits in `resources`. None count if the node does not fit: they were written for another program. */}}
+{{/* Renders the value `resources`. If the node would not fit, the value is ignored as meant for another program. */}}
 {{- define "ringcache.givenResources" -}}
 {{- if not (include "ringcache.unmetMiB" .) }}{{ .Values.resources | default dict | toYaml }}{{ end -}}
 {{- end }}
 
-{{/* `memory.limit` of a node. */}}
+{{/* Computes a node's `memory.limit` in MiB. */}}
 {{- define "ringcache.memoryMiB" -}}
 {{- $own := 1024 -}}
 {{- with ((include "ringcache.givenResources" . | fromYaml).limits).memory -}}
@@ -37,14 +36,14 @@ which gets less than 256 MiB only from `memoryMiB`. */}}
 {{- $own -}}
 {{- end }}
 
-{{/* `resources` of a node, completed from `memoryMiB` and `cpu`. */}}
+{{/* Renders the `resources` of a node's container, with missing values derived from `memoryMiB` and `cpu`. */}}
 {{- define "ringcache.resources" -}}
 {{- $given := include "ringcache.givenResources" . | fromYaml -}}
 {{- $requested := include "ringcache.mebibytes" (list (($given.requests).memory | default 0) 1) | int -}}
 {{- $needed := add (include "ringcache.memoryMiB" .) 128 -}}
 {{- $memory := ($given.limits).memory | default (ternary ($given.requests).memory (printf "%dMi" $needed) (ge $requested $needed)) -}}
 {{- $cpu := .Values.cpu | default ($given.limits).cpu | default "500m" | toString -}}
-{{- /* Kubernetes refuses a request above the limit. */ -}}
+{{- /* The CPU request is capped at the limit, because Kubernetes refuses a higher request. */ -}}
 {{- with ($given.limits).cpu -}}
   {{- if lt (include "ringcache.millicores" . | int) (include "ringcache.millicores" $cpu | int) }}{{ $cpu = toString . }}{{ end -}}
 {{- end -}}

@@ -1,7 +1,4 @@
-{{- /*
-The cluster stores its access rules and regions, so a restart does not change them. This job applies what differs between
-the installed ConfigMap and the new values. It runs first: if it fails, the ConfigMap stays, and the next try sees the same edits.
-*/ -}}
+{{- /* This job applies changed access rules and regions, which the cluster stores and a restart would not update. It compares the new values with the installed ConfigMap before the upgrade, so after a failure the next attempt sees the same changes. */ -}}
 {{- $name := include "ringcache.name" . -}}
 {{- $config := pick (include "ringcache.settings" . | fromYaml) "name" "tls" "replication" "memory" "limits" "groups" "regions" "access" -}}
 {{- $nodes := list -}}
@@ -31,9 +28,9 @@ spec:
   backoffLimit: 1
   template:
     metadata:
-      # The Service must not select this pod.
+      # This pod gets a different name label, so that the Service does not select it.
       {{- $labels := dict "app.kubernetes.io/name" "ringcache-apply" "app.kubernetes.io/instance" .Release.Name }}
-      {{- /* Strict mTLS needs the proxy of the mesh. Only a native sidecar starts before the job and ends with it. */}}
+      {{- /* Strict mTLS needs the service mesh's proxy, which must be a native sidecar to start before the job and end with it. */}}
       {{- $annotations := dict "sidecar.istio.io/nativeSidecar" "true" "config.alpha.linkerd.io/proxy-enable-native-sidecar" "true" }}
       {{- range $key, $value := .Values.podAnnotations }}
         {{- if regexMatch "(istio|linkerd)[.]io/" $key }}{{ $_ := merge $annotations (dict $key $value) }}{{ end }}
@@ -46,7 +43,7 @@ spec:
       annotations: {{ toJson $annotations }}
     spec:
       restartPolicy: Never
-      {{- /* An account that the chart creates may not exist yet. */}}
+      {{- /* The job uses only an existing service account, because an account that the chart creates may not exist yet. */}}
       {{- if and (.Values.serviceAccount).name (not .Values.serviceAccount.create) }}
       serviceAccountName: {{ quote .Values.serviceAccount.name }}
       {{- end }}
@@ -85,5 +82,5 @@ spec:
           secret:
             secretName: {{ include "ringcache.authSecret" . | quote }}
             optional: true
-            defaultMode: 288 # 0440
+            defaultMode: 288 # 0440 in octal
             items: [{ key: admin-token, path: admin-token }]

@@ -11,7 +11,7 @@ metadata:
   labels: {{- include "ringcache.labels" . | nindent 4 }}
 spec:
   clusterIP: None
-  # Nodes must find each other before any of them can be ready.
+  # Pods get DNS names before they are ready, because nodes must find each other in order to become ready.
   publishNotReadyAddresses: true
   selector: {{- include "ringcache.selector" . | nindent 4 }}
   ports:
@@ -36,7 +36,7 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: {{ include "ringcache.replicas" . }}
-  # The first start needs all nodes. Updates still replace one pod at a time.
+  # Pods start in parallel, because a cluster's first start needs all nodes. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "ringcache.selector" . | nindent 6 }}
@@ -93,7 +93,7 @@ spec:
         - name: ringcache
           {{- include "ringcache.container" . | nindent 10 }}
           args: [start, --node, $(POD_NAME)]
-          # The node and the commands of `kubectl exec` find cluster.yaml here.
+          # The node, and commands run with `kubectl exec`, find cluster.yaml in this directory.
           workingDir: /etc/ringcache/config
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
@@ -108,8 +108,8 @@ spec:
           ports:
             - { name: grpc, containerPort: {{ .Values.ports.grpc }} }
             - { name: http, containerPort: {{ .Values.ports.http }} }
-          # A pod counts as started once it has its copies back, so that an update or an eviction does not take the next
-          # one too early. The node serves meanwhile, and is never restarted for this.
+          # A pod counts as started only once its replicas are restored, so that an update or an eviction does not take
+          # down the next pod too early. The node serves meanwhile, and this probe never causes a restart.
           startupProbe:
             exec:
               command: [sh, -c, 'ringcache health --member{{ if $isRedundant }} && ringcache cluster safe{{ end }}']
@@ -120,7 +120,8 @@ spec:
             httpGet: { path: /readyz, port: http, scheme: HTTPS }
             periodSeconds: 5
             timeoutSeconds: 3
-          # It also succeeds without a majority: a restart would cost a survivor its entries.
+          # The liveness probe succeeds even if the cluster has no majority, because restarting a surviving node would
+          # lose its entries.
           livenessProbe:
             httpGet: { path: /healthz, port: http, scheme: HTTPS }
             periodSeconds: 10
@@ -135,7 +136,7 @@ spec:
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - name: tls
-          secret: { secretName: {{ include "ringcache.tlsSecret" . | quote }}, defaultMode: 288 } # 0440
+          secret: { secretName: {{ include "ringcache.tlsSecret" . | quote }}, defaultMode: 288 } # 0440 in octal
         - name: auth
           secret:
             secretName: {{ include "ringcache.authSecret" . | quote }}

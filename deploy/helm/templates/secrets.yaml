@@ -1,9 +1,9 @@
-{{- /* An upgrade finds the Secrets of the installation and keeps their content. */ -}}
+{{- /* Generates the Secrets at installation. An upgrade looks up the existing Secrets and keeps their content. */ -}}
 {{- if not .Values.secrets.tls }}
 {{- $name := include "ringcache.tlsSecret" . }}
 {{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data }}
 {{- if not $data }}
-  {{- /* The key of the authority is not stored, so nobody can issue further certificates. */ -}}
+  {{- /* The private key of the certificate authority is discarded, so nobody can issue further certificates. */ -}}
   {{- $ca := genCA (include "ringcache.name" .) 3650 }}
   {{- $hosts := list (printf "*.%s" (include "ringcache.domain" .)) "localhost" }}
   {{- $own := genSignedCert "node" (list "127.0.0.1") $hosts 3650 $ca }}

@@ -14,13 +14,15 @@ spec:
       scheme: https
       interval: {{ .Values.serviceMonitor.interval }}
       tlsConfig:
-        # Prometheus dials IP addresses, and the certificate is for every name in this domain.
+        # A server name is needed because Prometheus connects by IP address. The certificate covers every name in this
+        # domain.
         serverName: metrics.{{ include "ringcache.domain" . }}
         ca:
           secret: { name: {{ include "ringcache.tlsSecret" . | quote }}, key: ca.crt }
       authorization:
         credentials: { name: {{ include "ringcache.authSecret" . | quote }}, key: monitor-token }
       relabelings:
-        # The alert rules and the Grafana dashboard expect one job for each cluster, whose name begins with ringcache.
+        # The job label is set because the alert rules and the Grafana dashboard expect one job per cluster, with a name
+        # that begins with ringcache.
         - { action: replace, targetLabel: job, replacement: ringcache/{{ .Release.Namespace }}/{{ .Release.Name }} }
 {{- end }}

@@ -1,6 +1,6 @@
 {{- if .Values.zones.enabled }}
 {{- $name := include "ringcache.name" . }}
-{{- /* A ClusterRole has no namespace, so its name includes that of the release. */}}
+{{- /* The ClusterRole's name includes the release's namespace, because a ClusterRole has no namespace of its own. */}}
 {{- range $kind, $resource := dict "Role" "pods" "ClusterRole" "nodes" }}
 {{- $role := ternary $name (printf "%s.%s" $name $.Release.Namespace) (eq $kind "Role") }}
 ---
