@@ -1,7 +1,7 @@
-/** Timers, as a port. The component that starts a timer must cancel it when it closes. */
+/** The interface for timers. A component that starts a timer must cancel the timer when the component closes. */
 
 export interface Timer {
-  /** Idempotent. The callback does not run after this returns. */
+  /** Cancels the timer, so that its callback does not run after this call. Repeated calls are harmless. */
   cancel(): void
 }
 
@@ -13,30 +13,41 @@ export interface Scheduler {
   /** Runs `task` in the next event-loop turn, after pending I/O. */
   nextTurn(task: () => void): void
   /**
-   * Runs `task` as soon as the current read of a socket has been handled, ahead of microtasks and `endOfTurn`. That is cheaper
-   * than the other two ways. Returns false, and does nothing, outside a read or if more input is likely to be ready.
+   * Runs `task` as soon as the current socket read has been handled, before microtasks and `endOfTurn` tasks. This is
+   * cheaper than `endOfTurn` and `nextTurn`. Returns false and does nothing if no read is being handled, or if more
+   * input is likely to be ready.
    */
   tryAfterRead?(task: () => void): boolean
-  /** See `alignedMs`. Missing where time is virtual. */
+  /**
+   * Adjusts a delay so that periodic timers fire together (see the function `alignedMs`). Schedulers on virtual time
+   * omit this method.
+   */
   alignedMs?(delayMs: number): number
 }
 
 /**
- * The delay for periodic work of a node that may as well run earlier. It ends at a moment that all such work shares, at
- * most 250 ms earlier or 5 ms later: waking up costs a process more than the work does.
+ * Adjusts the delay of periodic work that may also run early, so that all such timers of a node fire together. The
+ * result is at most 250 ms shorter or 5 ms longer than `delayMs`. Sharing wake-ups helps because waking the process
+ * costs more than the work itself.
  */
 export function alignedMs(scheduler: Scheduler, delayMs: number): number {
   return scheduler.alignedMs?.(delayMs) ?? delayMs
 }
 
-/** Runs `task` once the input that is ready has been handled, so that all output which that input causes can share a frame. */
+/**
+ * Runs `task` once the input that is ready has been handled, so that all output which that input causes can share a
+ * frame.
+ */
 export function afterInput(scheduler: Pick<Scheduler, 'nextTurn' | 'tryAfterRead'>, task: () => void): void {
   if (scheduler.tryAfterRead?.(task) !== true) scheduler.nextTurn(task)
 }
 
 const RUNNING_STEP_MS = 1000
 
-/** As `after`, for a limit on the work of others. A stall of this process counts for a second at most, because they may have stalled too. */
+/**
+ * Starts a timer like `after`, except that a stall of this process counts for at most one second. Use it to time out
+ * work that runs elsewhere and may have been affected by the same stall.
+ */
 export function afterRunning(scheduler: Scheduler, delayMs: number, task: () => void): Timer {
   let timer: Timer
   const arm = (leftMs: number): void => {
@@ -54,7 +65,10 @@ export function every(scheduler: Scheduler, periodMs: number, task: () => void):
   return repeat(scheduler, () => periodMs, task)
 }
 
-/** As `every`, at the moments of `alignedMs`. @param periodMs a multiple of 250 */
+/**
+ * Repeats `task` like `every`, but at the shared wake-up times of `alignedMs`.
+ * @param periodMs the period, which must be a multiple of 250
+ */
 export function everyAligned(scheduler: Scheduler, periodMs: number, task: () => void): Timer {
   return repeat(scheduler, () => alignedMs(scheduler, periodMs), task)
 }

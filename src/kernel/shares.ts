@@ -1,10 +1,11 @@
 /**
- * Counts who uses how much of something that all callers of a node share, such as its streams.
+ * Tracks each caller's use of a resource that all callers of a node share, such as the node's streams.
  *
- * Anybody may take all of it, since behind one address there may be a whole data centre. Beyond that there is a reserve of a
- * quarter for callers that have little. So whoever takes everything does not shut out others.
+ * A single caller may use all of `max`, because a whole data centre may be behind one address. An additional quarter of
+ * `max` is reserved for small callers, so a caller that takes everything does not lock the other callers out.
  *
- * Invariant: a caller with less than a sixteenth of `max` is refused only while others that have little hold the reserve.
+ * Invariant: a caller that uses less than a sixteenth of `max` is refused only while other small callers have used up
+ * the reserve.
  */
 
 const RESERVE = 1 / 4
@@ -27,21 +28,21 @@ export class Shares {
     return this.#byCaller.get(caller) ?? 0
   }
 
-  /** Whether the caller may have so much more. */
+  /** Returns whether the caller may use `amount` more of the resource. */
   allows(caller: string, amount = 1): boolean {
     const after = this.#used + amount
     if (after <= this.max) return true
     return after <= this.max * (1 + RESERVE) && this.of(caller) + amount <= Math.max(1, this.max * LITTLE)
   }
 
-  /** Takes it if it is allowed. @returns whether it is */
+  /** Adds `amount` to the caller's usage if the limits allow it, and returns whether they did. */
   take(caller: string, amount = 1): boolean {
     if (!this.allows(caller, amount)) return false
     this.add(caller, amount)
     return true
   }
 
-  /** Notes a change that was decided elsewhere. A negative amount gives something back. */
+  /** Adds `amount` to the caller's usage without checking the limits. A negative amount reduces the usage. */
   add(caller: string, amount: number): void {
     this.#used += amount
     const left = this.of(caller) + amount
@@ -51,8 +52,8 @@ export class Shares {
 }
 
 /**
- * The caller behind the address `host:port` of a connection: its host. An IPv6 host counts as its network of 64 bits, in which one
- * machine can use any address.
+ * Identifies a caller by the host in its connection's `host:port` address. An IPv6 host is reduced to its /64 network,
+ * because one machine can use any address in that network.
  */
 export function callerOf(address: string): string {
   const host = address.replace(/:\d*$/, '').replace(/^\[|\]$/g, '')

@@ -1,4 +1,4 @@
-/** Waiting in async functions. */
+/** Promise-based helpers for delays and timeouts. */
 
 import { abortedError } from './errors.ts'
 import type { Scheduler } from './scheduler.ts'
@@ -24,7 +24,7 @@ export function nextTurn(scheduler: Scheduler): Promise<void> {
   return new Promise((resolve) => scheduler.nextTurn(resolve))
 }
 
-/** Settles as `work` does, or as `late` does once the time is up. `work` is not stopped. */
+/** Settles like `work`, or with the result of `late()` if `limitMs` passes first. A timeout does not stop `work`. */
 export function within<T>(
   scheduler: Scheduler,
   limitMs: number,

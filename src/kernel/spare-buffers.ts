@@ -1,4 +1,7 @@
-/** Large buffers that all streams of a process share, so that an idle stream holds none and a busy one allocates none. */
+/**
+ * A pool of large buffers that all streams of a process share, so that idle streams hold no large buffer and busy
+ * streams need not allocate one.
+ */
 
 /** A stream keeps a buffer up to this size for itself. */
 export const OWN_BUFFER_BYTES_MAX: number = 16 * 1024
@@ -8,7 +11,7 @@ const SPARES_MAX = 8
 export class SpareBuffers {
   readonly #spares: Uint8Array[] = []
 
-  /** Returns a buffer with old content and at least this size, or undefined. */
+  /** Returns a pooled buffer of at least this size, which still holds old data, or undefined if none is available. */
   take(bytes: number): Uint8Array | undefined {
     const spare = bytes > OWN_BUFFER_BYTES_MAX ? this.#spares.pop() : undefined
     return spare !== undefined && spare.length >= bytes ? spare : undefined

@@ -1,28 +1,29 @@
-/** Why a node does not serve. The node logs it, and the launcher reads it from that log. */
+/** Describes why a node is not serving. The node logs the obstacle, and the launcher reads it from the node's log. */
 
 export interface StartObstacle {
-  /** A clause whose subject is `it`, the node. */
+  /** The explanation, worded as a clause that refers to the node as `it`. */
   readonly reason: string
   /**
-   * - `passing`: it may end by itself.
-   * - `removed`: the cluster has removed this process, which does not ask to return.
-   * - `refused`: the other nodes reject this one as it is configured.
+   * The kind of obstacle.
+   * - `passing`: the obstacle may go away by itself.
+   * - `removed`: the cluster has removed this process, and the process does not try to rejoin.
+   * - `refused`: the other nodes reject this node with its current configuration.
    * - `votes-lost`: too many voters have lost their data directories.
    */
   readonly kind: 'passing' | 'removed' | 'refused' | 'votes-lost'
 }
 
-/** The message of the log line with an obstacle and the `pid` of the process. */
+/** The message of the log line that reports a `StartObstacle`, together with the `pid` of the process. */
 export const OBSTRUCTED = 'the node does not serve'
-/** The message of the log line that withdraws it. */
+/** The message of the log line that reports that the obstacle is gone. */
 export const UNOBSTRUCTED = 'the node serves'
 
 /**
- * The launcher sets this environment variable to the number of its nodes. They then share the machine's memory, and log
- * `LAUNCHER_MESSAGES` at every `log.level`.
+ * The environment variable in which the launcher passes the number of nodes that it runs. These nodes then share the
+ * machine's memory, and log `LAUNCHER_MESSAGES` regardless of `log.level`.
  */
 export const LAUNCHED_VARIABLE = 'RINGCACHE_LAUNCHED'
-/** The messages from which the launcher learns how a start or a stop goes. */
+/** The log messages by which the launcher follows the progress of a node's start or stop. */
 export const LAUNCHER_MESSAGES: readonly string[] = [
   'listening',
   OBSTRUCTED,

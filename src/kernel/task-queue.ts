@@ -1,6 +1,6 @@
 /**
- * Gives a few of those who have work their turn at a time. If all had theirs in the same turn of the event loop, whoever has little to
- * ask would wait for all of them.
+ * Runs at most `width` queued tasks per event-loop turn. If all tasks ran in one turn, a small request would have to
+ * wait for all of them.
  */
 
 import type { Scheduler } from './scheduler.ts'
@@ -16,7 +16,7 @@ export class TaskQueue {
     this.#width = width
   }
 
-  /** Calls `work` when the scheduler gives the queue a turn, after those that wait already. */
+  /** Queues `work` to run in a later event-loop turn, after the tasks that are already queued. */
   await(work: () => void): void {
     if (this.#waiting.push(work) === 1) this.#scheduler.nextTurn(this.#next)
   }

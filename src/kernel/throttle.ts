@@ -1,16 +1,17 @@
 /**
- * Limits work to a rate. Each unit (a byte, an entry) uses up a share of time, and the next step has to wait while more
- * time is used than has passed. A step itself is never delayed, so callers limit its size. Times are monotonic.
+ * Limits the rate of work. Each unit of work (a byte or an entry) is charged a fixed amount of time, and the next step
+ * must wait while the charged time exceeds the elapsed time. A running step is never slowed, so callers must limit the
+ * size of their steps. All times are monotonic.
  */
 export class Throttle {
   readonly #perSecond: number
   readonly #creditMs: number
-  /** The time up to which the rate is used. */
+  /** The time at which the work charged so far is paid off, and the next step may start. */
   #usedUntilMs: number | undefined
 
   /**
-   * @param perSecond 0: no limit
-   * @param creditMs how much unused time later steps may make up for
+   * @param perSecond the allowed units per second, or 0 for no limit
+   * @param creditMs the maximum idle time that later steps may use for a burst
    */
   constructor(perSecond: number, creditMs = 0) {
     this.#perSecond = perSecond
@@ -23,7 +24,7 @@ export class Throttle {
     this.#usedUntilMs = fromMs + (1000 * units) / this.#perSecond
   }
 
-  /** How long the next step has to wait; 0: it may start. */
+  /** Returns how long the next step must wait, or 0 if it may start now. */
   waitMs(nowMs: number): number {
     return Math.max(0, (this.#usedUntilMs ?? nowMs) - nowMs)
   }

@@ -1,12 +1,12 @@
 /**
- * Limits the memory of values that pass through a node as whole buffers: the requests and replies of unary calls, and
- * restored values. Other traffic is streamed into the engine and out of it, and needs no such limit.
+ * Limits the memory for transfers, which are values that pass through a node as whole buffers: the requests and replies
+ * of unary calls, and restored values. Other traffic is streamed into and out of the engine, and needs no such limit.
  *
  * Invariants:
- * - Together, transfers use SHARED_BYTES and whatever memory the entries leave free. Beyond that they wait.
- * - Only the oldest transfer of each kind may use more, once entries were evicted for it.
- * - Every wait ends after WAIT_MS_MAX, because a small node may have no memory for two of the largest values.
- * - A transfer keeps its memory until its signal fires.
+ * - All transfers together may use SHARED_BYTES plus the memory that the entries leave free. Further transfers wait.
+ * - Only the oldest transfer of each kind may exceed that budget, after entries have been evicted to make room.
+ * - Every wait ends after WAIT_MS_MAX, because a small node may not have memory for two values of the maximum size.
+ * - A transfer holds its memory until its signal is aborted.
  */
 
 import { CacheError } from './errors.ts'
@@ -14,7 +14,10 @@ import type { MemoryAccount } from './memory-account.ts'
 import type { ProcessMemory } from './process-memory.ts'
 import type { Scheduler, Timer } from './scheduler.ts'
 
-/** A request may wait for its own reply, so the kinds must not wait for each other. */
+/**
+ * The kinds of transfers, which queue separately. A request may wait for its own reply, so one kind must never block
+ * another.
+ */
 export type TransferKind = 'request' | 'reply' | 'restore'
 
 export interface TransferBudgetPorts {
@@ -28,7 +31,9 @@ interface Transfer {
   takenBytes: number
   /** The bytes that the transfer has taken or waits for. */
   askedBytes: number
-  /** The part of `takenBytes` that the transfer got as the oldest of its kind. */
+  /**
+   * The part of `takenBytes` that was granted beyond the shared budget, because the transfer is the oldest of its kind.
+   */
   ownBytes: number
 }
 
@@ -39,16 +44,18 @@ interface Waiter {
   end(error?: CacheError): void
 }
 
-/** Calls with less need no budget, because the limit on their number bounds their memory. */
+/** Calls below this size bypass the budget, because the limit on the number of calls already bounds their memory. */
 export const UNBUDGETED_BYTES_MAX = 2048
 
 const MIB = 1024 * 1024
-/** A value exists this many times on its way: as it was received, as a message, and in the buffer that is sent. */
+/** The number of copies of a value in transit: the received bytes, the decoded message, and the send buffer. */
 const COPIES = 3
 const SHARED_BYTES = 12 * MIB
-/** The most memory that transfers may already hold while they wait. */
+/** The limit on the total memory that waiting transfers already hold. */
 const WAITING_BYTES_MAX = 8 * MIB
-/** On a full node, one transfer may carry this share of the limit, or the largest value if that is more. */
+/**
+ * On a full node, one transfer may carry this fraction of the memory limit, or the maximum value size if that is more.
+ */
 const TRANSFER_SHARE_MAX = 1 / 32
 const WAIT_MS_MAX = 30_000
 /** How often the oldest transfers check whether eviction has made room. */
@@ -56,7 +63,7 @@ const RETRY_MS = 20
 
 export class TransferBudget {
   readonly #ports: TransferBudgetPorts
-  /** The transfers of each kind by their signals, oldest first. */
+  /** The transfers of each kind, keyed by their abort signals, oldest first. */
   readonly #transfers: Record<TransferKind, Map<AbortSignal, Transfer>> = {
     request: new Map(),
     reply: new Map(),
@@ -65,9 +72,12 @@ export class TransferBudget {
   readonly #waiters = new Set<Waiter>()
   #takenBytes = 0
   #waitingBytes = 0
-  /** The account's `rest` without the present transfers. */
+  /** The process memory outside the engine and the backlog (the account's `rest`), excluding the current transfers. */
   #baseRestBytes = 0
-  /** The bytes of ended transfers since the last collection and the last sample that this class asked for. */
+  /**
+   * The bytes of the transfers that have ended since this class last requested a garbage collection
+   * (`#uncollectedBytes`) or a memory sample (`#unsampledBytes`).
+   */
   #uncollectedBytes = 0
   #unsampledBytes = 0
   #retry: Timer | undefined
@@ -143,7 +153,8 @@ export class TransferBudget {
   #fits(bytes: number): boolean {
     const { highBytes, busyBytes } = this.#ports.memory
     let sharedBytes = this.#takenBytes
-    // Entries were evicted for these bytes, so a slow caller does not keep small transfers waiting.
+    // Do not count the oldest transfers' `ownBytes`, for which entries were evicted. This keeps a slow caller with a
+    // large value from blocking small transfers.
     for (const transfers of Object.values(this.#transfers))
       sharedBytes -= transfers.values().next().value?.ownBytes ?? 0
     return sharedBytes + bytes <= SHARED_BYTES + Math.max(0, highBytes - busyBytes)
@@ -155,7 +166,10 @@ export class TransferBudget {
     this.#expect(0)
   }
 
-  /** Tells the account how far `rest` will grow with the granted transfers and with `awaitedBytes`. */
+  /**
+   * Sets the account's `expectedRestBytes` to include the granted transfers and `awaitedBytes`, so that entries are
+   * evicted in advance.
+   */
   #expect(awaitedBytes: number): void {
     const { memory } = this.#ports
     this.#baseRestBytes = Math.min(this.#baseRestBytes, memory.held('rest'))
@@ -193,12 +207,13 @@ export class TransferBudget {
     if (this.#waiters.size > 0) this.#retryAfter(RETRY_MS)
   }
 
-  /** Whether the process can grow by `bytes` and by what other transfers were granted. */
+  /** Returns whether the process has room for `bytes` in addition to the memory granted to other transfers. */
   #hasRoom(bytes: number): boolean {
     const { memory, process } = this.#ports
     const hasRoom = (): boolean => {
       this.#expect(bytes)
-      // The account ignores growth beyond `restBytesMax`. Only a lone transfer may use that, on a very small node.
+      // The account does not track growth beyond `restBytesMax`. Allow such growth, which only very small nodes need,
+      // only if no other transfer is running.
       if (memory.expectedRestBytes === memory.restBytesMax && this.#takenBytes > 0) return false
       return memory.makeRoom(memory.expectedRestBytes - memory.held('rest'))
     }

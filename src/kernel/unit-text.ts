@@ -14,17 +14,19 @@ const BYTES_PER_UNIT: readonly (readonly [string, number])[] = [
   ['b', 1],
 ]
 
-/** In the largest unit that gives a whole number, such as `90s`; below 1 ms rounded up. */
+/**
+ * Formats a duration in the largest unit that gives a whole number, such as `90s`. Fractions of 1 ms are rounded up.
+ */
 export function typedDuration(ms: number): string {
   return typed(Math.ceil(ms), MS_PER_UNIT)
 }
 
-/** In the largest unit that gives a whole number, such as `1536mb`. */
+/** Formats a size in the largest unit that gives a whole number, such as `1536mb`. */
 export function typedSize(bytes: number): string {
   return typed(bytes, BYTES_PER_UNIT)
 }
 
-/** With one decimal at most, such as `1.5mb`. */
+/** Formats a size with at most one decimal place, such as `1.5mb`. */
 export function roundedSize(bytes: number): string {
   const [name, factor] = BYTES_PER_UNIT.find(([, unit]) => bytes >= unit) ?? ['b', 1]
   return `${Math.round((10 * bytes) / factor) / 10}${name}`

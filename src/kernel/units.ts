@@ -38,7 +38,7 @@ export function parseBytes(value: Bytes, what = 'size'): number {
   return Math.round(bytes)
 }
 
-/** JSON has no NaN: it would be shown as null. */
+/** Formats a value for an error message. Numbers bypass `JSON.stringify`, which would show NaN as null. */
 function shown(value: number | string): string {
   if (typeof value === 'bigint' || typeof value === 'symbol') return `a ${typeof value}`
   return typeof value === 'number' ? String(value) : JSON.stringify(value)

@@ -1,8 +1,9 @@
 /**
- * Objects that wait for a short time, and mostly leave in the order in which they came.
+ * A list of objects that wait briefly and are mostly removed in the order in which they were added.
  *
- * A `Set` would be slower. It leaves an old table behind every few changes, which still refers to its members. Once those tables
- * are in the old generation, they keep every member from being collected young.
+ * A `Set` would be slower. V8 replaces a set's internal table every few changes, and the discarded tables still refer
+ * to the members. Once those tables reach the old generation, they prevent the young-generation collector from freeing
+ * any member.
  */
 export class WaitingList<T> {
   readonly #members: T[] = []
@@ -21,7 +22,7 @@ export class WaitingList<T> {
     else if (at > 0) this.#members.splice(at, 1)
   }
 
-  /** Returns a copy, so members may leave while it is read. */
+  /** Returns a copy of the list, so that members can be removed while the caller iterates. */
   toArray(): T[] {
     return this.#members.slice()
   }

@@ -1,8 +1,9 @@
 /**
- * Scores how likely this node itself is at fault (Lifeguard, "local health multiplier"). 0: healthy.
+ * Scores how likely it is that this node, rather than its peers, is unhealthy (Lifeguard's "local health multiplier").
+ * A score of 0 means healthy.
  *
- * Missed acks, missed nacks, event loop lag and suspicions of this node raise the score; answered probes lower it. A
- * node with a high score probes more slowly, and so accuses others less.
+ * Missed acks, missed nacks, event loop lag and suspicions against this node raise the score, and answered probes lower
+ * it. A node with a high score probes more slowly, and so accuses other nodes less often.
  */
 export class Awareness {
   readonly #max: number
@@ -16,7 +17,7 @@ export class Awareness {
     return this.#score
   }
 
-  /** @param delta negative after a success */
+  /** Adjusts the score by `delta`, which is negative after a successful probe. */
   change(delta: number): void {
     this.#score = Math.max(0, Math.min(this.#max, this.#score + delta))
   }

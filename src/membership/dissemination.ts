@@ -1,10 +1,10 @@
 /**
- * Queue of updates to disseminate. Each update is sent `multiplier · ceil(log10(n + 1))` times, on probes, acks and
- * frames of its own, the least often sent first. After that, nearly every node has it (SWIM, Das, Gupta, Motivala, DSN
- * 2002).
+ * The queue of membership updates to gossip. Each update is sent `multiplier · ceil(log10(n + 1))` times, after which
+ * nearly every node has it (SWIM, Das, Gupta, Motivala, DSN 2002). Updates travel on probes, on acks and in dedicated
+ * frames, and the updates sent least often go first.
  *
- * A later update about a process replaces the earlier one, so the queue holds one update per process and one per
- * refused connection. It is bounded: the update sent most often is dropped first.
+ * A newer update about a process replaces the older update, so the queue holds one update per process and one per
+ * refused connection. If the queue is full, the update that was sent most often is dropped.
  */
 
 import type { GossipUpdate } from '../wire/gossip-frames.ts'
@@ -31,7 +31,7 @@ export class Dissemination {
     return this.#items.size
   }
 
-  /** Updates dropped before they were sent as often as intended. */
+  /** The number of updates that were dropped before they had been sent as often as intended. */
   get dropped(): number {
     return this.#dropped
   }
@@ -43,7 +43,7 @@ export class Dissemination {
     this.#items.set(key, { update, sent: 0 })
   }
 
-  /** Up to `max` updates for one frame. Each counts as sent once more and is removed at `limit`. */
+  /** Returns up to `max` updates for one frame and counts them as sent. An update is removed after `limit` sends. */
   take(max: number, limit: number): GossipUpdate[] {
     if (this.#items.size === 0 || max <= 0) return []
     const chosen = [...this.#items].sort(([, a], [, b]) => a.sent - b.sent).slice(0, max)

@@ -5,9 +5,9 @@ import type { GossipMessage, MemberStatus, TopologyMark } from '../wire/gossip-f
 
 export interface MembershipIdentity {
   readonly nodeId: string
-  /** 16 hex digits. */
+  /** The random id of this run of the node's process, as 16 hex digits. */
   readonly incarnation: string
-  /** Where other nodes connect to it. */
+  /** The address at which other nodes connect to this node. */
   readonly address: string
 }
 
@@ -16,22 +16,26 @@ export type Verdict = MemberStatus
 /** One process, as this node sees it. */
 export interface MemberView extends MembershipIdentity {
   readonly verdict: Verdict
-  /** With `dead` and `left`: certain and final, because no process listens or a later incarnation answers. */
+  /**
+   * Whether a `dead` or `left` verdict is certain and final, because no process listens at the address or a later
+   * incarnation has answered.
+   */
   readonly proven: boolean
   readonly counter: number
   /** When the verdict or counter last changed, on this node's monotonic clock. */
   readonly sinceMs: number
-  /** Recent event loop lag: from its last ack; for this process, from its own timers. */
+  /**
+   * The process's recent event loop lag, as reported in its last ack. For the local process, it is measured directly.
+   */
   readonly loopLagMs: number
 }
 
 export type MembershipEvent =
   /**
-   * The timer for `dueMs` fired this much too late. Messages that have arrived meanwhile are read before `tick`
-   * follows.
+   * The timer for `Membership.dueMs` has fired `lagMs` late. Pending messages are read before the `tick` event follows.
    */
   | { readonly type: 'late'; readonly lagMs: number }
-  /** `dueMs` has passed. `lagMs`: as in `late`. */
+  /** The time `Membership.dueMs` has passed. `lagMs` is how late the timer fired. */
   | { readonly type: 'tick'; readonly lagMs: number }
   | {
       readonly type: 'message'
@@ -40,14 +44,14 @@ export type MembershipEvent =
       readonly topology: TopologyMark
       readonly message: GossipMessage
     }
-  /** That process welcomed this node's stream. `dialledMs`: when the dial began. */
+  /** A peer process has accepted this node's stream. `dialledMs` is the time at which the connection attempt began. */
   | {
       readonly type: 'stream-up'
       readonly nodeId: string
       readonly incarnation: string
       readonly dialledMs: number
     }
-  /** The stream ended, and this node did not close it. `undefined`: an orderly end. */
+  /** The stream ended without this node closing it. `failure` is undefined after an orderly end. */
   | {
       readonly type: 'stream-down'
       readonly nodeId: string
@@ -56,25 +60,25 @@ export type MembershipEvent =
     }
   /** The connection was refused. */
   | { readonly type: 'refused'; readonly nodeId: string }
-  /** Another sign of trouble at that node: probe it at once. */
+  /** Requests an immediate probe of the node, because another component has seen a sign of trouble there. */
   | { readonly type: 'check'; readonly nodeId: string }
   /**
-   * All processes that the topology names as serving. They are monitored even before first contact. A process that was
-   * not in the previous list has joined or returned.
+   * Announces all processes that the topology lists as serving, which are then monitored even before first contact. A
+   * process that was not in the previous list has joined or returned.
    */
   | { readonly type: 'expect'; readonly members: readonly MembershipIdentity[] }
   | { readonly type: 'topology'; readonly topology: TopologyMark }
   | { readonly type: 'leave' }
 
 export type MembershipEffect =
-  /** Send on this node's own stream to the node. */
+  /** Sends the message on the stream that this node opened to node `to`. */
   | {
       readonly type: 'send'
       readonly to: string
       readonly topology: TopologyMark
       readonly message: GossipMessage
     }
-  /** Send on the stream that the node opened to this one. */
+  /** Sends the message on the stream that node `to` opened to this node. */
   | {
       readonly type: 'reply'
       readonly to: string
@@ -84,7 +88,7 @@ export type MembershipEffect =
   | { readonly type: 'changed'; readonly member: MemberView; readonly before: Verdict | undefined }
   /** The node has a later topology, or a different one with the same epoch. */
   | { readonly type: 'topology-differs'; readonly nodeId: string; readonly topology: TopologyMark }
-  /** The other nodes consider this process proven dead or gone, for good. It must end and start again. */
+  /** The other nodes have permanently marked this process as dead or departed, so the process must restart. */
   | { readonly type: 'declared-dead' }
-  /** Every linked node has acknowledged the goodbye. */
+  /** Every connected node has acknowledged that this node is leaving. */
   | { readonly type: 'goodbye-acknowledged' }

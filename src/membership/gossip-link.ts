@@ -10,12 +10,12 @@ import type { PeerWelcome } from '../wire/peer-frames.ts'
 import { type PeerIdentity, PeerStream, type PeerStreamPorts } from './peer-stream.ts'
 
 export interface GossipLinkHandler {
-  /** @param dialledMs start of the attempt that this process answered */
+  /** Called when the stream has opened. @param dialledMs the start time of the successful connection attempt */
   up(link: GossipLink, incarnation: string, dialledMs: number): void
-  /** The peer or the network ended the stream. `undefined`: an orderly end. */
+  /** Called when the peer or the network has ended the stream. `failure` is undefined after an orderly end. */
   down(link: GossipLink, incarnation: string, failure: ConnectionFailure | undefined): void
   refused(link: GossipLink): void
-  /** A frame after the handshake. @throws CacheError when it is malformed */
+  /** Called for each frame after the handshake. @throws CacheError if the frame is malformed */
   received(link: GossipLink, incarnation: string, body: Uint8Array): void
 }
 
@@ -38,7 +38,7 @@ export class GossipLink {
     this.nodeId = nodeId
     this.#handler = handler
     const policy = { lane: 'gossip', reconnectsAtOnce: true, steadyMs: STEADY_MS } as const
-    // Any process of the node may answer: gossip needs to learn when it is a new one.
+    // Accept any incarnation of the node, because gossip must notice when the node has restarted.
     this.#stream = new PeerStream({ nodeId, address }, identity, policy, ports, {
       opened: (peer, _stream, dialledMs) => handler.up(this, peer.incarnation, dialledMs),
       received: (body) => handler.received(this, this.incarnation ?? '', body),
@@ -51,7 +51,7 @@ export class GossipLink {
     return this.#stream.peer?.incarnation
   }
 
-  /** Address of the next attempt. */
+  /** Sets the address for the next connection attempt. */
   set address(address: string) {
     this.#stream.target = { nodeId: this.nodeId, address }
   }
@@ -61,12 +61,12 @@ export class GossipLink {
     this.#stream.dial()
   }
 
-  /** The node has opened a stream to this one. */
+  /** Called when the peer has opened a stream to this node, so that the link can reconnect without delay. */
   peerIsReachable(): void {
     this.#stream.peerIsReachable()
   }
 
-  /** Closes the stream in any state and opens another, because the wrong process is at its end. */
+  /** Closes the stream, whatever its state, and reconnects. Used when the stream leads to an outdated incarnation. */
   redial(): void {
     this.#stream.hangUp('another process took its place')
     this.#stream.dial()
@@ -83,7 +83,8 @@ export class GossipLink {
   }
 
   #lost(error: CacheError | undefined, peer: PeerWelcome | undefined): void {
-    // After a protocol error, the process exists and the connection did not break.
+    // Report a protocol error as `timeout`, which is no evidence of death: the process exists, and the connection did
+    // not break.
     const failure = error === undefined ? undefined : (error.failure ?? 'timeout')
     if (peer !== undefined) this.#handler.down(this, peer.incarnation, failure)
     else if (failure === 'refused') this.#handler.refused(this)

@@ -1,13 +1,16 @@
-/** Gives the control plane the verdicts of gossip (gossip.ts). */
+/** Provides the control plane with the liveness verdicts that gossip has reached (gossip.ts). */
 
 import type { MemberView } from './events.ts'
 import type { Liveness, LivenessVerdict } from './liveness.ts'
 
 export class GossipLiveness implements Liveness {
-  /** By process. Bounded by the processes that gossip remembers and the topology names. */
+  /**
+   * The latest view of each process, keyed by `nodeId/incarnation`. The map holds only processes that gossip remembers
+   * or the topology lists.
+   */
   readonly #members = new Map<string, MemberView>()
 
-  /** A verdict changed. */
+  /** Records a changed verdict on a process. */
   changed(member: MemberView): void {
     this.#members.set(`${member.nodeId}/${member.incarnation}`, member)
   }
@@ -19,7 +22,10 @@ export class GossipLiveness implements Liveness {
     }
   }
 
-  /** A process still unknown to gossip counts as alive; gossip monitors it from now on. */
+  /**
+   * Returns the verdict on a process. A process that gossip does not know yet counts as alive, since gossip is only
+   * beginning to monitor it.
+   */
   verdict(nodeId: string, incarnation: string): LivenessVerdict {
     return this.#members.get(`${nodeId}/${incarnation}`)?.verdict ?? 'alive'
   }

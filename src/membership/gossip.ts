@@ -1,23 +1,25 @@
 /**
  * Runs the membership state machine (membership/membership.ts) on real streams and timers.
  *
- * Each node keeps one stream of the lane `gossip` to each other node, on a connection of its own, so that data cannot
- * delay it. The node that opened the stream sends requests; the accepting node answers on the same stream.
+ * Each node keeps one gossip stream to each other node. The stream has its own connection (the lane `gossip`), so that
+ * data traffic cannot delay it. The node that opened the stream sends requests, and the accepting node answers on the
+ * same stream.
  *
- * **Wiring into a node.** Create one instance per process, with its identity, the nodes of cluster.yaml and its ports.
- * Call `start` when the node listens. Then:
- * - Pass it each accepted stream whose PEER_HELLO names lane `gossip`: `PeerSessionPorts.gossip = (stream, hello,
- *   prove) => gossip.adopt(stream, hello, prove)`.
- * - Call `setTopology(epoch, hash)` at each commit, `expect(processes)` with all that serve in it, and `setPeers` when
- *   its nodes change. `topologyDiffers` names the node to fetch a later record from.
- * - Call `streamLost(nodeId, error)` when a stream of another lane ends, so that the node is probed at once.
- * - Handle `changed`: `dead` and `left` are reasons to propose a change to the topology; `proven` means that the
- *   process certainly serves no more. On `declared-dead`, stop serving and start a new process: the other nodes will
- *   never take this one back.
- * - To shut down, stop serving, `await leave()`, `close()`, and only then close the listener.
+ * **Wiring into a node.** Create one instance per process, with the process's identity, the nodes of cluster.yaml and
+ * the ports. Call `start` when the node is listening. Then:
+ * - Pass each accepted stream whose PEER_HELLO names the lane `gossip` to `adopt`: `PeerSessionPorts.gossip = (stream,
+ *   hello, prove) => gossip.adopt(stream, hello, prove)`.
+ * - At each topology commit, call `setTopology(epoch, hash)`, and call `expect(processes)` with all serving processes.
+ *   Call `setPeers` when the topology's nodes change. `topologyDiffers` names a node from which to fetch a later
+ *   topology.
+ * - Call `streamLost(nodeId, error)` when a non-gossip stream ends, so that the node is probed immediately.
+ * - Handle `changed`. The verdicts `dead` and `left` are reasons to propose a topology change, and `proven` means that
+ *   the process has certainly stopped serving. On `declared-dead`, stop serving and start a new process, because the
+ *   other nodes will never readmit this process.
+ * - To shut down, stop serving, `await leave()`, call `close()`, and only then close the listener.
  *
- * **Stalls.** After a stall of the event loop, expired timers run before the sockets are read. So the timer only
- * records its lag. The state machine decides two turns later, when everything that had arrived is read.
+ * **Stalls.** After a stall of the event loop, expired timers run before the sockets are read. The timer therefore only
+ * records its lag. The state machine decides two event-loop turns later, when all pending messages have been read.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -44,7 +46,7 @@ export interface GossipPorts {
   readonly dialer: Dialer
 }
 
-/** Called synchronously; must not throw. */
+/** The callbacks through which gossip reports its findings. They are called synchronously and must not throw. */
 export interface GossipHandler {
   /** The verdict on a process changed; `before` is undefined for a process that was unknown. */
   changed(member: MemberView, before: Verdict | undefined): void
@@ -76,11 +78,11 @@ export class Gossip implements GossipLinkHandler {
   readonly #handler: GossipHandler
   readonly #core: Membership
   readonly #links = new Map<string, GossipLink>()
-  /** The newest stream that each node opened to this one, by node id. */
+  /** The newest inbound stream from each node, by node id. */
   readonly #accepted = new Map<string, Accepted>()
   #peers: readonly GossipPeer[]
   #timer: { readonly timer: Timer; readonly dueMs: number } | undefined
-  /** A timer has fired, and the messages that have arrived meanwhile are being read. */
+  /** Whether the timer has fired and the state machine's tick is waiting for pending messages to be read. */
   #isDeciding = false
   #state: 'new' | 'running' | 'closed' = 'new'
   #endGoodbye: (() => void) | undefined
@@ -114,7 +116,7 @@ export class Gossip implements GossipLinkHandler {
     this.#arm()
   }
 
-  /** This process first, then all other known ones, including those that ended. */
+  /** Returns this process, followed by all other known processes, including processes that have ended. */
   members(): MemberView[] {
     return this.#core.members()
   }
@@ -137,12 +139,15 @@ export class Gossip implements GossipLinkHandler {
     this.#handle({ type: 'expect', members })
   }
 
-  /** @param hash of the topology record, 0..2^32 − 1 */
+  /**
+   * Sets the topology that this node advertises in gossip.
+   * @param hash the hash of the topology record, from 0 to 2^32 − 1
+   */
   setTopology(epoch: number, hash: number): void {
     this.#handle({ type: 'topology', topology: { epoch, hash } })
   }
 
-  /** A stream of another lane to this node ended, or could not be opened. */
+  /** Probes or reconnects to a node immediately, after a non-gossip stream to it has ended or failed to open. */
   streamLost(nodeId: string, error: CacheError | undefined): void {
     if (this.#state !== 'running' || error?.code !== 'UNAVAILABLE') return
     const link = this.#links.get(nodeId)
@@ -150,15 +155,15 @@ export class Gossip implements GossipLinkHandler {
     else link?.dial()
   }
 
-  /** The node has opened a stream to this one, of any lane. */
+  /** Called when the peer has opened any stream to this node, so that gossip can reconnect without delay. */
   peerIsReachable(nodeId: string): void {
     this.#links.get(nodeId)?.peerIsReachable()
   }
 
   /**
-   * Takes over an accepted stream whose PEER_HELLO was accepted, and answers it. The handler throws CacheError when a
-   * frame is malformed; the caller then notifies the peer and ends the stream.
-   * @param prove for a node that has proved itself
+   * Takes over an inbound stream whose PEER_HELLO was accepted, and answers with PEER_WELCOME. The returned handler
+   * throws CacheError for a malformed frame, and the caller must then notify the peer and end the stream.
+   * @param prove computes this node's proof of the cluster secret, if the peer has authenticated itself
    */
   adopt(stream: FrameStream, hello: PeerHello, prove?: Prove): FrameHandler {
     const { nodeId, incarnation } = hello
@@ -193,8 +198,8 @@ export class Gossip implements GossipLinkHandler {
   }
 
   /**
-   * Says goodbye. Resolves when every linked node has acknowledged it, or after a second. Call it when serving has
-   * stopped.
+   * Announces that this node is leaving. Resolves when every connected node has acknowledged that, or after one second.
+   * Call this method after serving has stopped.
    */
   leave(): Promise<void> {
     if (this.#state !== 'running') return Promise.resolve()
@@ -255,7 +260,7 @@ export class Gossip implements GossipLinkHandler {
         return
       case 'reply': {
         const stream = this.#accepted.get(effect.to)?.stream
-        // A peer that does not read its answers gets no more of them.
+        // Drop the reply if the peer is not reading, so that the send queue stays bounded.
         if (stream !== undefined && stream.queuedBytes <= QUEUE_BYTES_MAX)
           stream.send(encodeGossip(effect.topology, effect.message))
         return
@@ -288,7 +293,8 @@ export class Gossip implements GossipLinkHandler {
       const { incarnation } = link
       link.close()
       this.#links.delete(nodeId)
-      // A closed link reports nothing. The report is deferred, because the effects of another event may be running.
+      // Report the end of the stream here, because a closed link does not. Defer the report, because the effects of
+      // another event may still be running.
       if (incarnation !== undefined)
         this.#ports.scheduler.endOfTurn(() => this.down(link, incarnation, undefined))
     }
@@ -297,7 +303,10 @@ export class Gossip implements GossipLinkHandler {
     for (const [nodeId, address] of wanted) this.#tend(nodeId, address, returned)
   }
 
-  /** @param returned a process that is new or came back */
+  /**
+   * Opens the link to a node, or updates its address.
+   * @param returned a process that is new or has come back, to which the link should connect immediately
+   */
   #tend(nodeId: string, address: string, returned: MemberView | undefined): void {
     const link = this.#links.get(nodeId)
     if (link === undefined) {

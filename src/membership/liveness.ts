@@ -1,5 +1,6 @@
 /**
- * Liveness verdicts for the control plane. A verdict is about one process; the node's next incarnation is another one.
+ * The liveness verdicts that the control plane uses. A verdict applies to one process, and a restarted node counts as a
+ * different process.
  */
 
 export type LivenessVerdict = 'alive' | 'suspect' | 'dead' | 'left'

@@ -1,8 +1,9 @@
 /**
- * Measures how late this process runs its timers. Acks carry the value, so that a peer can tell a stalled process from
- * a slow network.
+ * Measures how late this process runs its timers. Acks carry the value, so that a peer can distinguish a stalled
+ * process from a slow network.
  *
- * The value is the greatest lag within a time window, because the ack after a stall is the one that the stall delayed.
+ * The value is the maximum lag within a time window, so that an ack that was delayed by a stall still reports that
+ * stall.
  */
 export class LoopLag {
   readonly #windowMs: number

@@ -10,7 +10,7 @@ import type { MembershipIdentity } from './events.ts'
 import { isFinal, joinStates, type MemberState, sameState } from './member-state.ts'
 import type { Suspicion } from './suspicion.ts'
 
-/** A reported refused connection. */
+/** A node's report that its connection to a member was refused. */
 export interface Refusal {
   readonly counter: number
   readonly receivedMs: number
@@ -23,19 +23,20 @@ export interface Member {
   address: string
   state: MemberState
   changedMs: number
-  /** Set while the status is `suspect`. */
+  /** The running suspicion timeout, which is set while the status is `suspect`. */
   suspicion: Suspicion | undefined
-  /** By reporter. */
+  /** The reports of refused connections to this member, keyed by the id of the reporting node. */
   readonly refusals: Map<string, Refusal>
-  /** This node's stream to it broke or ended, so a refused connection now counts as evidence. */
+  /** Whether this node's stream to the member broke or ended. Only then is a refused connection evidence of death. */
   lostStream: boolean
-  /** Its death would be proven, but this node's own stream to it is still open. */
+  /** Whether a proof of the member's death is on hold, because this node's own stream to the member is still open. */
   proofHeld: boolean
-  /** Event loop lag from its last ack. */
+  /** The event loop lag that the member reported in its last ack. */
   loopLagMs: number
   /**
-   * The member's counter when the topology took it back. A death reported up to this counter may predate its return, so
-   * it counts as a suspicion only. −1: not taken back, or declared dead again.
+   * The member's counter when the topology readmitted it. A death reported with at most this counter may predate the
+   * readmission, so it counts only as a suspicion. The value is −1 if the member was not readmitted, or has been
+   * declared dead again.
    */
   returnedCounter: number
 }
@@ -61,7 +62,7 @@ export class MemberTable {
     return [...this.all()].filter((member) => member.nodeId === nodeId)
   }
 
-  /** Members neither declared dead nor gone. */
+  /** The number of members that are alive or suspect. */
   get aliveCount(): number {
     let count = 0
     for (const { state } of this.all()) if (state.status === 'alive' || state.status === 'suspect') count++
@@ -112,8 +113,9 @@ export class MemberTable {
   }
 
   /**
-   * The topology took back a member that was dead or suspect. It becomes a suspect with the full time to refute.
-   * @returns whether there was a verdict to void; final states remain
+   * Resets a dead or suspect member that the topology has readmitted. The member becomes a suspect with the full time
+   * to refute the suspicion.
+   * @returns whether the state was reset. Alive members and final states are left unchanged.
    */
   takeBack(member: Member, suspicion: Suspicion, nowMs: number): boolean {
     const { counter, status } = member.state

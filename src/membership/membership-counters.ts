@@ -1,16 +1,16 @@
 /** Counters of membership since the process started. */
 export class MembershipCounters {
-  /** Pings sent: for its own rounds, on behalf of others, and outside the schedule. */
+  /** The number of pings sent: in this node's probe rounds, on behalf of other nodes, and outside the schedule. */
   probes = 0
-  /** Rounds that ended without an ack. */
+  /** The number of probe rounds that ended without an ack. */
   probesFailed = 0
-  /** Rounds without a result, because this event loop stalled. */
+  /** The number of probe rounds that were discarded because this node's event loop stalled. */
   roundsVoided = 0
-  /** Members suspected because this node's own round failed. */
+  /** The number of members that became suspect because a probe round of this node failed. */
   suspicions = 0
   /** Members that this node declared dead because a suspicion expired. */
   deaths = 0
-  /** Members declared dead that refuted it: the verdict was wrong. */
+  /** The number of wrong death verdicts, which the member later refuted. */
   deathsRefuted = 0
   /** Times this process refuted a suspicion of itself. */
   selfRefuted = 0

@@ -1,25 +1,26 @@
 /**
- * Failure detection: SWIM with Lifeguard, as a state machine. `handle` takes an event and the time and returns effects;
- * the shell (membership/gossip.ts) owns streams and timers. It decides nothing about ownership: a verdict may only lead
- * to a proposal for the topology.
+ * Detects failures with SWIM and Lifeguard, as a state machine. `handle` takes an event and the time, and returns
+ * effects. membership/gossip.ts owns the streams and timers. The state machine does not decide who owns partitions: a
+ * verdict can only lead to a proposal to change the topology.
  *
- * A silent member becomes suspect, then dead. It can refute both by raising its counter. Some deaths are *proven* and
- * final:
+ * A silent member becomes suspect, and then dead. The member can refute both verdicts by raising its counter. In two
+ * cases a death is *proven*, which makes it final:
  *
- * - **Refused at two.** The process's streams to two nodes broke, and both nodes were refused when they connected
- *   again: no process listens. Each node disseminates its report; two different reporters are the proof. A timeout is
- *   no evidence. A node whose own stream to the accused is open withholds the proof until that stream breaks, because
- *   it sees the process alive. With only one other node left there is no second reporter and so no proof: the member is
- *   dead once its suspicion has expired.
- * - **A later incarnation.** Two processes of one node id never run at the same time. So a process that answers a
- *   request (a dial, a ping) proves dead each other incarnation that was known when the request was sent.
+ * - **Two refused connections.** The process's streams to two nodes broke, and both nodes were refused when they
+ *   reconnected, so no process is listening. Each node gossips its report, and reports from two different nodes are the
+ *   proof. A timeout is not evidence. A node whose own stream to the accused process is still open withholds the proof
+ *   until that stream breaks, because it sees the process alive. If only one other node remains, there is no second
+ *   report and no proof, and the member is declared dead when its suspicion expires.
+ * - **A later incarnation.** Two processes with the same node id never run at the same time. A process that answers a
+ *   connection attempt or a ping therefore proves the death of every other incarnation that was known when the request
+ *   was sent.
  *
- * A process that the topology takes back has shown that it is alive. Earlier verdicts on it are void: it is a suspect
- * with the full time to refute. Until it is heard from or that time is over, other nodes' reports of its death count
- * only as accusations.
+ * A process that the topology readmits has shown that it is alive. Earlier verdicts on it are void, and it becomes a
+ * suspect with the full time to refute. Until the process is heard from or that time is over, other nodes' reports of
+ * its death count only as suspicions.
  *
- * After a stall of its event loop, a node receives messages late. `tick` carries the lag. A lag above the probe timeout
- * extends every running suspicion, and may void the round (prober.ts).
+ * After a stall of its event loop, a node receives messages late. The `tick` event carries the lag. A lag above the
+ * probe timeout extends every running suspicion, and may void the current probe round (prober.ts).
  */
 
 import type { Random } from '../kernel/random.ts'
@@ -44,7 +45,7 @@ import { confirmationsExpected, Suspicion } from './suspicion.ts'
 
 /** Number of different reporters of a refused connection that prove a death. */
 const REPORTERS_FOR_PROOF = 2
-/** Share of the probe timeout after which a helper sends a nack. */
+/** The fraction of the probe timeout after which a node that pings on behalf of another node sends a nack. */
 const NACK_SHARE = 0.8
 
 export class Membership {
@@ -65,7 +66,7 @@ export class Membership {
   #state: MemberState = { counter: 1, status: 'alive', proven: false }
   #declaredDead = false
   #pushDueMs: number
-  /** Nodes that have not yet acknowledged this node's goodbye. */
+  /** The nodes that have not yet acknowledged that this node is leaving. */
   #unaware: Set<string> | undefined
   #nowMs: number
 
@@ -112,12 +113,12 @@ export class Membership {
     return dueMs
   }
 
-  /** Updates waiting to be disseminated, and the number dropped unsent. */
+  /** The number of updates that wait to be gossiped, and the number of updates dropped from the full queue. */
   get news(): { readonly size: number; readonly dropped: number } {
     return { size: this.#outbox.newsSize, dropped: this.#outbox.newsDropped }
   }
 
-  /** Epoch of this node's topology; 0: none. */
+  /** The epoch of this node's topology, or 0 if the node has no topology yet. */
   get epoch(): number {
     return this.#outbox.topology.epoch
   }
@@ -126,7 +127,7 @@ export class Membership {
     return this.#awareness.score
   }
 
-  /** This process first, then all other known ones, including those that ended. */
+  /** Returns this process, followed by all other known processes, including processes that have ended. */
   members(): MemberView[] {
     const self = viewOf(this.#self, this.#state, 0, this.#lag.recent(this.#nowMs))
     return [self, ...[...this.#table.all()].map(memberView)]
@@ -169,7 +170,7 @@ export class Membership {
     return this.#outbox.takeEffects()
   }
 
-  // Time
+  // The following methods handle timers and deadlines.
 
   #tick(lagMs: number): void {
     const { probeTimeoutMs, probeIntervalMs, pushPullIntervalMs } = this.#options
@@ -214,12 +215,12 @@ export class Membership {
     return suspicion.deadlineMs(suspicionMultiplier, probeIntervalMs, this.#memberCount)
   }
 
-  /** Members not declared dead, including this one. */
+  /** The number of members that are not declared dead, including this process. */
   get #memberCount(): number {
     return this.#table.aliveCount + 1
   }
 
-  // Probes
+  // The following methods send probes and handle their results.
 
   #ping(target: Member, sequence: number, onBehalf?: { nodeId: string; sequence: number }): boolean {
     const { nodeId, incarnation } = target
@@ -254,14 +255,17 @@ export class Membership {
     this.#join(target, { ...target.state, status: 'suspect' }, this.#self.nodeId)
   }
 
-  /** This process answered a request sent at `askedMs`: the node's other incarnations known then are gone. */
+  /**
+   * Handles a peer's answer to a request sent at `askedMs`. The answer proves that all other incarnations of that node
+   * known at the time are dead.
+   */
   #answered(nodeId: string, incarnation: string, askedMs: number): void {
     for (const member of this.#table.ofNode(nodeId)) {
       if (member.incarnation !== incarnation && member.knownSinceMs < askedMs) this.#prove(member)
     }
   }
 
-  // Messages
+  // The following methods handle incoming gossip messages.
 
   #message(nodeId: string, incarnation: string, topology: TopologyMark, message: GossipMessage): void {
     const mine = this.#outbox.topology
@@ -269,7 +273,8 @@ export class Membership {
       this.#outbox.effect({ type: 'topology-differs', nodeId, topology })
     }
     const sender = this.#table.get(nodeId, incarnation)
-    // Updates from a process that is gone for good are outdated. It still gets an answer, so that it learns of its end.
+    // Ignore the outdated updates of a process that is permanently marked as dead or departed. The process still gets
+    // an answer, so that it learns of that verdict.
     const heeded = sender === undefined || !isFinal(sender.state)
     if ('updates' in message && heeded) for (const update of message.updates) this.#update(update)
     if ('members' in message && heeded) for (const record of message.members) this.#merge(record)
@@ -299,7 +304,7 @@ export class Membership {
     const target = this.#table.get(nodeId, incarnation)
     const asked =
       target !== undefined && this.#ping(target, this.#pendingPings.next(), { nodeId: from, sequence })
-    // Without a stream to the target, no ack can arrive.
+    // Send the nack immediately, because no ack can arrive without a stream to the target.
     if (!asked) this.#outbox.reply(from, { type: 'nack', sequence, updates: this.#updates() })
   }
 
@@ -324,7 +329,7 @@ export class Membership {
       this.#outbox.effect({ type: 'goodbye-acknowledged' })
   }
 
-  // Opinions
+  // The following methods merge other nodes' views of the members into the local table.
 
   #update(update: GossipUpdate): void {
     if (update.kind === 'member') this.#learn(update.record, update.by)
@@ -332,12 +337,12 @@ export class Membership {
   }
 
   /**
-   * A death in another node's table may have been refuted long ago, unless it is proven. So the member gets the chance
-   * to refute it.
+   * Merges a record from another node's member table. An unproven death is downgraded to a suspicion that the member
+   * can refute, because the death may have been refuted long ago.
    */
   #merge(record: MemberRecord): void {
     const isRumour = record.status === 'dead' && !record.proven
-    // The sender may only repeat what it received, so this is no accusation of its own.
+    // Do not count the sender as an accuser, because it may only be repeating what it has received.
     this.#learn(isRumour ? { ...record, status: 'suspect' } : record, this.#self.nodeId)
   }
 
@@ -375,7 +380,7 @@ export class Membership {
     for (const identity of identities) {
       if (identity.nodeId === this.#self.nodeId) continue
       const member = this.#table.get(identity.nodeId, identity.incarnation)
-      // Unknown so far: counter 0 yields to whatever the process itself sends.
+      // Add an unknown process with counter 0, so that any update from the process itself overrides this state.
       if (member === undefined)
         this.#admit(identity, { counter: 0, status: 'alive', proven: false }, this.#self.nodeId)
       else if (!before.has(nameOf(identity))) this.#takeBack(member)
@@ -427,7 +432,10 @@ export class Membership {
     this.#contradict(record.counter)
   }
 
-  /** Refutes a suspicion of this process. An outdated one shows that a node has missed the refutation, which is repeated. */
+  /**
+   * Refutes a suspicion of this process. An outdated suspicion shows that a node has missed the earlier refutation, so
+   * the refutation is gossiped again.
+   */
   #contradict(counter: number): void {
     if (this.#declaredDead) return
     if (counter >= this.#state.counter) {
@@ -438,7 +446,7 @@ export class Membership {
     this.#tellOfSelf()
   }
 
-  // Evidence
+  // The following methods collect evidence of deaths from broken streams and refused connections.
 
   #streamUp(nodeId: string, incarnation: string, dialledMs: number): void {
     this.#streams.set(nodeId, incarnation)
@@ -462,7 +470,7 @@ export class Membership {
       this.#outbox.effect({ type: 'goodbye-acknowledged' })
   }
 
-  /** The connection to the node was refused. */
+  /** Reports a refused connection as evidence against each of the node's processes whose stream was lost. */
   #refused(nodeId: string): void {
     for (const member of this.#table.ofNode(nodeId)) {
       if (!member.lostStream || member.state.proven) continue
@@ -498,7 +506,9 @@ export class Membership {
     this.#weigh(member)
   }
 
-  /** Whether the node's reports about others count: it is known and not declared dead itself. */
+  /**
+   * Returns whether the node's reports about other nodes count, which requires it to be known and not declared dead.
+   */
   #isWitness(nodeId: string): boolean {
     return (
       nodeId === this.#self.nodeId ||
@@ -515,7 +525,10 @@ export class Membership {
     if (reporters >= REPORTERS_FOR_PROOF) this.#prove(member)
   }
 
-  /** @param counter the member's last counter, where the proof was found */
+  /**
+   * Marks the member as proven dead, or puts the proof on hold while this node's stream to the member is open.
+   * @param counter the member's last counter, as known to the node that found the proof
+   */
   #prove(member: Member, counter: number = member.state.counter): void {
     if (member.state.proven) return
     const { nodeId, incarnation } = member
@@ -527,7 +540,7 @@ export class Membership {
     this.#join(member, { counter, status: 'dead', proven: true }, this.#self.nodeId)
   }
 
-  // Dissemination
+  // The following methods spread updates to the other nodes.
 
   #leave(): void {
     if (this.#hasLeft) return
@@ -554,7 +567,9 @@ export class Membership {
     return { kind: 'member', record: { ...this.#self, ...this.#state }, by: this.#self.nodeId }
   }
 
-  /** Updates for one frame. If the target is under suspicion, that update comes first, so that it can refute. */
+  /**
+   * Returns the updates for one frame. A suspicion of the frame's target comes first, so that the target can refute it.
+   */
   #updates(target?: Member): GossipUpdate[] {
     if (target === undefined || target.state.status === 'alive')
       return this.#outbox.updates(this.#memberCount)

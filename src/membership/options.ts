@@ -4,37 +4,40 @@ import { CacheError } from '../kernel/errors.ts'
 
 export interface MembershipOptions {
   /**
-   * Interval between probes. Members are probed one at a time, round-robin; awareness stretches the interval.
-   * 50..60,000. Default 500.
+   * The interval between probes, from 50 to 60,000. Default 500. Members are probed one at a time, round-robin. A poor
+   * local health score (awareness.ts) lengthens the interval.
    */
   readonly probeIntervalMs: number
-  /** Time without an ack after which other nodes are asked to probe. Below the interval. 10..30,000. Default 250. */
+  /**
+   * The time without an ack after which other nodes are asked to probe, from 10 to 30,000. It must be below
+   * `probeIntervalMs`. Default 250.
+   */
   readonly probeTimeoutMs: number
-  /** Number of other nodes asked to probe. 0..16. Default 3. */
+  /** The number of other nodes that are asked to probe an unresponsive member, from 0 to 16. Default 3. */
   readonly indirectProbes: number
   /** Interval between exchanges of the full member table with one other member. 1,000..3,600,000. Default 30,000. */
   readonly pushPullIntervalMs: number
   /** Interval between gossip rounds, while there are updates. 10..10,000. Default 200. */
   readonly gossipIntervalMs: number
-  /** Members per gossip round. 1..16. Default 3. */
+  /** The number of members that each gossip round sends updates to, from 1 to 16. Default 3. */
   readonly gossipFanOut: number
   /** Each update is sent `retransmitMultiplier · ceil(log10(n + 1))` times. 1..16. Default 4. */
   readonly retransmitMultiplier: number
-  /** See suspicion.ts. 3..16. Default 4. */
+  /** The factor that scales the suspicion timeout (see suspicion.ts), from 3 to 16. Default 4. */
   readonly suspicionMultiplier: number
-  /** Highest awareness score; see awareness.ts. 0..32. Default 8. */
+  /** The maximum local health score (see awareness.ts), from 0 to 32. Default 8. */
   readonly awarenessMax: number
   /**
    * How long a refused connection counts as evidence. Each further refusal renews it. 1,000..600,000. Default 10,000.
    */
   readonly evidenceTtlMs: number
-  /** Most updates waiting to be disseminated. 16..100,000. Default 1,024. */
+  /** The maximum number of updates that wait to be gossiped, from 16 to 100,000. Default 1,024. */
   readonly queueMax: number
-  /** Most processes remembered, including those that ended. 16..1,000. Default 512. */
+  /** The maximum number of remembered processes, including ended processes, from 16 to 1,000. Default 512. */
   readonly membersMax: number
 }
 
-/** Name: [default, minimum, maximum]. */
+/** The default, the minimum and the maximum of each option. */
 const RANGES: Readonly<Record<keyof MembershipOptions, readonly [number, number, number]>> = {
   probeIntervalMs: [500, 50, 60_000],
   probeTimeoutMs: [250, 10, 30_000],

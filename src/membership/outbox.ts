@@ -32,7 +32,7 @@ export class Outbox {
     this.#news = new Dissemination(options.queueMax)
   }
 
-  /** When `gossip` is due; Infinity while there are no updates. */
+  /** The time at which `gossip` must next be called, or Infinity while there are no updates. */
   get dueMs(): number {
     return this.#dueMs
   }
@@ -69,7 +69,7 @@ export class Outbox {
     this.#dueMs = Math.min(this.#dueMs, Math.max(nowMs, this.#gossipedMs + spacingMs))
   }
 
-  /** Updates for one frame; those in `first` come first. */
+  /** Returns the updates for one frame: the updates in `first`, followed by queued updates. */
   updates(memberCount: number, first: readonly GossipUpdate[] = []): GossipUpdate[] {
     const limit = retransmitLimit(this.#options.retransmitMultiplier, memberCount)
     return [...first, ...this.#news.take(GOSSIP_UPDATES_MAX - first.length, limit)]

@@ -1,5 +1,6 @@
 /**
- * Who may take part in the cluster: nodes that prove that they know its secret (docs/internals/replication.md, "Who may take part").
+ * Authenticates the nodes of a cluster to each other by a shared secret (docs/internals/replication.md, "Who may take
+ * part").
  *
  * ```
  * opening node                              accepting node
@@ -9,12 +10,13 @@
  *                                    ←      PEER_WELCOME with a proof
  * ```
  *
- * A proof is HMAC-SHA-256, with the secret as the key, over all frames of the stream before it and its own. So it covers
- * both nonces and both identities. It begins with the side that made it, so that no proof can be sent back to its author.
- * The opening node proves itself first: whoever reaches a port gets nothing with which to try out secrets.
+ * A proof is an HMAC-SHA-256, keyed with the secret, over the handshake up to the proof itself, so it covers both
+ * nonces and both identities. The HMAC input begins with the side that made the proof, so that a proof cannot be
+ * reflected back to its author. The opening node proves itself first, so an attacker who merely reaches the port gets
+ * no data for guessing secrets.
  *
- * A node accepts two secrets while they are replaced. It sends a proof for each, and the other side answers with the one
- * that both know.
+ * During a rotation, a node accepts two secrets. The opening node sends a proof for each secret, and the accepting node
+ * answers with a proof for the secret that both know.
  */
 
 import { createHmac, createSecretKey, type KeyObject, timingSafeEqual } from 'node:crypto'
@@ -33,9 +35,15 @@ import {
 } from '../wire/peer-proof.ts'
 
 export interface PeerAccessOptions {
-  /** The present secret, then the one it replaces. Default: none, so that nothing has to be proved. */
+  /**
+   * The current secret, optionally followed by the secret that it replaces. By default there is no secret, and nodes do
+   * not authenticate.
+   */
   readonly secrets?: readonly string[]
-  /** Also takes nodes that offer no proof, while a cluster changes over. One that offers a wrong proof is refused. */
+  /**
+   * Whether to also accept nodes that offer no proof, while a cluster is introducing a secret. A wrong proof is still
+   * refused.
+   */
   readonly isOptional?: boolean
 }
 
@@ -54,7 +62,7 @@ export class PeerAccess {
     return this.#keys.length > 0
   }
 
-  /** Begins the handshake of a stream that this node opens. Undefined: there is no secret. */
+  /** Begins the handshake of a stream that this node opens. Returns undefined if no secret is configured. */
   opening(random: Random): OpeningProof | undefined {
     return this.hasSecret ? new OpeningProof(this.#keys, this.isOptional, drawNonce(random)) : undefined
   }
@@ -69,7 +77,7 @@ export class PeerAccess {
 }
 
 export class OpeningProof {
-  /** Belongs into PEER_HELLO. */
+  /** The nonce to send in PEER_HELLO. */
   readonly nonce: Uint8Array
   readonly #keys: readonly KeyObject[]
   readonly #isOptional: boolean
@@ -82,12 +90,15 @@ export class OpeningProof {
     this.nonce = nonce
   }
 
-  /** @param message PEER_HELLO as it is sent */
+  /** Records the encoded PEER_HELLO that this node sends, which the proofs must cover. */
   greets(message: Uint8Array): void {
     this.#hello = message.slice(FRAME_HEADROOM)
   }
 
-  /** @returns PEER_PROOF. @throws CacheError PROTOCOL_ERROR for a second challenge: one nonce is proved once */
+  /**
+   * Returns the PEER_PROOF frame that answers the challenge.
+   * @throws CacheError PROTOCOL_ERROR for a second challenge, because each nonce may be used for only one proof
+   */
   answer(challenge: Uint8Array): Uint8Array {
     if (this.#challenge !== undefined) throw new CacheError('PROTOCOL_ERROR', 'a second PEER_CHALLENGE')
     this.#challenge = challenge
@@ -96,7 +107,7 @@ export class OpeningProof {
 
   /**
    * Checks the proof at the end of PEER_WELCOME.
-   * @param r positioned at it
+   * @param r a reader that is positioned at the proof
    * @throws CacheError UNAUTHENTICATED
    */
   check(welcome: Uint8Array, r: ByteReader): void {
@@ -114,7 +125,7 @@ export class OpeningProof {
 export class AcceptingProof {
   readonly #keys: readonly KeyObject[]
   readonly #hello: Uint8Array
-  /** PEER_CHALLENGE, to be sent. */
+  /** The PEER_CHALLENGE frame to send to the opening node. */
   readonly challenge: Uint8Array
   readonly #challenge: Uint8Array
 
@@ -126,8 +137,8 @@ export class AcceptingProof {
   }
 
   /**
-   * Checks the answer to the challenge.
-   * @returns proves this node in turn, at the end of PEER_WELCOME
+   * Checks the peer's answer to the challenge.
+   * @returns a function that computes this node's own proof, for the end of PEER_WELCOME
    * @throws CacheError UNAUTHENTICATED, PROTOCOL_ERROR
    */
   check(answer: Uint8Array): Prove {
@@ -148,7 +159,10 @@ function drawNonce(random: Random): Uint8Array {
   return new Uint8Array(numbers.buffer)
 }
 
-/** Each part follows its length, so that no other division gives the same bytes. */
+/**
+ * Computes the HMAC over the parts. Each part is prefixed with its length, so that different parts never yield the same
+ * input.
+ */
 function proof(key: KeyObject, side: Side, parts: readonly Uint8Array[]): Uint8Array {
   const mac = createHmac('sha256', key).update(`ringcache ${side} node 1\n`)
   for (const part of parts) mac.update(`${part.length}\n`).update(part)
