@@ -1,13 +1,14 @@
 /**
- * Keeps one stream to another node open. It connects, sends PEER_HELLO, proves that it may take part if it is asked to
- * (peer-access.ts), checks the PEER_WELCOME, passes on the frames that follow, and reconnects whenever the stream ends.
+ * Keeps one stream to another node open. `PeerStream` connects, sends PEER_HELLO, authenticates if the peer asks for it
+ * (peer-access.ts), checks the PEER_WELCOME, passes on the following frames, and reconnects whenever the stream ends.
  *
- * Connecting may take 1 to 8 s (connect-limit.ts), the welcome 2 s more. The n-th attempt after a loss waits for a random
- * time between half of min(1 s, 50 ms · 2^(n−1)) and all of it, so that nodes do not reconnect at the same moment. A node
- * that starts ends this wait for its peers by its own first stream (`peerIsReachable`): a cluster forms as soon as its last node
- * is there.
+ * Connecting may take 1 to 8 s (connect-limit.ts), and the PEER_WELCOME another 2 s. The n-th attempt after a loss
+ * waits for a random 50 to 100 % of min(1 s, 50 ms · 2^(n−1)), so that nodes do not all reconnect at the same moment. A
+ * starting node cuts its peers' wait short by opening its own first stream to them (`peerIsReachable`), so a cluster
+ * forms as soon as its last node is up.
  *
- * All lanes share this class. The handler decides what a loss says about the other node.
+ * All lanes (kinds of node-to-node streams) use this class. The handler decides what a lost stream means for the peer's
+ * health.
  */
 
 import { type Backoff, backoffMs } from '../kernel/backoff.ts'
@@ -28,34 +29,39 @@ import type { OpeningProof, PeerAccess } from './peer-access.ts'
 export interface PeerIdentity {
   readonly clusterName: string
   readonly nodeId: string
-  /** 16 hex digits. */
+  /** The random id of this run of the node's process, as 16 hex digits. */
   readonly incarnation: string
-  /** Where other nodes connect to this one. */
+  /** The address at which other nodes connect to this node. */
   readonly address: string
-  /** Feature levels it supports. Default: those of this release. */
+  /** The feature levels that this process supports, by default the levels of this release. */
   readonly levels?: LevelRange
-  /** How nodes prove that they belong to the cluster. Default: not at all. */
+  /** The authentication by which nodes prove that they belong to the cluster. By default there is no authentication. */
   readonly access?: PeerAccess | undefined
-  /** Empty until the disk is opened. */
+  /** Returns the id of this node's disk, or an empty string until the disk is opened. */
   diskId(): string
-  /** Empty while this node knows no topology. */
+  /** Returns the cluster's id, or an empty string while this node has no topology. */
   clusterId(): string
 }
 
 /** The other end of a stream. */
 export interface PeerTarget {
   readonly address: string
-  /** The node that must answer. Undefined: any. */
+  /** The id of the node that must answer. If it is undefined, any node is accepted. */
   readonly nodeId?: string
-  /** The process that must answer. Undefined: any of the node. */
+  /** The process incarnation that must answer. If it is undefined, any process of the node is accepted. */
   readonly incarnation?: string
 }
 
 export interface PeerStreamPolicy {
   readonly lane: Lane
-  /** Makes the first attempt after a loss at once; the backoff begins with the second. Default: false. */
+  /**
+   * Whether the first reconnection attempt is immediate, so that the backoff begins with the second. Default: false.
+   */
   readonly reconnectsAtOnce?: boolean
-  /** A stream that was open for this long resets the backoff, in milliseconds. Default: 0, any open stream does. */
+  /**
+   * How long a stream must have been open to reset the backoff, in milliseconds. With the default of 0, every opened
+   * stream resets it.
+   */
   readonly steadyMs?: number
 }
 
@@ -65,24 +71,27 @@ export interface PeerStreamPorts {
   readonly clock: { monotonicMs(): number }
   readonly random: Random
   readonly log: Log
-  /** Shared by the streams of a node. Default: the stream learns on its own. */
+  /**
+   * The connect timeouts learned for slow addresses, shared by a node's streams. By default each stream has its own
+   * map.
+   */
   readonly slowAddresses?: SlowAddresses
-  /** What answers at the address did not prove that it is a node of the cluster. */
+  /** Called when the peer at the address has failed to prove that it is a node of the cluster. */
   unproven?(address: string, error: CacheError): void
 }
 
 export interface PeerStreamHandler {
   /** Called before the stream is used. @throws CacheError when the peer is refused */
   check?(peer: PeerWelcome): void
-  /** @param dialledMs start of the attempt that succeeded */
+  /** Called when the stream has opened. @param dialledMs the start time of the successful connection attempt */
   opened(peer: PeerWelcome, stream: FrameStream, dialledMs: number): void
-  /** A frame after the handshake. @throws CacheError when it is malformed; the stream is then closed */
+  /** Called for each frame after the handshake. @throws CacheError for a malformed frame, which closes the stream */
   received(body: Uint8Array, stream: FrameStream): void
   drained?(): void
   /**
-   * The stream ended, or could not be opened; the next attempt is scheduled.
-   * @param error undefined: an orderly end
-   * @param peer the process at the other end; undefined: the stream was not open
+   * Called when the stream has ended or failed to open. The next attempt is already scheduled.
+   * @param error the cause, or undefined after an orderly end
+   * @param peer the process at the other end, or undefined if the stream never opened
    */
   lost(error: CacheError | undefined, peer: PeerWelcome | undefined): void
 }
@@ -95,7 +104,7 @@ interface Dialling {
   readonly stream: FrameStream
   readonly timer: Timer
   readonly dialledMs: number
-  /** Undefined: this node knows no secret. */
+  /** The state of the authentication handshake, or undefined if this node has no cluster secret. */
   readonly proof: OpeningProof | undefined
 }
 
@@ -113,7 +122,7 @@ type State =
   | Open
 
 export class PeerStream {
-  /** May be replaced; the next attempt uses the new target. */
+  /** The peer to connect to. If the target is replaced, the next attempt uses the new target. */
   target: PeerTarget
   readonly #identity: PeerIdentity
   readonly #policy: PeerStreamPolicy
@@ -121,7 +130,7 @@ export class PeerStream {
   readonly #handler: PeerStreamHandler
   readonly #limit: ConnectLimit
   #state: State = { is: 'idle' }
-  /** Failed attempts since the last steady stream. */
+  /** The number of failed attempts since a stream last stayed open for `steadyMs`. */
   #failures = 0
   #streamNumber = 0
   #lastError: CacheError | undefined
@@ -195,9 +204,10 @@ export class PeerStream {
   }
 
   /**
-   * The node has opened a stream to this one, so it listens by now. Ends the wait after an attempt that came too early
-   * for it. After any other failure the backoff stands: two nodes that refuse each other must not call each other back
-   * without end. A long attempt that may have begun while the node was away is replaced.
+   * Called when the peer has opened a stream to this node, which shows that the peer is up. Reconnects immediately if
+   * the last attempt failed because the peer was not listening or not ready. After any other failure the backoff still
+   * applies, so that two nodes that reject each other do not reconnect endlessly. An unusually slow attempt, which may
+   * have begun while the peer was down, is restarted.
    */
   peerIsReachable(): void {
     const state = this.#state
@@ -213,7 +223,7 @@ export class PeerStream {
     if (state.is === 'waiting' && cameEarly) this.dial()
   }
 
-  /** Ends the stream in any state. The next attempt follows the backoff. */
+  /** Closes the current stream or connection attempt. The next attempt starts after the backoff. */
   hangUp(why: string): void {
     const state = this.#state
     if (state.is === 'open' || state.is === 'dialling') this.#abort(state.stream, this.#unavailable(why))
@@ -251,7 +261,7 @@ export class PeerStream {
     })
   }
 
-  /** The state, if it belongs to this stream; undefined: the stream was abandoned. */
+  /** Returns the current state if it belongs to `stream`, or undefined if that stream was abandoned. */
   #stateOf(stream: FrameStream): Dialling | Open | undefined {
     const state = this.#state
     return (state.is === 'open' || state.is === 'dialling') && state.stream === stream ? state : undefined
@@ -320,7 +330,7 @@ export class PeerStream {
     return doublings < 0 ? 0 : delayMs
   }
 
-  /** Logs a failure. A peer that is away or starting is no error, and a repeated refusal is logged once. */
+  /** Logs a failure, unless the peer is merely down or starting. A repeated refusal is logged only once. */
   #report(error: CacheError | undefined): void {
     if (error === undefined || error.code === 'UNAVAILABLE' || error.code === 'NOT_READY') return
     if (error.message === this.#lastError?.message) return

@@ -1,13 +1,13 @@
 /**
- * Pings whose acks this node still waits for: those of its own rounds, and those sent on behalf of other nodes.
- * Bounded; the oldest are dropped.
+ * Tracks the pings that still await an ack, both from this node's probe rounds and on behalf of other nodes. If the
+ * table is full, the oldest ping is dropped.
  */
 
 interface Asked {
   readonly nodeId: string
   readonly incarnation: string
   readonly askedMs: number
-  /** The node that requested the ping, and its sequence number there. */
+  /** The node that requested this indirect ping, and the sequence number of its request. */
   readonly onBehalf: { readonly nodeId: string; readonly sequence: number } | undefined
 }
 
@@ -30,7 +30,7 @@ export class PendingPings {
     this.#asked.set(sequence, asked)
   }
 
-  /** @returns the ping that this ack answers, if it was sent to this process and is not answered yet */
+  /** Removes and returns the pending ping that an ack answers, provided that the ack comes from the pinged process. */
   answered(sequence: number, nodeId: string, incarnation: string): Asked | undefined {
     const asked = this.#asked.get(sequence)
     if (asked === undefined || asked.nodeId !== nodeId || asked.incarnation !== incarnation) return undefined
@@ -38,7 +38,10 @@ export class PendingPings {
     return asked
   }
 
-  /** When the oldest ping on behalf of another node must be answered with a nack; Infinity without one. */
+  /**
+   * Returns when the oldest ping on behalf of another node must be answered with a nack, or Infinity if there is no
+   * such ping.
+   */
   nackDueMs(patienceMs: number): number {
     for (const asked of this.#asked.values())
       if (asked.onBehalf !== undefined) return asked.askedMs + patienceMs

@@ -1,13 +1,14 @@
 /**
- * Runs the probe rounds of SWIM, one after the other. It pings a member. Without an ack within the timeout, it asks
- * other nodes to ping it. Without an ack by the end of the interval, the member has failed the round. Members are
- * probed round-robin, in an order shuffled again for each cycle, so that each is probed within 2n − 1 rounds.
+ * Runs the probe rounds of SWIM, one after the other. Each round pings one member. If no ack arrives within the
+ * timeout, other nodes (helpers) are asked to ping the member. If there is still no ack at the end of the interval, the
+ * member has failed the round. Members are probed round-robin, in an order that is reshuffled for each cycle, so that
+ * each member is probed within 2n − 1 rounds.
  *
- * Healthy helpers answer with a nack in time. If their nacks are missing too, the fault may be at this node: each
- * missing nack raises awareness (Lifeguard).
+ * A healthy helper that gets no ack sends a nack in time. If the nacks are missing too, this node may be at fault, so
+ * each missing nack raises its local health score (Lifeguard).
  *
- * A stall of this process voids the round. The stall that it takes for this doubles each time, and falls again with rounds
- * that end soon: a process whose timers are always late must still find out that another has died.
+ * A long stall of this process voids the round. The threshold for such a stall doubles each time, and falls again after
+ * quick rounds, so that a process whose timers are always late can still detect the death of another process.
  */
 
 import { GrowingLimit } from '../kernel/growing-limit.ts'
@@ -19,12 +20,12 @@ import type { MembershipOptions } from './options.ts'
 export interface ProberPorts {
   /** Members that can be probed now. */
   candidates(): Member[]
-  /** @returns false when there is no stream to it */
+  /** Pings the target. Returns false if there is no stream to the target. */
   ping(target: Member, sequence: number): boolean
   /** Asks other nodes to ping the target. @returns the nodes asked */
   ask(target: Member, sequence: number): readonly string[]
   failed(target: Member): void
-  /** The pause before the next round, given the longest one. */
+  /** Returns the pause before the next probe round, given the maximum pause `longestMs`. */
   pauseMs(longestMs: number): number
 }
 
@@ -40,7 +41,7 @@ type Round =
       readonly nacks: Set<string>
     }
 
-/** A longer stall always voids a round. */
+/** The upper bound of the stall threshold. A longer event-loop stall always voids the current probe round. */
 const STALL_MS_MAX = 8000
 
 export class Prober {
@@ -49,7 +50,7 @@ export class Prober {
   readonly #random: Random
   readonly #ports: ProberPorts
   readonly #sequence: () => number
-  /** The longest stall that a round outlasts. */
+  /** The current threshold above which an event-loop stall voids a probe round. */
   readonly #stall: GrowingLimit
   #round: Round
   #probeOrder: Member[] = []
@@ -81,7 +82,7 @@ export class Prober {
   }
 
   tick(nowMs: number): void {
-    // At most three steps: a round ends, the next begins, its target has no stream.
+    // One tick makes at most three transitions: a round ends, the next round begins, and its target has no stream.
     for (let steps = 0; steps < 3 && nowMs >= this.dueMs; steps++) {
       const round = this.#round
       if (round.step === 'idle') this.#begin(nowMs)
@@ -99,7 +100,10 @@ export class Prober {
     }
   }
 
-  /** @param from the target itself, or a helper that forwards its ack */
+  /**
+   * Ends the current round successfully if the ack belongs to it.
+   * @param from the target itself, or a helper that forwards the target's ack
+   */
   ack(sequence: number, from: string, nowMs: number): void {
     const round = this.#round
     if (round.step === 'idle' || round.sequence !== sequence) return
@@ -114,7 +118,10 @@ export class Prober {
     if (round.step !== 'idle' && round.sequence === sequence && round.helpers.has(from)) round.nacks.add(from)
   }
 
-  /** This process could not receive messages for so long. @returns whether that has left a round without a result */
+  /**
+   * Handles a stall in which this process could not receive messages for `lagMs`. Returns whether a running probe round
+   * was voided.
+   */
   stalled(lagMs: number, nowMs: number): boolean {
     if (lagMs <= this.#stall.ms) return false
     this.#stall.timedOut()

@@ -12,15 +12,16 @@
  * timeout is min.
  */
 
-/** Confirmations, beside the first accusation, that shorten the timeout to its minimum. */
+/** Returns how many confirmations, in addition to the first accusation, reduce the suspicion timeout to its minimum. */
 export function confirmationsExpected(multiplier: number, memberCount: number): number {
   const k = multiplier - 2
   return memberCount - 2 < k ? 0 : k
 }
 
 /**
- * @param memberCount members not declared dead, including the suspect and this node; ≥ 1
- * @param confirmations accusations by further members, ≥ 0
+ * Returns how long a suspect has to refute the suspicion.
+ * @param memberCount the number of members not declared dead, including the suspect and this node, at least 1
+ * @param confirmations the number of accusations by further members, 0 or more
  */
 export function suspicionTimeoutMs(
   multiplier: number,
@@ -51,7 +52,10 @@ export class Suspicion {
     return this.#accusers.size - 1
   }
 
-  /** @returns whether this accuser is new and still counts, so that the accusation must be disseminated */
+  /**
+   * Adds an accuser. Returns true if the accuser is new and shortens the timeout, so that the accusation must be
+   * gossiped.
+   */
   confirm(accuser: string, expected: number): boolean {
     if (this.confirmations >= expected || this.#accusers.has(accuser)) return false
     this.#accusers.add(accuser)

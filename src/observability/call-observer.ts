@@ -1,23 +1,26 @@
-/** The port through which a client shows its work to tracers, and the messages that they get. */
+/** The interface through which a client reports its work to tracers, and the messages that the tracers receive. */
 
 import type { ErrorCode } from '../kernel/errors.ts'
 
-/** What the messages of `ringcache:call`, `ringcache:load` and `ringcache:store` have in common. */
+/** The common fields of the messages on the channels `ringcache:call`, `ringcache:load` and `ringcache:store`. */
 export interface WorkMessage {
   readonly region: string
-  /** Without the `keyPrefix`. Undefined for work on many keys. */
+  /** The key without the `keyPrefix`, or undefined if the work involves many keys. */
   readonly key: string | undefined
-  /** A subscriber of `start` may set this to run the work in a context of its own. It must call `work` once, at once. */
+  /**
+   * A wrapper that a subscriber of the `start` event may set to run the work in its own async context. The wrapper must
+   * call `work` exactly once, synchronously.
+   */
   around?: <T>(work: () => T) => T
-  /** Set before `asyncStart`. */
+  /** The result of the work, which is set before the `asyncStart` event is published. */
   result?: unknown
-  /** Set before `error`. */
+  /** The error of failed work, which is set before the `error` event is published. */
   error?: unknown
 }
 
-/** A call of the application, hits of the near cache included. */
+/** Describes one cache call by the application, even if the near cache answers it. */
 export interface CallMessage extends WorkMessage {
-  /** Such as `get` or `atomic.execute`. */
+  /** The name of the called method, such as `get` or `atomic.execute`. */
   readonly method: string
 }
 
@@ -26,37 +29,46 @@ export interface LoadMessage extends WorkMessage {
   readonly keyCount: number
 }
 
-/** `load` and `write`: a call waits for the store of its region. `flush`: a batch of write-behind, outside of any call. */
+/**
+ * Describes a call to a region's backing store. With `load` and `write`, a cache call is waiting for the store. `flush`
+ * writes a write-behind batch, outside any cache call.
+ */
 export interface StoreMessage extends LoadMessage {
   readonly method: 'load' | 'write' | 'flush'
 }
 
 /** A call is about to send operations to nodes. Published on `ringcache:send`, in the call's async context. */
 export interface SendMessage {
-  /** A subscriber that sets this gets the times of the nodes, as their answers arrive. It must not throw. */
+  /** A callback that a subscriber may set to receive each node's timings as its response arrives. It must not throw. */
   timed?: (part: NodePart) => void
 }
 
-/** What a node measured of one operation. */
+/** The timings that a node measured for one operation. */
 export interface NodePart {
   readonly node: string
   readonly address: string
   readonly isWrite: boolean
-  /** From the arrival of the request to the start of the operation. */
+  /** The time from the arrival of the request to the start of the operation. */
   readonly queueMs: number
-  /** From there to the answer, with any wait for replicas or for the load of another caller. */
+  /**
+   * The time from the start of the operation to its response, including any wait for replicas or for another caller's
+   * load.
+   */
   readonly workMs: number
   /** Why the node refused the operation. The client may try again. */
   readonly refusal: ErrorCode | undefined
 }
 
-/** Each method that takes `run` calls it once, at once, and settles as that does. */
+/**
+ * Observes a client's calls. Each method that takes `run` calls it exactly once, synchronously, and passes on its
+ * outcome.
+ */
 export interface CallObserver {
-  /** Whether anybody listens to calls. Read for each call, so it must be cheap. */
+  /** Whether any subscriber listens to calls. The client reads this property for every call, so it must be cheap. */
   readonly seesCalls: boolean
   call<T>(message: CallMessage, run: () => Promise<T>): Promise<T>
   load<T>(message: LoadMessage, run: () => Promise<T>): Promise<T>
   store<T>(message: StoreMessage, run: () => Promise<T>): Promise<T>
-  /** Who wants the times of the nodes for the present call, if anybody. */
+  /** Returns the callback for the nodes' timings of the current call, or undefined if no subscriber wants them. */
   send(): SendMessage['timed']
 }

@@ -1,6 +1,6 @@
 /**
- * Every kind of event, with its meaning and what to do about it. docs/reference/observability.md contains this table; `npm run
- * docs` updates it.
+ * Every kind of event, with its meaning and what to do about it. docs/reference/observability.md contains this table;
+ * `npm run docs` updates it.
  */
 
 export type Severity = 'info' | 'warning' | 'error'
@@ -46,7 +46,7 @@ export type EventKind =
 export interface EventKindFacts {
   readonly severity: Severity
   readonly meaning: string
-  /** What an operator should do. */
+  /** The action that an operator should take. */
   readonly advice: string
 }
 

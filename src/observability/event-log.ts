@@ -1,10 +1,10 @@
 /**
- * The events of one node that may matter to operators: a ring of the newest EVENTS_MAX events, in memory only. The
- * node's log contains them too.
+ * Stores one node's events for operators, in an in-memory ring buffer of the newest EVENTS_MAX events. The events also
+ * appear in the node's log.
  *
- * Repeated failures with the same reason are one event. While it is in the ring and was not ended by `settle`, another
- * event of the same kind, subject and reason only increases its count. Numbers in the message do not make a different
- * reason, because the free space of a full disk, for example, changes each time.
+ * Repeated failures with the same reason form one event. As long as that event is in the buffer and `settle` has not
+ * ended it, a report with the same kind, subject and reason only increases its count. Numbers in the message are
+ * ignored when reasons are compared, because a figure such as the free space of a full disk changes each time.
  */
 
 import { boundedDetails } from '../kernel/bounded-details.ts'
@@ -14,9 +14,9 @@ import { EVENT_KINDS, type EventKind, type Severity } from './event-kinds.ts'
 export type Details = Readonly<Record<string, string | number | boolean>>
 
 export interface NodeEvent {
-  /** From 1, increasing; starts again with each process. */
+  /** The event's sequence number, which starts at 1 in each process. */
   readonly id: number
-  /** Wall clock of the node. */
+  /** The time of the first occurrence, by the node's wall clock. */
   readonly timeMs: number
   readonly nodeId: string
   readonly kind: EventKind
@@ -33,18 +33,21 @@ export interface NodeEvent {
 export interface EventReport {
   readonly message: string
   readonly details?: Details
-  /** What the event is about, such as the name of a job. Events with different subjects are never combined. */
+  /** The subject of the event, such as the name of a job. Events with different subjects are never combined. */
   readonly subject?: string
-  /** Marks an event of the cluster: every node that sees it gives the same cause (cluster-events.ts). It is never a repetition. */
+  /**
+   * Identifies a cluster-wide event, for which every node reports the same cause (cluster-events.ts). An event with a
+   * cause is never counted as a repetition of an earlier event.
+   */
   readonly cause?: string
 }
 
 export interface EventQuery {
-  /** Only events with a greater id. Default 0: all. */
+  /** Selects the events with a greater id. The default of 0 selects all events. */
   readonly afterId?: number
-  /** Only events that occurred, or recurred, since then. */
+  /** Selects the events that occurred or recurred at or after this time. */
   readonly sinceMs?: number
-  /** Kinds, or their prefixes up to a dot; empty: all. */
+  /** Selects events by kind, or by the part of the kind before a dot. An empty list selects all kinds. */
   readonly kinds?: readonly string[]
 }
 
@@ -60,9 +63,9 @@ interface Kept {
 export class EventLog {
   readonly #nodeId: string
   readonly #clock: Clock
-  /** Oldest first. */
+  /** The stored events, oldest first. */
   readonly #ring: Kept[] = []
-  /** Events that can recur, by kind, subject and reason. */
+  /** The events whose repetitions are still being counted, keyed by kind, subject and reason. */
   readonly #open = new Map<string, Kept>()
   #lastId = 0
 
@@ -92,13 +95,13 @@ export class EventLog {
     if (oldest !== undefined && this.#open.get(oldest.key) === oldest) this.#open.delete(oldest.key)
   }
 
-  /** Ends the problem with this subject: its next occurrence is a new event. */
+  /** Marks the problem with this kind and subject as resolved, so that its next occurrence is a new event. */
   settle(kind: EventKind, subject = ''): void {
     for (const [key, { event, subject: about }] of this.#open)
       if (event.kind === kind && about === subject) this.#open.delete(key)
   }
 
-  /** Oldest first. */
+  /** Returns the events that match the query, oldest first. */
   list({ afterId = 0, sinceMs = 0, kinds = [] }: EventQuery = {}): readonly NodeEvent[] {
     return this.#ring
       .map(({ event }) => event)
@@ -111,7 +114,7 @@ export class EventLog {
   }
 }
 
-/** @param asked a kind, or the prefix of several: `snapshot` */
+/** Returns whether `kind` matches `asked`, which is a full kind or a prefix such as `snapshot`. */
 export function isOfKind(kind: string, asked: string): boolean {
   return kind === asked || kind.startsWith(`${asked}.`)
 }

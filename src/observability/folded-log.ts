@@ -1,7 +1,7 @@
 /**
- * Makes one line of those that one cause writes for each partition and peer. A line with the detail `partition` or
- * `partitions` is held back until no like line has come for two seconds, and for ten at most. Lines are alike if they
- * have the same level, message and reason (`why` or `what`).
+ * Combines the many log lines that one cause produces for different partitions and peers into a single line. A line
+ * with the detail `partition` or `partitions` is held back until no similar line has arrived for two seconds, but for
+ * at most ten seconds. Lines are similar if they have the same level, message and reason (`why` or `what`).
  */
 
 import type { Log } from '../kernel/log.ts'
@@ -22,7 +22,7 @@ interface Fold {
   readonly first: Details
   readonly numbers: Set<number>
   readonly peers: Set<string>
-  /** Partitions that were given as a count. */
+  /** The number of partitions that the lines reported only as a count, without partition numbers. */
   unnamed: number
   writes: number
   isFresh: boolean

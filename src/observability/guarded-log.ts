@@ -1,4 +1,7 @@
-/** Prevents a failing log from ending the node: a line for which it throws or rejects is counted as dropped. */
+/**
+ * Wraps a logger so that its failures cannot crash the node. If the logger throws or rejects, the line counts as
+ * dropped.
+ */
 
 import type { Log } from '../kernel/log.ts'
 

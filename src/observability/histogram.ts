@@ -1,4 +1,4 @@
-/** Counts durations in fixed buckets, as a histogram of Prometheus. Adding one allocates nothing. */
+/** Counts durations in fixed buckets, as a Prometheus histogram. Adding a duration allocates nothing. */
 
 import type { Labels, MetricSample } from './metric-families.ts'
 
@@ -8,11 +8,11 @@ const BOUNDS: readonly number[] = [
 ]
 
 export class Histogram {
-  /** The last bucket has no bound. */
+  /** The count of each bucket. The extra last bucket has no upper bound. */
   readonly #counts = new Float64Array(BOUNDS.length + 1)
   #sum = 0
 
-  /** @param weight for how many calls a sampled one stands */
+  /** Adds a duration. @param weight the number of calls that this sampled call represents */
   add(seconds: number, weight = 1): void {
     let bucket = 0
     while (seconds > (BOUNDS[bucket] ?? Number.POSITIVE_INFINITY)) bucket++

@@ -1,6 +1,7 @@
 /**
- * The metrics of a node at one moment, by family, and the counters that the node keeps here. Incrementing one is an
- * addition in a map, a few times a minute. Components on the hot path keep their own counts, which are read on request.
+ * Builds a snapshot of a node's metrics, grouped by family, and stores the counters of rare events. Incrementing such a
+ * counter updates a map, which happens a few times a minute. Components on the hot path keep their own counts, which
+ * are read on request.
  */
 
 import { type CounterName, METRICS, type MetricFacts, type MetricName } from './metrics.ts'
@@ -8,7 +9,7 @@ import { type CounterName, METRICS, type MetricFacts, type MetricName } from './
 export type Labels = Readonly<Record<string, string>>
 
 export interface MetricSample {
-  /** Follows the name of a histogram: `_bucket`, `_sum` or `_count`. */
+  /** The suffix that is appended to a histogram's name: `_bucket`, `_sum` or `_count`. */
   readonly suffix?: string
   readonly labels: Labels
   readonly value: number
@@ -21,12 +22,12 @@ export interface MetricFamily {
   readonly samples: readonly MetricSample[]
 }
 
-/** Most series of one counter; further ones are counted together. */
+/** The maximum number of series per counter. Further label combinations share one series, labelled `other`. */
 const SERIES_MAX = 200
 const OTHER = 'other'
 
 export class Counters {
-  /** By counter and labels. */
+  /** The series, indexed by counter name and then by the labels as JSON. */
   readonly #series = new Map<CounterName, Map<string, { labels: Labels; value: number }>>()
 
   add(name: CounterName, labels: Labels = {}, by = 1): void {
@@ -46,7 +47,7 @@ export class Counters {
   }
 }
 
-/** Collects samples and returns them in the order of the catalogue. */
+/** Collects samples, and returns them as families in the order of `METRICS`. */
 export class FamilyBuilder {
   readonly #samples = new Map<MetricName, MetricSample[]>()
 
@@ -60,7 +61,7 @@ export class FamilyBuilder {
     samples.push(...added)
   }
 
-  /** Adds all counters that are kept here. Series with known labels are included at 0. */
+  /** Adds the samples of the named counters. Series with predefined labels are included even if their value is 0. */
   addAll(counters: Counters, names: readonly CounterName[]): void {
     for (const name of names) {
       const counted = counters.of(name)

@@ -1,6 +1,7 @@
 /**
- * Every metric. docs/reference/observability.md contains this table; `npm run docs` updates it. Names follow Prometheus
- * (https://prometheus.io/docs/practices/naming/): a counter ends with `_total`, and a base unit comes last.
+ * The catalogue of all metrics. docs/reference/observability.md contains this table, and `npm run docs` updates it.
+ * Names follow the Prometheus conventions (https://prometheus.io/docs/practices/naming/): a counter ends with `_total`,
+ * and a base unit comes last.
  */
 
 export interface MetricFacts {
@@ -8,7 +9,10 @@ export interface MetricFacts {
   /** The unit of the values: `seconds`, `bytes`, or what is counted. */
   readonly unit: string
   readonly help: string
-  /** Labels with their values, if these are few: a counter then has a series for each from the start. */
+  /**
+   * The label names, each with its possible values if there are only a few. A counter has a series for each listed
+   * value from the start.
+   */
   readonly labels: Readonly<Record<string, readonly string[]>>
 }
 
@@ -412,5 +416,5 @@ type NamesOf<Type> = {
 }[MetricName]
 export type CounterName = NamesOf<'counter'>
 
-/** In display order. */
+/** All metrics, in display order. */
 export const METRICS: Readonly<Record<MetricName, MetricFacts>> = catalogue

@@ -1,4 +1,4 @@
-/** How a proxy reaches its cluster: the clients of its accounts, and the creation of regions. */
+/** Connects the proxy to its cluster: opens a cache client for each login token, and creates regions. */
 
 import type { CacheClient } from '../client/cache-client.ts'
 import { connectWith } from '../client/connect.ts'
@@ -10,19 +10,28 @@ import { ProxyCodec, type Value } from './data/values.ts'
 import type { ProxyOptions, ProxySettings } from './options.ts'
 import type { ProxyPorts } from './server/proxy-core.ts'
 
-/** A region may default to reads from replicas, which would not see a connection's own writes. */
+/**
+ * The options of the proxy's cache clients. Reads go to the primary, because a region may default to reading from
+ * replicas, which could miss a connection's own writes.
+ */
 export const CLIENT_OPTIONS = {
   name: 'ringcache proxy',
   read: 'primary',
   longKeys: 'hash',
   maxPending: 262_144,
 } as const
-/** Longer than a client's, because Redis clients do not expect to repeat a command after a slow failover. */
+/**
+ * The default timeout. It is longer than a ringcache client's, because Redis clients do not expect to retry a command
+ * after a slow failover.
+ */
 const TIMEOUT_DEFAULT = '5s'
-/** Shorter than the default timeout of a Kubernetes probe. */
+/** The timeout of a node health check, which is shorter than the default timeout of a Kubernetes probe. */
 const HEALTH_TIMEOUT_MS = 500
 
-/** @param checkCluster throws if the cluster of this name is not the intended one */
+/**
+ * Creates the functions through which the proxy accesses the cluster.
+ * @param checkCluster gets the name of the connected cluster, and throws if it is the wrong cluster
+ */
 export function clusterPorts(
   options: ProxyOptions,
   { regions, isExposed }: ProxySettings,
@@ -36,7 +45,7 @@ export function clusterPorts(
       {},
       (form) => new ProxyCodec(form, hashes),
     )
-  // A lazy proxy reports wrong options at once, too.
+  // Validate the options now, so that even a proxy that connects lazily reports mistakes at startup.
   resolveSettings({ nodes, timeout, connectTimeout, ...(auth && { auth }) })
   if (embedded) {
     const { regions: given = [], ...rest } = embedded === true ? {} : embedded
@@ -57,7 +66,7 @@ export function clusterPorts(
       checkCluster((await admin.getStatus()).clusterName)
       if ((await admin.regions.get(name)) !== undefined) return
       await admin.regions.create(name).catch(async (error: unknown) => {
-        // Another proxy may have been first.
+        // Ignore the error if another proxy has created the region meanwhile.
         if ((await admin.regions.get(name)) === undefined) throw error
       })
     } finally {
@@ -67,7 +76,8 @@ export function clusterPorts(
   return {
     passwords: isExposed ? 'required' : 'cluster',
     async connect(token) {
-      // Beside a token, the proxy's certificate only opens the connection. Without one, it would be the caller's identity.
+      // Present the proxy's certificate only together with a token, where it merely opens the connection. Without a
+      // token, the Redis client would get the certificate's identity.
       const client = await open(
         token === ''
           ? { nodes, tls: tls && (tls.ca ? { ca: tls.ca } : {}) }
@@ -87,7 +97,8 @@ export function clusterPorts(
       const answers = await Promise.all(
         nodes.map((address) => checkHealth(address, HEALTH_TIMEOUT_MS, MAJORITY)),
       )
-      // A load balancer in front of the nodes may not pass the question on.
+      // Require an explicit "not serving", because a load balancer in front of the nodes may not forward the health
+      // check.
       return answers.includes('not serving') && !answers.includes('serving')
     },
     createRegion: (name, token) =>

@@ -1,13 +1,18 @@
 /**
- * Every node reports the events of the cluster that it sees, so that they outlive any one node. Where the events of
- * several nodes are merged, this filter keeps the first report of each.
+ * Removes duplicate cluster-wide events when the events of several nodes are merged. Every node reports the
+ * cluster-wide events that it sees, so that the events survive the loss of any one node. This filter keeps only the
+ * first report of each event.
  *
- * Reports are the same event if they have the same kind and `cause`, come from different nodes and are close in time.
+ * Reports describe the same event if they have the same kind and `cause`, come from different nodes and are close in
+ * time.
  */
 
 import type { EventMessage } from '../../wire/admin.ts'
 
-/** Nodes see an event within seconds. The rest is for clocks that differ. */
+/**
+ * The maximum time between two reports of the same event. Nodes see an event within seconds of each other, and the
+ * remaining time allows for clock skew.
+ */
 const SAME_WITHIN_MS = 60_000
 const REMEMBERED_MAX = 2000
 
@@ -19,7 +24,7 @@ interface Seen {
 export class ClusterEventFilter {
   readonly #seen: Seen[] = []
 
-  /** Call it once for each event, in order of time. @returns false if another node has reported the event */
+  /** Returns false if another node has already reported the event. Call this method once per event, in time order. */
   isFirst(event: EventMessage): boolean {
     const { kind, cause, nodeId, timeMs } = event
     if (!cause) return true

@@ -7,9 +7,9 @@ import type { EventMessage, ListEventsReply, ListEventsRequest } from '../../wir
 import { ClusterEventFilter } from './cluster-events.ts'
 
 export interface FeedOptions {
-  /** Maximum age of events in the first poll of each node; 0: no limit. */
+  /** The maximum age of the events in the first poll of each node, or 0 for no limit. */
   readonly withinMs: number
-  /** Empty: all kinds. */
+  /** The kinds of events to return. An empty list selects all kinds. */
   readonly kinds: readonly string[]
 }
 
@@ -34,15 +34,15 @@ export class EventFeed {
     return { afterId: received?.lastId ?? 0, withinMs: received === undefined ? withinMs : 0, kinds }
   }
 
-  /** @returns the new events, in order of time */
+  /** Returns the events in the replies that have not been returned before, in time order. */
   take(replies: readonly ListEventsReply[]): readonly EventMessage[] {
     const fresh: EventMessage[] = []
     for (const { nodeId, incarnation, events } of replies) {
       const before = this.#received.get(nodeId)
       const isOther = before !== undefined && before.incarnation !== incarnation
       const receivedId = before?.lastId ?? 0
-      // Without a match, the request named an event of an earlier process, or asked for all events because the node
-      // behind the address was unknown.
+      // Skip the reply of a restarted node, because the request used an event id of its earlier process. Filter other
+      // replies by id, because the request asks for all events if the node behind an address is unknown.
       if (!isOther) fresh.push(...events.filter(({ id }) => id > receivedId))
       const lastId = isOther ? 0 : Math.max(receivedId, events.at(-1)?.id ?? 0)
       this.#received.set(nodeId, { incarnation, lastId })

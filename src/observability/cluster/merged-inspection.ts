@@ -3,10 +3,13 @@
 import type * as api from '../../wire/admin.ts'
 import type { KeyMessage } from '../../wire/admin-inspection.ts'
 
-/** Of a hot key, `nodeId` serves the most requests. */
+/** An item with the node that reported it. For a hot key, `nodeId` is the node that serves the most requests. */
 export type OnNode<T> = T & { readonly nodeId: string }
 
-/** Adds the rates of a key that several nodes serve. Hidden keys cannot be matched, and stay apart. The hottest first. */
+/**
+ * Merges the hot keys, hottest first, and sums the rates of a key that several nodes serve. Keys whose names are hidden
+ * cannot be matched, and remain separate.
+ */
 export function mergedHotKeys(replies: readonly api.ListHotKeysReply[]): OnNode<api.HotKeyMessage>[] {
   const all = replies.flatMap(({ nodeId, keys }) => keys.map((key) => ({ ...key, nodeId })))
   return summed(all, 'perMinute', nameOf, (sum, one) => ({
@@ -17,20 +20,26 @@ export function mergedHotKeys(replies: readonly api.ListHotKeysReply[]): OnNode<
   }))
 }
 
-/** The biggest first. After a handover, two nodes may report the same key. */
+/**
+ * Merges the big keys, biggest first. Removes duplicates, because two nodes may report a key after its partition has
+ * moved.
+ */
 export function mergedBigKeys(replies: readonly api.ListBigKeysReply[]): OnNode<api.BigKeyMessage>[] {
   const all = replies.flatMap(({ nodeId, keys }) => keys.map((key) => ({ ...key, nodeId })))
   return summed(all, 'bytes', nameOf, (biggest) => biggest)
 }
 
-/** The newest first. */
+/** Merges the slow calls of all nodes, newest first. */
 export function mergedSlowCalls(replies: readonly api.ListSlowCallsReply[]): OnNode<api.SlowCallMessage>[] {
   return replies
     .flatMap(({ nodeId, calls }) => calls.map((call) => ({ ...call, nodeId })))
     .sort((a, b) => b.timeMs - a.timeMs)
 }
 
-/** Each client once, with its rate on all nodes together and its oldest connection. The busiest first. */
+/**
+ * Merges the clients, busiest first. Each client appears once, with its total rate and the age of its oldest
+ * connection.
+ */
 export function mergedClients(replies: readonly api.ListClientsReply[]): api.ClientMessage[] {
   return summed(
     replies.flatMap(({ clients }) => clients),
@@ -40,10 +49,13 @@ export function mergedClients(replies: readonly api.ListClientsReply[]): api.Cli
   )
 }
 
-/** Two connections of one client. A node that does not name the path belongs to a release that has only node:http2. */
+/**
+ * Combines two connections of the same client. A missing transport `path` counts as `http2`, because it comes from a
+ * release that supports only node:http2.
+ */
 export function joinedClient(first: api.ClientMessage, other: api.ClientMessage): api.ClientMessage {
   const paths = new Set([first.path, other.path].map((path) => path || 'http2'))
-  // An embedded member is local only to its own node.
+  // Ignore `local` if there is another path, because the client of an embedded node is local only to that node.
   if (paths.size > 1) paths.delete('local')
   return {
     ...first,
@@ -57,7 +69,9 @@ function nameOf(one: KeyMessage): string | object {
   return one.hidden ? one : `${one.region}/${one.key}`
 }
 
-/** Folds items of the same identity into the largest of them, and sorts the results, the largest first. */
+/**
+ * Merges items with the same identity into the largest such item, and sorts the results in descending order of size.
+ */
 function summed<Size extends string, T extends Readonly<Record<Size, number>>>(
   items: T[],
   size: Size,

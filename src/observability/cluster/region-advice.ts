@@ -1,4 +1,7 @@
-/** Adds up the curves that the nodes have sampled, and puts into words what more memory would buy. */
+/**
+ * Sums the hit-ratio curves that the nodes have sampled, and describes how much each region would gain from more
+ * memory.
+ */
 
 import { countText, percentText } from '../../kernel/figures.ts'
 import type { HitCurveMessage, ListHitCurvesReply, RegionMessage } from '../../wire/admin.ts'
@@ -7,15 +10,20 @@ import { type AdvisedSize, PRESENT, type RegionAdvice, SIZE_FACTORS } from '../.
 type Region = Pick<RegionMessage, 'name' | 'sizeBytes' | 'maxEntries' | 'policy'>
 type Count = 'reads' | 'hits' | 'unseenHits' | 'sampledReads' | 'sampledKeys' | 'bytes'
 
-/** With fewer, chance moves a hit ratio by several points. */
+/**
+ * The minimum sample for an estimate. With a smaller sample, noise shifts the hit ratio by several percentage points.
+ */
 const SAMPLED_READS_MIN = 1000
 const SAMPLED_KEYS_MIN = 50
-/** A smaller change of the hit ratio is not worth memory, unless it spares this share of the misses. */
+/**
+ * More memory is worthwhile if it raises the hit ratio by `GAIN_MIN`, or avoids the fraction `SPARED_MIN` of the
+ * misses.
+ */
 const GAIN_MIN = 0.01
 const SPARED_MIN = 0.25
 const UNSEEN_SHARE_MAX = 0.03
 
-/** In the order of `regions`. */
+/** Returns the sizing advice for each region, in the order of `regions`. */
 export function regionAdvice(
   regions: readonly Region[],
   replies: readonly ListHitCurvesReply[],
@@ -56,7 +64,7 @@ function adviceFor(region: Region, curves: readonly HitCurveMessage[]): RegionAd
   return { ...known, sizes, summary: summaryOf(sizes, limit), notes }
 }
 
-/** Why no curve can be drawn, if there are reads. */
+/** Returns a message if the region has reads but too small a sample for an estimate, and otherwise undefined. */
 function lackOf(curves: readonly HitCurveMessage[]): string | undefined {
   const sampledReads = Math.round(sumOf(curves, 'sampledReads'))
   if (sumOf(curves, 'reads') < 0.5) return undefined
@@ -68,13 +76,16 @@ function lackOf(curves: readonly HitCurveMessage[]): string | undefined {
     : undefined
 }
 
-/** If the sample follows the region's own policy, its error at the present size is known, and is taken off all sizes. */
+/**
+ * Estimates the hit ratio at each size. If the sample simulates the region's actual eviction policy, its error at the
+ * current size is known, and is subtracted at all sizes.
+ */
 function hitRatios(curves: readonly HitCurveMessage[], hitRatio: number, isAssumed: boolean): number[] {
   const reads = sumOf(curves, 'reads')
   const gains = SIZE_FACTORS.map((_, at) => curves.reduce((sum, curve) => sum + (curve.gains[at] ?? 0), 0))
   const error = isAssumed ? 0 : (gains[PRESENT] ?? 0)
   const ratios = gains.map((gain) => Math.min(1, Math.max(0, hitRatio + (gain - error) / reads)))
-  // A curve that falls is noise.
+  // Make the curve monotonic, because a hit ratio that falls with more memory is sampling noise.
   return ratios.map((_, at) =>
     at < PRESENT ? Math.min(...ratios.slice(at, PRESENT + 1)) : Math.max(...ratios.slice(PRESENT, at + 1)),
   )

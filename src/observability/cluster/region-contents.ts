@@ -1,14 +1,16 @@
-/** What the regions of a cluster hold, from the metrics of its nodes. Each entry is counted once, at its primary. */
+/**
+ * Computes the entries and bytes of each region from the nodes' metrics. Each entry is counted once, at its primary.
+ */
 
 import type { GetMetricsReply } from '../../wire/admin.ts'
 
 export interface RegionContents {
   readonly entries: number
-  /** Keys, values and bookkeeping, as limits count them. */
+  /** The size of keys, values and per-entry overhead, as counted towards the region's limits. */
   readonly bytes: number
 }
 
-/** @returns by the name of the region; one without entries may be missing */
+/** Returns the contents by region name. A region without entries may be missing from the map. */
 export function regionContents(replies: readonly GetMetricsReply[]): ReadonlyMap<string, RegionContents> {
   const contents = new Map<string, RegionContents>()
   const add = (region: string | undefined, entries: number, bytes: number): void => {

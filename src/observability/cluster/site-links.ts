@@ -1,4 +1,4 @@
-/** What arrives from other sites, over all nodes of a cluster. */
+/** Aggregates the metrics about replication from other sites over all nodes of a cluster. */
 
 import type { EmptyingCause, SiteEmptying, SiteLinkStatus } from '../../wire/site-status.ts'
 import type { MetricFamily } from '../metric-families.ts'
@@ -17,7 +17,9 @@ export const SITE_COUNTS: readonly (readonly [Count, MetricName])[] = [
   ['dropped', 'ringcache_site_dropped_values_total'],
 ]
 
-/** For each region and each site that sends to it: the highest lag of the nodes, and the sums of their counts. */
+/**
+ * Returns one row per region and sending site, with the highest lag of any node and the counts summed over all nodes.
+ */
 export function siteLinks(nodes: readonly { readonly families: readonly Family[] }[]): SiteLink[] {
   const links = new Map<string, { -readonly [Name in keyof SiteLink]: SiteLink[Name] }>()
   for (const { name, samples } of nodes.flatMap(({ families }) => families)) {
@@ -43,7 +45,7 @@ export function siteLinks(nodes: readonly { readonly families: readonly Family[]
   return [...links.values()]
 }
 
-/** For each region and cause: the sum of the nodes. */
+/** Returns the number of emptied partitions per region and cause, summed over all nodes. */
 export function siteEmptyings(nodes: readonly { readonly families: readonly Family[] }[]): SiteEmptying[] {
   const rows = new Map<string, SiteEmptying>()
   for (const { name, samples } of nodes.flatMap(({ families }) => families)) {

@@ -1,6 +1,6 @@
 /**
- * INCR and its relatives. A sum is stored as a counter, which nodes increment without conflicts. Beyond 53 bits it is
- * stored as text, so that all 64 bits are exact.
+ * Implements INCR and the related commands. A result is stored as a ringcache counter, which nodes increment without
+ * conflicts. A result beyond 53 bits is stored as text, so that all 64 bits are exact.
  */
 
 import type { Step } from '../data/draft.ts'
@@ -8,7 +8,10 @@ import { bytesOf } from '../data/values.ts'
 import { type Binary, ReplyError } from '../resp/reply.ts'
 import { changing, integerOf, isInt64, type KeyCommands, onKey } from './key-command.ts'
 
-/** Redis prints this many decimal places. It computes with 80 bits, so doubles would show errors that it does not. */
+/**
+ * The number of decimal places that Redis prints. The proxy uses fixed-point arithmetic, because doubles would show
+ * rounding errors that the 80-bit floats of Redis do not.
+ */
 const PLACES = 17
 const DECIMAL = /^([+-]?)(?=\.?\d)(\d{0,1500})(?:\.(\d{0,1500}))?(?:e([+-]?\d{1,3}))?$/i
 
@@ -48,7 +51,7 @@ function exactNumber(value: bigint): number | undefined {
   return Number.isSafeInteger(Number(value)) ? Number(value) : undefined
 }
 
-/** The number times 10 to the power of PLACES. */
+/** Parses a decimal number into an integer that is scaled by 10 to the power of PLACES. */
 export function fixedPoint(text: Binary): bigint | 'infinite' {
   if (/^[+-]?inf(inity)?$/i.test(text)) return 'infinite'
   const [, sign, whole, fraction = '', exponent = '0'] = DECIMAL.exec(text) ?? []

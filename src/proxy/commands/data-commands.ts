@@ -1,4 +1,4 @@
-/** The commands that scripts can call, and the reasons why others do not exist. */
+/** The table of data commands, which Lua scripts can also call, and the explanations for unsupported commands. */
 
 import { quoted, Refusal, wrongArity } from '../resp/errors.ts'
 import { type Binary, type Reply, status } from '../resp/reply.ts'
@@ -40,7 +40,10 @@ const REASONS: readonly (readonly [RegExp, string])[] = [
   [/^wait/, 'replies only after a write is as durable as its region requires'],
 ]
 
-/** Begins as in Redis, because clients recognize an optional command that is missing by these words. */
+/**
+ * Creates the error for an unsupported command. The message begins as in Redis, because clients detect a missing
+ * optional command by those words.
+ */
 export function unknownCommand(name: Binary): Refusal {
   const [, reason = 'does not have it'] = REASONS.find(([names]) => names.test(name.toLowerCase())) ?? []
   return new Refusal(

@@ -1,4 +1,6 @@
-/** The commands for hashes. Each reads the whole entry, and a change writes it again with the same expiry. */
+/**
+ * The Redis hash commands. Each command reads the whole entry, and a change rewrites the entry with the same expiry.
+ */
 
 import { encodePattern } from '../../client/searches/scan.ts'
 import { Glob } from '../../kernel/glob.ts'
@@ -66,7 +68,9 @@ function fieldsIn(draft: Draft, key: string): Fields {
   return hashOf(draft.get(key)?.value).fields
 }
 
-/** Returns by how many fields the hash has grown. A hash without fields does not exist. */
+/**
+ * Applies changes to a hash, and returns the increase in its number of fields. A hash that becomes empty is deleted.
+ */
 function change(draft: Draft, key: string, changes: Iterable<readonly [Binary, Binary | undefined]>): number {
   const old = hashOf(draft.get(key)?.value)
   const oldCount = old.fields.size
@@ -111,7 +115,7 @@ function adder<N extends bigint | 'infinite'>(
   })
 }
 
-/** All fields come in one page, as those of a small hash do in Redis. */
+/** Returns the names and values that HSCAN matches. All fields come in one page, as Redis does for a small hash. */
 function matching(fields: Fields, options: readonly Binary[]): Binary[] {
   let pattern = '*'
   for (let i = 0; i < options.length; i += 2) {
@@ -145,7 +149,7 @@ function randomFields(key: string, [amount, ...options]: readonly Binary[]): Ste
   return { keys: [key], access: 'read', run }
 }
 
-/** With a negative count, an item can be chosen several times. */
+/** Picks `|count|` random items. With a negative count, an item can be picked several times. */
 function sample<T>(items: T[], count: number, random: Random): T[] {
   if (items.length === 0 || count >= items.length) return items
   if (-count > HASH_FIELDS_MAX)
@@ -156,7 +160,9 @@ function sample<T>(items: T[], count: number, random: Random): T[] {
   })
 }
 
-/** A short command that repeats a large field could otherwise fill the memory. */
+/**
+ * Refuses an oversized reply. A short command that requests a large field many times could otherwise fill the memory.
+ */
 function bounded(items: Reply[]): Reply[] {
   if (replyBytes(items) <= VALUE_BYTES_MAX) return items
   throw new Refusal(`ERR the reply would exceed ${VALUE_BYTES_MAX} bytes: ask for fewer fields at a time`)

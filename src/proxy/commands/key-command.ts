@@ -1,4 +1,4 @@
-/** The shape of the commands that work on keys, and the checks of arguments that they share. */
+/** The types that define commands on keys, and the argument checks that these commands share. */
 
 import { TTL_MS_MAX } from '../../wire/operations.ts'
 import type { AnyStep, Item, Step } from '../data/draft.ts'
@@ -18,9 +18,9 @@ export interface Steps<S = Step> {
 export type Plan = AnyStep | Steps<AnyStep>
 
 export interface KeyCommand {
-  /** As in Redis: the number of words with the name, or minus the least number. */
+  /** The number of arguments including the command name, as in Redis. A negative value −n means at least n. */
   readonly arity: number
-  /** @throws ReplyError if an argument is wrong */
+  /** Parses the arguments into the steps to execute. @throws ReplyError if an argument is wrong */
   plan(args: readonly Binary[], wallMs: number): Step | Steps
 }
 
@@ -35,7 +35,7 @@ export function fitsArity(arity: number, wordCount: number): boolean {
   return arity > 0 ? wordCount === arity : wordCount >= -arity
 }
 
-/** A command whose first argument is its only key. */
+/** Defines a command whose first argument is its only key. */
 export function onKey(
   arity: number,
   plan: (key: string, args: readonly Binary[], wallMs: number) => Step,
@@ -59,7 +59,10 @@ export function readValue(key: string, answer: (value: Value | undefined) => Rep
   )
 }
 
-/** As `readValue`, for a value that may be a large hash. Concurrent reads of the key share their fetches. */
+/**
+ * Creates a read step like `readValue`, for a value that may be a large hash. Concurrent reads of the key share a
+ * fetch.
+ */
 export function readShared(key: string, answer: (value: Value | undefined) => Reply): Step {
   return Object.assign(readValue(key, answer), { answer })
 }
@@ -76,21 +79,27 @@ export function isInt64(value: bigint): boolean {
   return BigInt.asIntN(64, value) === value
 }
 
-/** Accepts what Redis does: 64 bits in decimal, without a plus sign, spaces or leading zeros. */
+/** Parses an integer as Redis does: 64 bits in decimal, without a plus sign, spaces or leading zeros. */
 export function integerOf(text: Binary = ''): bigint {
   const value = INTEGER.test(text) ? BigInt(text) : undefined
   if (value === undefined || !isInt64(value)) throw notAnInteger()
   return value
 }
 
-/** Accepts what Redis does: up to 64 bits in decimal. A negative cursor wraps around, and an empty one is 0. */
+/**
+ * Parses a scan cursor as Redis does: up to 64 bits in decimal. A negative cursor wraps around, and an empty cursor is
+ * 0.
+ */
 export function cursorOf(text: Binary): number {
   const [, sign, digits] = /^([+-]?)0{0,1000}(\d{1,20})$/.exec(text || '0') ?? []
   if (digits === undefined || BigInt(digits) >= 2n ** 64n) throw new ReplyError('ERR invalid cursor')
   return Number(BigInt.asUintN(64, BigInt(`${sign}${digits}`)))
 }
 
-/** The milliseconds that are left, at most 100 years. With 0 or less, the time is up. */
+/**
+ * Converts an expiry argument to the remaining milliseconds, capped at 100 years. A result of 0 or less means already
+ * expired.
+ */
 export function ttlOf(command: string, unit: ExpiryUnit, amount: bigint, wallMs: number): number {
   const ms = unit.startsWith('e') ? amount * 1000n : amount
   const nowMs = BigInt(Math.floor(wallMs))

@@ -1,4 +1,4 @@
-/** The commands on the existence, name and expiry of keys. */
+/** The Redis commands that check, delete, rename and expire keys. */
 
 import type { Step } from '../data/draft.ts'
 import { move, noSuchKey } from '../data/move.ts'
