@@ -1,4 +1,7 @@
-/** The commands that read and write values. Without an expiry, an entry never expires, whatever its region's default is. */
+/**
+ * The Redis string commands. An entry that is written without an expiry never expires, regardless of its region's
+ * default.
+ */
 
 import type { Step } from '../data/draft.ts'
 import { keyOf } from '../data/names.ts'
@@ -122,7 +125,7 @@ function getAndExpire(key: string, args: readonly Binary[], wallMs: number): Ste
   const options = optionsOf('getex', args)
   if (options.expiry === undefined) return readValue(key, bytesOrNull)
   const ttl = (): number => ttlIn('getex', options, wallMs)
-  // Redis checks the time only if the key exists.
+  // Validate the expiry argument only if the key exists, as Redis does.
   const run: Step['run'] = (draft) => {
     const item = draft.get(key)
     const old = bytesOrNull(item?.value)
@@ -135,7 +138,10 @@ function getAndExpire(key: string, args: readonly Binary[], wallMs: number): Ste
   return { keys: [key], access: 'change', run, direct, needsTypeCheck: true }
 }
 
-/** @param offset undefined for the end of the value */
+/**
+ * Creates the step that writes `part` into a string value.
+ * @param offset the position to write at, or undefined to append
+ */
 function overwrite(key: string, offset: number | undefined, part: Binary): Step {
   return changing(key, (draft) => {
     const old = bytesOf(draft.get(key)?.value ?? '')
@@ -149,7 +155,7 @@ function overwrite(key: string, offset: number | undefined, part: Binary): Step 
   })
 }
 
-/** An option may be repeated, but not contradicted. */
+/** Parses the options of SET or GETEX. An option may be repeated, but conflicting options are a syntax error. */
 function optionsOf(command: 'set' | 'getex', args: readonly Binary[]): Options {
   const options: Options = {}
   const isSet = command === 'set'

@@ -1,11 +1,14 @@
 /**
- * Carries out an increment and the plain commands around it on the same key, with one write that cannot conflict.
+ * Executes an increment together with the adjacent plain commands (see `isPlain`) on the same key, as one write that
+ * cannot conflict.
  *
- * After an increment or a SET the key exists, and what a plain command then changes does not depend on the value. So the steps first
- * run on a counter of 0, which gives their net effect. One atomic group applies that, and returns what the counter held.
- * The steps then run again on that value, which gives their replies.
+ * After an increment or a SET the key exists, and the effect of a further plain command does not depend on the value.
+ * The steps therefore first run locally on a counter of 0, which yields their net effect. One atomic group applies that
+ * effect and returns the counter's previous value. The steps then run locally again on that value, which yields their
+ * replies.
  *
- * The node refuses the whole group if the value is text or the sum is too large. So no step overtakes a refused increment.
+ * The node refuses the whole group if the value is text or the sum is too large, so no later step takes effect ahead of
+ * a refused increment.
  */
 
 import type { Cache } from '../../client/cache.ts'
@@ -20,19 +23,20 @@ const NO_EXPIRY = { ttl: 'never' } as const
 const IF_PRESENT = { when: 'present' } as const
 const UNREAD_COUNTER: Item = { value: 0, ttlMs: Infinity, isTtlKept: true, isRelative: true }
 
-/** Whether the step is an increment, or another single call of the client. */
+/** Returns whether the step is an increment, or otherwise maps to a single call of the cache client. */
 export function isPlain(step: AnyStep): step is Step {
   return step.by !== undefined || step.direct !== undefined
 }
 
-/** Whether nothing has changed, and the same call would fail again. */
+/** Returns whether the error is a permanent refusal: the call changed nothing, and would fail again. */
 export function isRefusal(error: unknown): boolean {
   return error instanceof CacheError && error.outcome === 'none' && !error.retryable
 }
 
 /**
- * Returns a reply for each step, or undefined if nothing has changed and the steps need a transaction.
- * @param steps plain steps on one key
+ * Executes the steps with one write. Returns a reply for each step, or undefined if nothing was changed and the steps
+ * need a transaction.
+ * @param steps steps on one key that satisfy `isPlain`
  * @throws CacheError
  */
 export async function updateCounter(
@@ -41,7 +45,7 @@ export async function updateCounter(
   wallMs: number,
 ): Promise<Reply[] | undefined> {
   const first = steps.find(({ access }) => access !== 'read')
-  // A transaction that begins with a SET reads nothing, so it cannot conflict either.
+  // Leave steps that begin with a SET to a transaction, which then reads nothing and so cannot conflict either.
   if (first === undefined || steps[0]?.access === 'replace') return undefined
   if (first.by === undefined && first.access !== 'replace') return undefined
   const key = first.keys[0] ?? ''
@@ -69,7 +73,7 @@ async function applyNetEffect(
   const group = cache.atomic().count(key, 0, IF_PRESENT)
   if (effect.deleted.has(key)) group.delete(key)
   if (item?.isRelative) {
-    // A sum of more than 53 bits is text.
+    // Fall back to a transaction if the sum exceeds 53 bits, because such a sum is stored as text.
     if (typeof item.value !== 'number') return undefined
     group.increment(key, item.value, NO_EXPIRY)
     if (!item.isTtlKept) group.getAndTouch(key, { ttl: item.ttlMs })
@@ -93,10 +97,14 @@ function runAll(steps: readonly Step[], draft: Draft): Reply[] {
   })
 }
 
-/** A Node.js client has made the counter fractional. Reading first would double the cost of every increment. */
+/**
+ * Reverts an increment of a counter that a Node.js client has made fractional. Checking the value beforehand would
+ * double the cost of every increment.
+ */
 async function undo(cache: Cache<Value>, key: string, by: number): Promise<void> {
   await cache.count(key, -by, IF_PRESENT).catch((error: unknown) => {
-    // A counter that was replaced needs no correction. No other error may pass for a refusal, since the steps have run.
+    // Ignore WRONG_TYPE, because a replaced counter needs no correction. Convert other errors, so that the caller does
+    // not mistake them for a refusal although the steps have already run.
     if (!(error instanceof CacheError && error.code === 'WRONG_TYPE')) throw toReplyError(error)
   })
 }

@@ -1,4 +1,7 @@
-/** A Redis database: one region, as one client sees it. It divides the steps of a command or transaction by partition. */
+/**
+ * Implements a Redis database on one region, accessed through one cache client. Splits the steps of a command or
+ * transaction by partition.
+ */
 
 import type { Cache } from '../../client/cache.ts'
 import type { CacheClient } from '../../client/cache-client.ts'
@@ -16,19 +19,19 @@ import { isMatchInRedis } from './names.ts'
 import type { Watched } from './transaction.ts'
 import { typeOf, type Value } from './values.ts'
 
-/** The work of one SCAN: partitions that it visits, and its time. */
+/** The limits of one SCAN call: the number of partitions that it visits, and its duration. */
 const SCAN_PARTITIONS_MAX = 1024
 const SCAN_MS = 250
 const SCAN_WIDTH_MAX = 128
 const KEY_BYTES_GUESS = 32
-/** A command reports its memory whenever that has grown by so much. */
+/** A running command reports its memory usage each time the usage has grown by this many bytes. */
 const ACCOUNTING_BYTES = 16 * 1024
-/** Values that are read at once to learn their types. */
+/** The number of values that are read concurrently to determine their types. */
 const TYPE_READS_MAX = 16
 
-/** Counts the memory of a command under way towards the limit of all connections. */
+/** Counts the memory of a running command towards the limit that all connections share. */
 export interface Holder {
-  /** Negative to release. @returns false once the connection is closed */
+  /** Reserves `bytes`, or releases memory if the number is negative. Returns false once the connection is closed. */
   hold(bytes: number): boolean
 }
 
@@ -39,7 +42,7 @@ export class Database {
   readonly #executor: Executor
   readonly #queue: KeyQueue
   readonly #ports: ExecutorPorts
-  /** The last topology that had the region. */
+  /** The latest topology in which `exists` has found the region. */
   #foundIn: unknown
 
   constructor(client: CacheClient<Value>, region: string, ports: ExecutorPorts) {
@@ -58,7 +61,7 @@ export class Database {
     return topology === this.#foundIn
   }
 
-  /** The step has its place in the order of its keys when this returns. */
+  /** Runs one step. The step is queued synchronously, so later commands on its keys cannot overtake it. */
   run(step: AnyStep): Promise<Reply> {
     const called = this.#callIfIdle(step)
     if (called !== undefined) return called
@@ -71,7 +74,9 @@ export class Database {
     return this.#submit([step]).then(([reply = null]) => reply)
   }
 
-  /** Runs each step by itself. Up to PIPELINE_MAX steps have their places when this returns. */
+  /**
+   * Runs each step independently. The first PIPELINE_MAX steps are queued synchronously, ahead of any later command.
+   */
   runEach(steps: readonly AnyStep[], holder?: Holder): Promise<Reply[]> {
     return this.#runGroups(
       steps,
@@ -81,7 +86,8 @@ export class Database {
   }
 
   /**
-   * As `runEach`, but the steps of each partition take effect together. The partition of the watched keys commits first.
+   * Runs the steps like `runEach`, but atomically within each partition. The partition of the watched keys commits
+   * first.
    * @throws WatchFailure, Refusal
    */
   async runTogether(steps: readonly AnyStep[], watched?: Watched, holder?: Holder): Promise<Reply[]> {
@@ -99,7 +105,7 @@ export class Database {
     )
   }
 
-  /** −1 for no keys. @throws Refusal if they are in several partitions */
+  /** Returns the partition of the keys, or −1 for an empty list. @throws Refusal if the keys span several partitions */
   partitionOf(keys: readonly string[]): number {
     const target = this.#target
     target.topology = this.#calls.core.router.topology
@@ -123,7 +129,7 @@ export class Database {
     let partition = Math.floor(from / SCAN_BUCKETS)
     let bucket = from % SCAN_BUCKETS
     const end = Math.min(partitionCount, partition + SCAN_PARTITIONS_MAX)
-    // The longer it finds too little, the more partitions it asks at once.
+    // Double the number of partitions that are queried in parallel after each round that finds too few keys.
     for (let width = 1; partition < end && keys.length < count; width = Math.min(2 * width, SCAN_WIDTH_MAX)) {
       const asked = Array.from({ length: Math.min(width, end - partition) }, (_, i) =>
         fetch(firstPartition + partition + i, i === 0 ? bucket : 0, encoded, count * KEY_BYTES_GUESS),
@@ -139,7 +145,9 @@ export class Database {
     return { cursor: partition < partitionCount ? partition * SCAN_BUCKETS + bucket : 0, keys }
   }
 
-  /** The keys whose values have this type. Nodes know no types, so each value is read. */
+  /**
+   * Returns the keys whose values have this Redis type. Each value must be read, because nodes do not know Redis types.
+   */
   async ofType(keys: readonly string[], type: string): Promise<string[]> {
     const found: string[] = []
     for (let at = 0; at < keys.length; at += TYPE_READS_MAX) {
@@ -150,7 +158,10 @@ export class Database {
     return found
   }
 
-  /** Returns the replies in the order of `steps`. A group that fails has its error as the reply of each step. */
+  /**
+   * Runs each group as one job, and returns the replies in the order of `steps`. If a group fails, each of its steps
+   * gets the error as its reply.
+   */
   async #runGroups(
     steps: readonly AnyStep[],
     groups: readonly AnyStep[][],
@@ -199,7 +210,10 @@ export class Database {
     return steps.map((step) => replies.get(step) ?? null)
   }
 
-  /** Returns undefined if the step has to go through the queue. */
+  /**
+   * Runs the step as a direct client call if no job is queued for its key. Returns undefined if the step must be
+   * queued.
+   */
   #callIfIdle(step: AnyStep): Promise<Reply> | undefined {
     return !step.needsTypeCheck && this.#queue.isIdle(step.keys[0] ?? '')
       ? this.#executor.call(step)
@@ -218,7 +232,7 @@ export class Database {
       only?.keys.length === 1
         ? only.keys
         : [...new Set([...steps.flatMap((step) => step.keys), ...(watched?.keys() ?? [])])]
-    // An earlier job may need a whole timeout to succeed.
+    // Allow twice the timeout, because an earlier job in the queue may need a whole timeout to succeed.
     const deadlineMs = this.#ports.clock.monotonicMs() + 2 * this.#calls.core.settings.timeoutMs
     return new Promise((resolve, reject) =>
       this.#queue.add(keys, { steps, watched, deadlineMs, resolve, reject, ...more }),

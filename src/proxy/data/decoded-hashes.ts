@@ -1,8 +1,10 @@
 /**
- * Keeps the large hashes that were decoded last, because comparing their stored bytes costs far less than decoding them again.
+ * Caches the most recently decoded large Redis hashes, because comparing their stored bytes costs far less than
+ * decoding them again.
  *
- * A hash is found only by all the bytes that a node has just sent. So it cannot be outdated, and the clients of all tokens can
- * share one instance. A decoded hash never changes, since `Hash.with` copies it.
+ * A cached hash is used only if its stored bytes equal the bytes that a node has just sent. It therefore cannot be
+ * outdated, and the clients of all login tokens can share one cache. A decoded hash never changes, because `Hash.with`
+ * copies it.
  */
 
 import { DECODED_HASHES_BYTES_MAX } from '../limits.ts'
@@ -14,13 +16,13 @@ interface Decoded {
   readonly hash: Hash
 }
 
-/** A hash with fewer fields is cheap to decode. */
+/** The minimum number of fields for caching a hash. Smaller hashes are cheap to decode. */
 const FIELDS_MIN = 256
 /** The memory that a decoded field takes besides its bytes. */
 const FIELD_BYTES = 96
 
 export class DecodedHashes {
-  /** By the length of the stored bytes, with the oldest first. */
+  /** The cached hashes, keyed by the length of their stored bytes, oldest first. */
   readonly #byLength = new Map<number, Decoded>()
   #bytes = 0
 

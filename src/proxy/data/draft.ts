@@ -1,4 +1,7 @@
-/** A copy of some entries, on which commands run before their changes are committed. Time stands still in it. */
+/**
+ * A draft is a local working copy of some entries, on which commands run before their changes are committed. The clock
+ * does not advance within a draft.
+ */
 
 import type { Cache } from '../../client/cache.ts'
 import type { Entry } from '../../client/operations/entry.ts'
@@ -8,44 +11,56 @@ import type { Value } from './values.ts'
 
 export interface Item {
   readonly value: Value
-  /** Infinity: it does not expire. */
+  /** The remaining time to live, or Infinity if the item does not expire. */
   readonly ttlMs: number
-  /** Whether `ttlMs` was read, and not given by a command. */
+  /** Whether `ttlMs` comes from the stored entry, rather than from a command. */
   readonly isTtlKept?: boolean
   /** Whether `value` is an amount to add to a counter that has not been read. */
   readonly isRelative?: boolean
-  /** The entry of which this is a changed form. Its tags and roles stay. */
+  /** The stored entry from which this item was derived. A write preserves that entry's tags and access roles. */
   readonly entry?: Entry<Value>
 }
 
-/** What a command does to keys of one partition. */
+/** The part of a command that operates on the keys of one partition. */
 export interface Step {
   readonly keys: readonly string[]
-  /** `replace` does not depend on what the keys held, so they need not be read. */
+  /** How the step uses its keys. A `replace` step does not depend on the old values, so the keys need not be read. */
   readonly access: 'read' | 'change' | 'replace'
-  /** May run several times, on a new draft each time. If it throws, it has changed nothing. */
+  /**
+   * Executes the step on a draft. It may be called several times, each time with a new draft, and must change nothing
+   * if it throws.
+   */
   run(draft: Draft): Reply
-  /** Does the same with one call of the client. What such a step changes may depend only on whether the key exists. */
+  /**
+   * An alternative to `run` that uses a single call of the cache client. The effect of such a step may depend on
+   * whether the key exists, but not on its value.
+   */
   readonly direct?: ((cache: Cache<Value>) => Promise<Reply>) | undefined
   /** Computes the reply of `direct` from the value of the key. Steps that have this function can share a fetch. */
   readonly answer?: (value: Value | undefined) => Reply
-  /** Set if `direct` would change a hash, which the command has to refuse. The key is then read first. */
+  /** Whether the key's type must be read first, because `direct` would modify a hash that the command must refuse. */
   readonly needsTypeCheck?: boolean
-  /** Does the same without atomicity, if the keys are in several partitions or too large for one commit. Not within MULTI. */
+  /**
+   * A non-atomic alternative to `run`, for keys that span several partitions or are too large for one commit. It is not
+   * used within MULTI.
+   */
   readonly stepwise?: ((cache: Cache<Value>) => Promise<Reply>) | undefined
-  /** Set if the step only adds this to a counter. */
+  /** The amount to add, if the step only increments a counter. */
   readonly by?: number | undefined
 }
 
-/** A script may have to wait for the interpreter. */
+/** A step whose `run` may be asynchronous, because a Lua script may have to wait for the interpreter. */
 export interface AnyStep extends Omit<Step, 'run'> {
   run(draft: Draft): Reply | Promise<Reply>
 }
 
 export class Draft {
-  /** By key. Undefined stands for a deletion. */
+  /** The changed items, by key. An undefined item represents a deletion. */
   readonly changes: Map<string, Item | undefined> = new Map()
-  /** The keys that were deleted at some point. That needs a permission, even if they are written again. */
+  /**
+   * The keys that were deleted at any point. Deleting a key requires a permission even if the key is then written
+   * again.
+   */
   readonly deleted: Set<string> = new Set()
   readonly wallMs: number
   readonly #base: Pick<Draft, 'get'>
@@ -66,7 +81,7 @@ export class Draft {
     return this.changes.has(key) ? this.changes.get(key) : this.#base.get(key)
   }
 
-  /** An item whose time is up deletes the key. */
+  /** Stores the item. An undefined or already expired item deletes the key. */
   put(key: string, item: Item | undefined): void {
     const isGone = item === undefined || item.ttlMs <= 0
     if (isGone) this.deleted.add(key)
@@ -83,7 +98,7 @@ export class Draft {
     if (item !== undefined) this.put(key, { ...item, ttlMs, isTtlKept: false })
   }
 
-  /** Returns what the key held. */
+  /** Deletes the key, and returns its previous item. */
   delete(key: string): Item | undefined {
     const item = this.get(key)
     if (item !== undefined) this.put(key, undefined)

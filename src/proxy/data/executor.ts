@@ -1,10 +1,10 @@
 /**
- * Carries out a batch of jobs on keys of one partition, in order and with few round trips.
+ * Executes a batch of jobs on the keys of one partition, in order and with few round trips.
  *
- * A job is a direct call of the client, an increment, or a transaction. Neighbours of one kind go together: direct calls
- * are sent at once, and transactions share one read and one commit. An increment shares one write with the increments and
- * direct calls around it on its key (counter-update.ts). So the throughput of a hot key grows with its load, although only
- * one transaction on it is under way.
+ * A job is a direct call of the cache client, an increment, or a transaction. Consecutive jobs of the same kind are
+ * combined: direct calls are sent together, and transactions share one read and one commit. An increment shares one
+ * write with the adjacent increments and direct calls on its key (counter-update.ts). The throughput of a hot key
+ * therefore grows with its load, although only one transaction on the key runs at a time.
  */
 
 import type { Cache } from '../../client/cache.ts'
@@ -25,11 +25,11 @@ import { typeOf, type Value } from './values.ts'
 export interface Job {
   readonly steps: readonly AnyStep[]
   readonly watched: Watched | undefined
-  /** That of its only step, if it may be used. */
+  /** The non-atomic fallback of the job's only step, if the job is allowed to use it. */
   readonly stepwise?: AnyStep['stepwise']
-  /** Whether its keys are in several partitions. It then runs stepwise, in a batch of its own. */
+  /** Whether the job's keys span several partitions. Such a job runs through `stepwise`, in a batch of its own. */
   readonly isAcross?: boolean
-  /** Monotonic time after which it is not begun or repeated. */
+  /** The monotonic time after which the job is neither started nor retried. */
   readonly deadlineMs: number
   resolve(replies: Reply[]): void
   reject(error: unknown): void
@@ -48,7 +48,10 @@ interface Run {
 }
 
 const CONFLICT_BACKOFF = { firstMs: 1, maxMs: 8 }
-/** With more changes of kind, one transaction for the whole batch takes fewer round trips. */
+/**
+ * The maximum number of runs (consecutive jobs of one kind) that are executed separately. With more runs, one
+ * transaction for the whole batch takes fewer round trips.
+ */
 const RUNS_MAX = 3
 
 export class Executor {
@@ -62,14 +65,16 @@ export class Executor {
     this.#reads = new SharedReads((key) => cache.get(key))
   }
 
-  /** Makes the direct call of a step, which later jobs cannot overtake. Returns undefined if the step has no such call. */
+  /**
+   * Makes the direct call of a step, which later jobs cannot overtake. Returns undefined if the step has no such call.
+   */
   call({ keys, answer, direct }: AnyStep): Promise<Reply> | undefined {
     if (answer !== undefined) return this.#reads.get(keys[0] ?? '').then(answer)
     this.#reads.flush(keys)
     return direct?.(this.#cache)
   }
 
-  /** Resolves once later calls on the keys cannot overtake the jobs. Never rejects. */
+  /** Executes the jobs, and resolves once later calls on their keys can no longer overtake them. Never rejects. */
   async execute(jobs: readonly Job[]): Promise<void> {
     if (jobs[0]?.isAcross) return this.#runStepwise(jobs[0])
     const runs = runsOf(jobs)
@@ -92,7 +97,10 @@ export class Executor {
     }
   }
 
-  /** Reads each key once for all its jobs. If that fails, the transaction that runs instead reports the error. */
+  /**
+   * Returns whether none of the jobs' keys holds a hash, reading each key once. Returns false if a read fails, so that
+   * the fallback transaction reports the error.
+   */
   #haveNoHash(jobs: readonly Job[]): Promise<boolean> {
     const reads = Array.from(new Set(jobs.map(keyOf)), (key) => this.#cache.get(key ?? ''))
     return Promise.all(reads).then(
@@ -101,7 +109,10 @@ export class Executor {
     )
   }
 
-  /** Increments first try without a transaction each time, because the winner of a conflict may have left a counter. */
+  /**
+   * Makes one attempt at the run's jobs, and returns false after a conflict. Increments are tried without a transaction
+   * on every attempt, because the winner of a conflict may have turned the value into a counter.
+   */
   async #attempt(run: Run): Promise<boolean> {
     const jobs = this.#inTime(run.jobs)
     if (run.kind !== 'increment') return this.#transact(jobs)
@@ -117,7 +128,7 @@ export class Executor {
     return true
   }
 
-  /** Settles the jobs, or returns false after a conflict. */
+  /** Runs the jobs as one transaction and settles them. Returns false, without settling them, after a conflict. */
   async #transact(jobs: readonly Job[]): Promise<boolean> {
     const [first] = jobs
     if (first === undefined) return true
@@ -145,7 +156,10 @@ export class Executor {
       await job.stepwise?.(this.#cache).then((reply) => job.resolve([reply]), job.reject)
   }
 
-  /** Frameworks use MULTI and MSET to save round trips, with any number of values, so these must not be refused. */
+  /**
+   * Executes a job that is too large for one commit separately for each key. Such a job must not be refused, because
+   * frameworks use MULTI and MSET with any number of values just to save round trips.
+   */
   async #keyByKey(job: Job): Promise<void> {
     const replies = new Map<AnyStep, Reply>()
     const groups = [...groupBy(job.steps, (step) => step.keys[0]).values()]
@@ -188,7 +202,8 @@ export function groupBy<T, K>(items: readonly T[], keyOf: (item: T) => K): Map<K
 function runsOf(jobs: readonly Job[]): Run[] {
   const runs: Run[] = []
   const kinds = jobs.map(kindOf)
-  // Earlier calls join an increment, too. Alone, a read would cost a round trip, and a SET would leave text to be read.
+  // Merge earlier direct calls into the run of an increment. On its own, a read would cost a round trip, and a SET
+  // would store text that the increment would then have to read.
   for (let i = kinds.lastIndexOf('increment') - 1; i >= 0; i--) {
     const access = kinds[i] === 'direct' ? jobs[i]?.steps[0]?.access : undefined
     const isAdjacent = kinds[i + 1] === 'increment' && keyOf(jobs[i]) === keyOf(jobs[i + 1])
@@ -208,8 +223,8 @@ function runsOf(jobs: readonly Job[]): Run[] {
 }
 
 /**
- * Separates the direct calls that depend on what their key held before the batch. A transaction that contains them has to read
- * that key. Writes that need no read, such as MSET, would then conflict with those of other proxies.
+ * Splits off the direct calls that depend on their key's value from before the batch. A transaction that included them
+ * would have to read that key, and blind writes such as MSET would then conflict with the writes of other proxies.
  */
 function splitOffLeadingCalls(jobs: readonly Job[]): [leading: Job[], others: Job[]] {
   const leading: Job[] = []
@@ -226,7 +241,7 @@ function splitOffLeadingCalls(jobs: readonly Job[]): [leading: Job[], others: Jo
   return [leading, others]
 }
 
-/** Most batches have one job, and `flatMap` is slow. */
+/** Returns the steps of all jobs. The common case of a single job avoids `flatMap`, which is slow. */
 function stepsOf(jobs: readonly Job[]): readonly AnyStep[] {
   return jobs.length > 1 ? jobs.flatMap((job) => job.steps) : (jobs[0]?.steps ?? [])
 }
@@ -241,7 +256,10 @@ function kindOf({ steps, watched }: Job): Kind {
   return steps[0]?.by === undefined ? 'transaction' : 'increment'
 }
 
-/** Whether nothing has changed, and the other jobs of a shared commit may succeed alone. */
+/**
+ * Returns whether a shared commit failed without effect and possibly because of a single job, so that the other jobs
+ * may succeed on their own.
+ */
 function mayConcernOneJob(error: unknown): boolean {
   return error instanceof TooLargeToCommit || isRefusal(error)
 }

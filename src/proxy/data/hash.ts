@@ -1,7 +1,8 @@
 /**
- * A Redis hash, which is the value of one entry. It is stored as a MessagePack map with a mark in its codec byte, so other
- * clients read an object, and no value that they store is a hash. Names are stored as text, like keys (names.ts). A value is
- * text if it is valid UTF-8, and otherwise bytes. Every length has 32 bits.
+ * A Redis hash, stored as the value of one entry. The encoding is a MessagePack map with an extra flag in the codec
+ * byte, so other clients read the hash as an object, but their own objects are never mistaken for hashes. Field names
+ * are stored as text, like keys (names.ts). A field value is stored as text if it is valid UTF-8, and otherwise as
+ * bytes. All lengths are encoded in 32 bits.
  */
 
 import { isUtf8 } from 'node:buffer'
@@ -43,12 +44,12 @@ export class Hash {
     return at === bytes.length ? hash : undefined
   }
 
-  /** In the order in which they were added. */
+  /** The hash's fields, in insertion order. */
   get fields(): ReadonlyMap<Binary, Binary> {
     return this.#fields
   }
 
-  /** The length of its encoding. */
+  /** The size of the encoded hash. */
   get bytes(): number {
     return this.#bytes
   }
@@ -58,9 +59,10 @@ export class Hash {
   }
 
   /**
-   * Returns the hash with these changes, in which undefined deletes a field.
-   * @param owner the draft. Only its first change makes a copy, so that many changes do not take quadratic time.
-   * @throws Refusal beyond the limits, with nothing changed
+   * Returns the hash with the changes applied. An undefined value deletes its field.
+   * @param owner the draft that makes the change. Only the draft's first change copies the hash, so that many changes
+   * do not take quadratic time.
+   * @throws Refusal if the hash would exceed its limits, in which case nothing is changed
    */
   with(changes: ReadonlyMap<Binary, Binary | undefined>, owner: object): Hash {
     let [count, bytes] = [this.#fields.size, this.#bytes]

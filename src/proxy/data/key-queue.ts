@@ -1,12 +1,12 @@
 /**
- * Keeps the order of commands on each key, for all connections that share a client.
+ * Preserves the order of commands on each key, for all connections that share a cache client.
  *
- * The client orders single calls by itself, but a transaction takes several, and so may an increment.
+ * The cache client orders single calls by itself, but a transaction takes several calls, and so may an increment.
  *
  * Invariants:
  * - A job begins only after every earlier job that shares a key with it has made its last call.
- * - Jobs wait for each other only through the keys that they share.
- * - A job joins a batch only if that has not begun, and no other batch waits for one of its keys.
+ * - Jobs wait for each other only if they are connected through shared keys.
+ * - A job joins a batch only if the batch has not begun, and no other batch waits for any of the job's keys.
  */
 
 import { ATOMIC_MEMBERS_MAX } from '../../wire/atomic.ts'
@@ -16,16 +16,19 @@ interface Batch {
   readonly keys: string[]
   readonly jobs: Job[]
   readonly successors: Batch[]
-  /** Earlier batches that have not ended, counted once for each shared key. 0: it has begun. */
+  /** The number of unfinished earlier batches, counted once per shared key. The batch begins when this reaches 0. */
   awaited: number
 }
 
-/** A transaction checks and writes each key, and one commit has to hold that. */
+/**
+ * The maximum number of keys in a batch. A transaction needs a check and a write per key, which must all fit in one
+ * commit.
+ */
 const KEYS_MAX = ATOMIC_MEMBERS_MAX / 2
 
 export class KeyQueue {
   readonly #executor: Executor
-  /** The last batch of each key that has one. */
+  /** Maps each busy key to the last batch that is queued or running for it. */
   readonly #tails = new Map<string, Batch>()
 
   constructor(executor: Executor) {
@@ -36,7 +39,7 @@ export class KeyQueue {
     return this.#tails.size === 0 || !this.#tails.has(key)
   }
 
-  /** @param keys those of the job, each once */
+  /** Queues a job. @param keys the job's keys, without duplicates */
   add(keys: readonly string[], job: Job): void {
     const joined = this.#batchToJoin(keys, job)
     const batch = joined ?? { keys: [], jobs: [], successors: [], awaited: 0 }
@@ -51,7 +54,10 @@ export class KeyQueue {
     if (batch.awaited === 0) void this.#run(batch)
   }
 
-  /** Without joining, commands whose keys only overlap would take a round trip each. */
+  /**
+   * Returns a waiting batch that the job can join, if any. Without joining, commands with partly overlapping keys would
+   * each take a round trip.
+   */
   #batchToJoin(keys: readonly string[], job: Job): Batch | undefined {
     let batch: Batch | undefined
     let newKeys = 0

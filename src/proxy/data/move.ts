@@ -1,12 +1,13 @@
 /**
- * RENAME and RENAMENX where no atomic group can carry them out: the entry is copied, and then the source is deleted.
+ * Implements RENAME and RENAMENX when they cannot run atomically, by copying the entry and then deleting the source.
  *
  * Invariants:
- * - The source is deleted only in the version that every replica in sync holds under the new name. So a failure or a
- *   competing command can leave both keys, but cannot lose the value.
- * - If another command removes the source first, the copy is undone, provided that the copy created the new key and nobody
- *   else has written that key since. A competing rename to the same key writes its own version, which therefore stays.
- * - Nothing is undone after an error, because the source may have been deleted by this command.
+ * - The source is deleted only if it still has the version that was copied to all in-sync replicas of the new key. A
+ *   failure or a competing command can therefore leave both keys, but cannot lose the value.
+ * - If another command removes the source first, the copy is undone, provided that the copy created the new key and no
+ *   other command has written that key since. A competing rename to the same key writes its own version, which
+ *   therefore stays.
+ * - Nothing is undone after an error, because this command may already have deleted the source.
  */
 
 import type { Cache } from '../../client/cache.ts'
@@ -26,7 +27,10 @@ const COPIES_MAX = 16
 
 export const noSuchKey = (): ReplyError => new ReplyError('ERR no such key')
 
-/** Returns false if the destination exists and must not be replaced. @throws ReplyError, CacheError */
+/**
+ * Moves the entry to the key `to`. Returns false if that key exists and must not be replaced.
+ * @throws ReplyError, CacheError
+ */
 export async function move(
   cache: Cache<Value>,
   from: string,
@@ -38,7 +42,7 @@ export async function move(
     const [entry, ttlMs] = await Promise.all([cache.getEntry(from), cache.ttl(from)])
     if (entry === undefined || ttlMs === undefined) {
       if (copy === undefined) throw noSuchKey()
-      // The value that the copy has replaced cannot be restored.
+      // Keep the copy and report success if it overwrote a value, because that value cannot be restored.
       if (!copy.hasCreatedKey) return true
       await cache.delete(to, { when: { version: copy.version } })
       throw noSuchKey()
@@ -64,7 +68,7 @@ export async function move(
   )
 }
 
-/** Returns undefined if the key exists and must not be replaced. */
+/** Writes the value to the destination key. Returns undefined if that key exists and must not be replaced. */
 async function firstCopy(
   cache: Cache<Value>,
   key: string,
@@ -76,7 +80,7 @@ async function firstCopy(
     const created = await cache.set(key, value, { ...options, when: 'absent' })
     if (created.ok) return { version: created.version, hasCreatedKey: true }
   } catch (error) {
-    // A condition needs the permission to read the key, which RENAME does not require.
+    // Fall back to an unconditional write. A condition needs permission to read the key, which RENAME does not require.
     if (!(replaces && error instanceof CacheError && error.code === 'PERMISSION_DENIED')) throw error
   }
   return replaces ? { version: await cache.set(key, value, options), hasCreatedKey: false } : undefined

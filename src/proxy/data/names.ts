@@ -1,8 +1,9 @@
 /**
- * Converts the keys, channels and patterns of Redis, which are any bytes, to those of ringcache, which are text.
+ * Converts Redis keys, channels and patterns, which are arbitrary bytes, to the text that ringcache requires.
  *
- * Valid UTF-8 stays as it is. Every other byte becomes a private-use character in its place, so that prefixes and hash
- * tags still work. Those characters are themselves escaped byte by byte, so two names never get the same text.
+ * Valid UTF-8 is unchanged. Every other byte is replaced in place by a private-use character, so that prefixes and hash
+ * tags still work. If a name contains these private-use characters, they are escaped byte by byte too, so two different
+ * names never map to the same text.
  */
 
 import { isUtf8 } from 'node:buffer'
@@ -12,7 +13,7 @@ import { type Binary, binaryOf } from '../resp/reply.ts'
 
 const FIRST_ESCAPE = 0x10_fe00
 const EMPTY = '\u{10ff00}'
-/** A channel cannot contain `*`. */
+/** The escape for `*`, which a ringcache channel name cannot contain. */
 const STAR = '\u{10fe2a}'
 const ESCAPE = /[\u{10fe00}-\u{10ff00}]/u
 const NOT_ASCII = /[\x80-\uffff]/
@@ -20,14 +21,14 @@ const SEQUENCE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\
 /** The parts of a pattern in which `*` is no wildcard: an escaped character, and a set. */
 const LITERAL = /\\.|\[(?:\\.|[^\]\\])*/gs
 
-/** Also converts a pattern for keys. */
+/** Converts a Redis key or key pattern to text, and refuses names that are too long. */
 export function keyOf(name: Binary): string {
   if (name.length > NAME_BYTES_MAX)
     throw new Refusal(`ERR a key or channel may have at most ${NAME_BYTES_MAX} bytes`)
   return textOf(name)
 }
 
-/** As `keyOf`, for a name of any length. */
+/** Converts a binary name to text like `keyOf`, but without a length limit. */
 export function textOf(name: Binary): string {
   if (!NOT_ASCII.test(name)) return name === '' ? EMPTY : name
   return name.replace(SEQUENCE, (sequence) => {
@@ -39,8 +40,8 @@ export function textOf(name: Binary): string {
 }
 
 /**
- * Whether Redis agrees that a key matches a pattern, both as `keyOf` gives them. The empty name is stored as one character,
- * which `?` would match. In Redis, only `*` and the empty pattern match that name.
+ * Returns false for a glob match that Redis would not make. The empty key is stored as one character, which `?` would
+ * match, whereas in Redis only `*` and the empty pattern match it. Both arguments are results of `keyOf`.
  */
 export function isMatchInRedis(key: string, pattern: string): boolean {
   return key !== EMPTY || pattern === '*' || pattern === EMPTY

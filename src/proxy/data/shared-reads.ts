@@ -1,10 +1,12 @@
 /**
  * Lets concurrent reads of one key share a fetch, because each fetch of a hash transfers all its fields.
  *
- * The first few reads of a key are sent at once. Further reads wait until one of those fetches ends, and share the next fetch.
+ * The first few reads of a key are sent at once. Further reads wait until one of those fetches ends, and share the next
+ * fetch.
  *
  * Invariants:
- * - A read gets only the result of a fetch that was sent after the read began. So it sees every write that had completed by then.
+ * - A read gets only the result of a fetch that was sent after the read began. So it sees every write that had
+ *   completed by then.
  * - A key is remembered only while it is being fetched.
  */
 
@@ -17,9 +19,15 @@ interface Reads {
   readonly waiting: ((fetch: Fetch) => void)[]
 }
 
-/** Reads wait once their key has so many fetches under way. A short pipeline therefore takes only one round trip. */
+/**
+ * The number of concurrent fetches of a key at which further reads start to wait. A short pipeline stays below this
+ * number, and so takes only one round trip.
+ */
 const BUSY_FETCH_COUNT = 4
-/** The replies to the readers of one fetch are built without a pause, and each can be as large as the hash. */
+/**
+ * The maximum number of reads that wait for one shared fetch. Their replies are built without yielding to the event
+ * loop, and each reply can be as large as the hash.
+ */
 const WAITING_MAX = 64
 
 export class SharedReads {
@@ -37,7 +45,10 @@ export class SharedReads {
     return new Promise((resolve) => reads.waiting.push(resolve))
   }
 
-  /** Sends the waiting reads now. Call this before any other call on the keys, which would otherwise overtake those reads. */
+  /**
+   * Sends the waiting reads now. Call this before any other call on the keys, which would otherwise overtake those
+   * reads.
+   */
   flush(keys: readonly string[]): void {
     if (this.#byKey.size === 0) return
     for (const key of keys) {

@@ -1,6 +1,6 @@
 /**
- * One attempt at an optimistic transaction on keys of one partition: it reads the entries, runs the steps on a draft, and
- * commits the changes on the condition that every entry still has the version that was read. Scripts, MULTI and the
+ * One attempt at an optimistic transaction on keys of one partition: it reads the entries, runs the steps on a draft,
+ * and commits the changes on the condition that every entry still has the version that was read. Scripts, MULTI and the
  * commands for which the client has no call all work this way.
  *
  * The commit is a single write of the client, so it takes effect once or not at all, also across a failover.
@@ -28,10 +28,10 @@ export interface TransactionPorts {
   warn(message: string): void
 }
 
-/** The versions that WATCH has seen, by key. Undefined: there was no entry. */
+/** The version of each key at the time of WATCH, or undefined for a key that did not exist. */
 export type Watched = ReadonlyMap<string, Version | undefined>
 
-/** A watched key has changed. */
+/** Thrown when a key has changed since WATCH. */
 export class WatchFailure extends Error {}
 
 export class TooLargeToCommit extends Refusal {
@@ -42,14 +42,14 @@ export class TooLargeToCommit extends Refusal {
   }
 }
 
-/** A read that took longer has waited for a failover before the node answered it. */
+/** The longest assumed round trip. A slower read is taken to have waited for a failover before the node answered it. */
 const ROUND_TRIP_MS_MAX = 10
 
 export class Transaction {
   readonly #cache: Cache<Value>
   readonly #ports: TransactionPorts
   readonly #found = new Map<string, Item | undefined>()
-  /** Monotonic time to which the times to live that were read refer. */
+  /** The estimated monotonic time at which the node measured the entries' remaining times to live. */
   #readMs = 0
 
   constructor(cache: Cache<Value>, ports: TransactionPorts) {
@@ -85,12 +85,12 @@ export class Transaction {
     return replies
   }
 
-  /** Returns false if an entry changed while it was read. */
+  /** Reads the entries and their times to live. Returns false if an entry changed between these two reads. */
   async #read(keys: readonly string[]): Promise<boolean> {
     if (keys.length > ATOMIC_MEMBERS_MAX) throw new TooLargeToCommit()
     const sentMs = this.#ports.clock.monotonicMs()
     const reads = keys.map(async (key) => {
-      // The times in an entry depend on the wall clocks of two machines, and `ttl` does not.
+      // Ask for `ttl` separately, because the expiry time in an entry depends on the wall clocks of two machines.
       const [entry, ttlMs] = await Promise.all([this.#cache.getEntry(key), this.#cache.ttl(key)])
       const isFound = entry !== undefined && ttlMs !== undefined
       this.#found.set(
@@ -137,10 +137,10 @@ export class Transaction {
     return true
   }
 
-  /** @param entry what the key holds before this write */
+  /** Adds the write of one item to the atomic group. @param entry the key's stored entry before this write */
   #write(group: Atomic<Value>, key: string, item: Item, entry: Item['entry']): void {
     if (entry !== undefined && item.entry === entry) {
-      // An increment leaves the expiry exactly as it is, also on nodes of earlier releases.
+      // Write a changed counter as an increment, which preserves the exact expiry even on nodes of earlier releases.
       const by =
         typeof item.value === 'number' && typeof entry.value === 'number'
           ? item.value - entry.value

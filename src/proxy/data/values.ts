@@ -1,7 +1,7 @@
 /**
- * The codec of the proxy's clients. Valid UTF-8 is stored as text and anything else as bytes, so that a Node.js client reads
- * a string or a Buffer. Values in other formats are passed on as they are stored, because decoding them could lose
- * information. Compression works as in any client.
+ * The codec of the proxy's clients. Valid UTF-8 is stored as text and anything else as bytes, so that a Node.js client
+ * reads a string or a Buffer. Values in other formats are passed on as they are stored, because decoding them could
+ * lose information. Compression works as in any client.
  */
 
 import { isUtf8 } from 'node:buffer'
@@ -47,7 +47,8 @@ export class ProxyCodec extends ValueCodec {
   }
 
   protected override decodePlain(codec: number, bytes: Uint8Array, start: number, end: number): unknown {
-    // A compressed hash is kept only under its compressed bytes.
+    // Bypass the cache of decoded hashes in the nested call after decompression, so that a compressed hash is cached
+    // only under its compressed bytes.
     if ((codec & ~Codec.lz4) !== HASH_CODEC || this.#isDecodingHash)
       return this.#decode(codec, bytes, start, end)
     const stored = asBuffer(bytes).subarray(start, end)
@@ -106,20 +107,22 @@ export function wrongType(): ReplyError {
   return new ReplyError('WRONGTYPE Operation against a key holding the wrong kind of value')
 }
 
-/** As TYPE names it. */
+/** Returns the value's type as the Redis command TYPE reports it. */
 export function typeOf(value: Value | undefined): 'none' | 'hash' | 'string' {
   if (value === undefined) return 'none'
   return value instanceof Hash ? 'hash' : 'string'
 }
 
-/** The stored bytes, before compression. */
+/** Returns the size of the encoded value in bytes, before compression. */
 export function sizeOf(value: Value): number {
   if (typeof value === 'number') return 8
   if (typeof value === 'string') return value.length
   return value instanceof Hash ? value.bytes : value.bytes.length
 }
 
-/** The proxy cannot read an encrypted value, and no client could read it under another key. */
+/**
+ * Throws if the value is encrypted. The proxy cannot decrypt it, and no client could after a move to another cache key.
+ */
 export function refuseEncrypted(value: Value): void {
   if (value instanceof RawValue && value.codec === Codec.encrypted)
     throw new Refusal('WRONGTYPE the value was encrypted by a ringcache client, and the proxy has no keys')

@@ -1,4 +1,4 @@
-/** Converts between Lua's values and replies, arguments and JSON, by the rules of Redis 7.0. */
+/** Converts between Lua values and Redis replies, command arguments and JSON, following the rules of Redis 7.0. */
 
 import { isInt64 } from '../commands/key-command.ts'
 import { NESTING_MAX } from '../limits.ts'
@@ -7,7 +7,7 @@ import { type Binary, binaryOf, type Reply, ReplyError, status } from '../resp/r
 import { type LuaValue, list, record } from './interpreter.ts'
 
 const INT64_MIN = -(2n ** 63n)
-/** A string or a number. */
+/** Matches a string or number token in the lenient JSON that cjson accepts. */
 const JSON_TOKEN =
   /"[^"\\]*(?:\\.[^"\\]*)*"?|[-+]?(?:inf(?:inity)?|nan|0x[\da-f]+(?:\.[\da-f]*)?(?:p[-+]?\d+)?|(?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?)/gis
 
@@ -38,7 +38,10 @@ export function argumentOfLua(value: LuaValue): Binary {
   throw new ReplyError('ERR Lua redis lib command arguments must be strings or integers')
 }
 
-/** As C's `printf` with a long of 64 bits. @param format what stands between `%` and `kind` */
+/**
+ * Formats a number as C's `printf` formats a 64-bit long.
+ * @param format the flags, width and precision between `%` and the conversion character `kind`
+ */
 export function formatInteger(format: string, kind: string, value: number): Binary {
   const [, flags, width, precision] = /^([-+ #0]*)(\d{0,2})(?:\.(\d{0,2}))?$/.exec(format) ?? []
   if (flags === undefined) throw new Error('invalid format (width or precision too long)')
@@ -54,7 +57,7 @@ export function formatInteger(format: string, kind: string, value: number): Bina
   return flags.includes('-') ? text.padEnd(Number(width)) : text.padStart(Number(width))
 }
 
-/** As `cjson.encode`. */
+/** Encodes a Lua value as JSON, in the same way as `cjson.encode`. */
 export function encodeJson(value: LuaValue): Binary {
   if (typeof value === 'string')
     return JSON.stringify(value).replaceAll('/', '\\/').replaceAll('\x7f', '\\u007f')
@@ -73,7 +76,7 @@ export function encodeJson(value: LuaValue): Binary {
   return `[${Array.from({ length }, (_, i) => encodeJson(value.get(i + 1))).join()}]`
 }
 
-/** As `cjson.decode`. Bytes pass unchanged, and escaped characters become UTF-8. */
+/** Decodes JSON in the same way as `cjson.decode`. Raw bytes are unchanged, and escaped characters become UTF-8. */
 export function decodeJson(text: Binary): LuaValue {
   const bytes = text.replace(/\\\\|(?:\\u(?!00[0-7])[\da-fA-F]{4})+/g, (escapes) =>
     escapes === '\\\\' ? escapes : unescaped(escapes),
@@ -92,7 +95,10 @@ function unescaped(escapes: string): Binary {
   return binaryOf(text)
 }
 
-/** cjson also accepts control characters in strings, and the numbers of C's `strtod`. */
+/**
+ * Parses the non-standard JSON that cjson accepts: control characters in strings, and the number formats of C's
+ * `strtod`.
+ */
 function parseLeniently(text: Binary): Json {
   let isRefused = false
   const standard = text.replace(JSON_TOKEN, (token) => {
@@ -120,19 +126,19 @@ function luaOfJson(json: Json, depth: number): LuaValue {
   return new Map(Object.entries(json).map(([name, item]) => [name, luaOfJson(item, depth + 1)]))
 }
 
-/** A cast to 64 bits, as on x86. */
+/** Converts a number to a signed 64-bit integer, as a C cast does on x86. */
 function truncated(value: number): bigint {
   const whole = Number.isFinite(value) ? BigInt(Math.trunc(value)) : INT64_MIN
   return isInt64(whole) ? whole : INT64_MIN
 }
 
-/** A cast to 64 bits without a sign, as on x86. */
+/** Converts a number to an unsigned 64-bit integer, as a C cast does on x86. */
 function unsigned(value: number): bigint {
   if (value >= 2 ** 64) return 0n
   return value >= 2 ** 63 ? BigInt(value) : BigInt.asUintN(64, truncated(value))
 }
 
-/** As C's `%g`. */
+/** Formats a number like C's `%g`, with `digits` significant digits. */
 function numberText(value: number, digits: number): Binary {
   if (Number.isInteger(value) && value > 0 && value < 1e14) return String(value)
   if (Number.isNaN(value)) return 'nan'

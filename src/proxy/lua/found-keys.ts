@@ -1,8 +1,10 @@
 /**
- * What a script that calls SCAN or KEYS has read of its database: lists of keys, and the entries that it needs.
+ * Caches the data that a script with SCAN or KEYS has read from its database: pages of keys, and the entries that the
+ * script needs.
  *
- * A question that cannot be answered yet gets an empty answer and is noted, and `fetch` then asks the cluster. That reads ahead
- * by a multiple of what is known already, so all runs of a script together take time in proportion to the last one.
+ * A look-up of data that is not cached yet returns an empty placeholder and is recorded. `fetch` then reads the missing
+ * data from the cluster, and the script runs again. Each fetch reads ahead by a multiple of the data already cached, so
+ * the total time of all runs is proportional to the time of the last run.
  */
 
 import type { Database } from '../data/database.ts'
@@ -14,27 +16,30 @@ import { type Binary, type Reply, ReplyError } from '../resp/reply.ts'
 import { outOfMemory } from './interpreter.ts'
 import { itemBytes } from './script-run.ts'
 
-/** Runs SCAN or KEYS as for a client. */
+/** Runs SCAN or KEYS as if a Redis client had sent the command. */
 export type ListKeys = (command: string, args: readonly Binary[]) => Reply | Promise<Reply>
 
-/** The reply to KEYS is one page. */
+/** One page of SCAN results, or the whole result of KEYS. */
 export interface Page {
   readonly cursor: Binary
   readonly keys: readonly string[]
 }
 
 const READ_AHEAD_FACTOR = 16
-/** Replaces the COUNT of a script. It saves round trips, and stays well below the 8,000 values that `unpack` can return. */
+/**
+ * The COUNT that replaces the COUNT in a script's SCAN. Large pages save round trips, and this size stays well below
+ * the 8,000 values that Lua's `unpack` can return.
+ */
 const PAGE_COUNT = '1000'
 const READS_AT_ONCE = 64
-/** What an entry or a page counts besides its text. */
+/** The memory overhead that is charged for each cached entry or page, in addition to its text. */
 const OBJECT_BYTES = 256
 
 export class FoundKeys {
   readonly keys: Set<string> = new Set()
   readonly #database: Database
   readonly #listKeys: ListKeys
-  /** By the words of the command, as JSON. */
+  /** The fetched pages, keyed by the command and its arguments as JSON. */
   readonly #pages = new Map<string, Page | ReplyError>()
   readonly #items = new Map<string, Item | undefined>()
   readonly #missingPages = new Map<string, readonly Binary[]>()
@@ -46,12 +51,15 @@ export class FoundKeys {
     this.#listKeys = listKeys
   }
 
-  /** Whether all answers since the last `fetch` were true. */
+  /** Whether all look-ups since the last `fetch` returned real data rather than placeholders. */
   get isComplete(): boolean {
     return this.#missingPages.size + this.#missingItems.size === 0
   }
 
-  /** @throws ReplyError if an argument is wrong */
+  /**
+   * Returns the cached page for a SCAN or KEYS command, or records the page as missing and returns an empty page.
+   * @throws ReplyError if an argument is wrong
+   */
   page(words: readonly Binary[]): Page {
     const id = JSON.stringify(words)
     const page = this.#pages.get(id)
@@ -62,7 +70,11 @@ export class FoundKeys {
     return { cursor: '0', keys: [] }
   }
 
-  /** @param needsValue false if it matters only whether the key exists, which is known for a key that was found */
+  /**
+   * Returns the cached entry of a key, or records the key as missing and returns undefined.
+   * @param needsValue false if only the key's existence matters, which is already known for a key that a scan has
+   * listed
+   */
   item(key: string, needsValue: boolean): Item | undefined {
     if (this.#items.has(key)) return this.#items.get(key)
     if (!needsValue && this.keys.has(key)) return { value: '', ttlMs: Infinity }
@@ -70,7 +82,10 @@ export class FoundKeys {
     return undefined
   }
 
-  /** @param checkTime is called before each request, and throws to end the work */
+  /**
+   * Reads the missing pages and entries from the cluster.
+   * @param checkTime is called before each request, and throws to stop the work
+   */
   async fetch(checkTime: () => void): Promise<void> {
     const pagesAhead = READ_AHEAD_FACTOR * this.#pages.size
     for (const [command = '', first = '', ...options] of this.#missingPages.values())
@@ -93,7 +108,7 @@ export class FoundKeys {
     }
   }
 
-  /** Returns the next cursor. */
+  /** Fetches and caches one page of keys, and returns the next cursor. */
   async #fetchPage(command: string, args: readonly Binary[]): Promise<Binary> {
     const id = JSON.stringify([command, ...args])
     this.#count(id.length + OBJECT_BYTES)
@@ -130,12 +145,12 @@ export class FoundKeys {
   }
 }
 
-/** @param args those of SCAN, with the cursor */
+/** Returns the value of a SCAN option. @param args the arguments of SCAN, starting with the cursor */
 export function scanOption(args: readonly Binary[], name: string): Binary | undefined {
   return args.findLast((_, i) => i % 2 === 0 && args[i - 1]?.toLowerCase() === name)
 }
 
-/** @throws the error of the first step that has failed */
+/** Runs the steps independently of each other. @throws the error of the first step that failed */
 export async function runAll(database: Database, steps: readonly Step[]): Promise<void> {
   for (const reply of await database.runEach(steps)) if (reply instanceof ReplyError) throw reply
 }

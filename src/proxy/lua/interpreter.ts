@@ -1,10 +1,10 @@
 /**
- * Lua 5.1 in WebAssembly, from the package wasmoon-lua5.1. Only Lua's C API is used, because the package's own
- * conversions do not keep binary strings and would let scripts reach JavaScript objects.
+ * Runs Lua 5.1 in WebAssembly, using the package wasmoon-lua5.1. Only Lua's C API is used, because the package's own
+ * conversions corrupt binary strings and would let scripts reach JavaScript objects.
  *
- * A watchdog of V8 enforces the time limit. Unlike a Lua hook, it also interrupts a library function, such as a pattern
- * that backtracks. A run that exceeds a limit is abandoned where it stands, so `pcall` cannot catch that, and the
- * interpreter must not be used again.
+ * A V8 watchdog enforces the time limit. Unlike a Lua hook, the watchdog can also interrupt a library function, such as
+ * a backtracking pattern match. A run that exceeds a limit is abandoned mid-execution, so `pcall` cannot catch the
+ * failure, and the interpreter must not be used again.
  */
 
 import { createContext, Script } from 'node:vm'
@@ -13,7 +13,7 @@ import { Refusal } from '../resp/errors.ts'
 import type { Binary } from '../resp/reply.ts'
 import { SANDBOX } from './sandbox.ts'
 
-/** Undefined is nil, and stands for functions, too. Null is `cjson.null`. */
+/** A Lua value in JavaScript. `undefined` represents nil and also functions, and `null` represents `cjson.null`. */
 export type LuaValue = undefined | null | boolean | number | Binary | LuaTable
 export type LuaTable = Map<LuaValue, LuaValue>
 export type Host = (args: LuaValue[]) => LuaValue
@@ -26,7 +26,7 @@ type CName =
   | `_lua_push${'nil' | 'boolean' | 'number' | 'lstring' | 'lightuserdata' | 'cclosure' | 'value'}`
   | `_lua_to${'boolean' | 'number' | 'lstring'}`
 
-/** The Emscripten module. Its views of the memory are replaced when that grows. */
+/** The Emscripten module. Its `HEAP*` views are replaced whenever the WebAssembly memory grows. */
 interface LuaModule extends Record<CName, CFunction> {
   readonly HEAPU8: Uint8Array
   readonly HEAPU32: Uint32Array
@@ -34,18 +34,21 @@ interface LuaModule extends Record<CName, CFunction> {
   stringToNewUTF8(text: string): number
 }
 
-/** From lua.h. */
+/** Lua's type codes, as defined in lua.h. */
 const Type = { boolean: 1, lightUserdata: 2, number: 3, string: 4, table: 5 } as const
 const GC_COLLECT = 2
-/** More garbage than this is collected before a run, so that it does not count against the next script. */
+/**
+ * The Lua heap size above which garbage is collected before a run, so that it does not count against the next script's
+ * limit.
+ */
 const GARBAGE_BYTES_MAX = SCRIPT_MEMORY_BYTES / 16
 
-/** The time limit has passed, but the process was paused or throttled for most of it. */
+/** Thrown if a script exceeded its time limit while the process was paused or throttled for most of that time. */
 export class Stalled extends Refusal {}
 
 export class Interpreter {
   readonly #c: LuaModule
-  /** Its stack holds the function that the sandbox has returned. */
+  /** The pointer to the Lua state, whose stack holds the `run` function that the sandbox code has returned. */
   readonly #state: number
   readonly #lengthPointer: number
   readonly #context = createContext()
@@ -53,11 +56,14 @@ export class Interpreter {
   #host: Host = () => record({ value: null })
   #heap: Buffer = Buffer.alloc(0)
   #usedBytes = 0
-  /** Of the values that are being read. A small table can refer to the same large one many times. */
+  /**
+   * The total size of the values converted from Lua in the current read. It needs a limit, because a small table can
+   * refer to the same large table many times.
+   */
   #readBytes = 0
   isBroken = false
 
-  /** Rejects if the package is missing. */
+  /** Loads the Lua package and creates an interpreter. Rejects if the package is missing. */
   static async load(): Promise<Interpreter> {
     const imported = await import('wasmoon-lua5.1')
     const { module } = await (imported.LuaApi ?? imported.default.LuaApi).initialize()
@@ -90,7 +96,7 @@ export class Interpreter {
     this.#call(1)
   }
 
-  /** Calls the sandbox's function. To be used within `guard`. */
+  /** Runs a script through the sandbox's `run` function. Call this method only inside `guard`. */
   run(args: readonly LuaValue[], host: Host): LuaValue {
     const c = this.#c
     this.#host = host
@@ -105,9 +111,9 @@ export class Interpreter {
   }
 
   /**
-   * Runs the task under the watchdog, which may end it at any instruction.
-   * @param extraMs is added to the time limit of a script
-   * @throws Refusal beyond a limit
+   * Runs the task under the watchdog, which may terminate it at any instruction.
+   * @param extraMs time to add to the limit `SCRIPT_MS`
+   * @throws Refusal if the task exceeds a limit
    */
   guard(extraMs: number, task: () => void): void {
     this.#context['task'] = task

@@ -1,6 +1,6 @@
 /**
- * The one interpreter of a proxy, which is replaced after a script has broken it. The scripts of one turn of the event loop share a
- * watchdog, because starting its thread takes longer than most scripts do.
+ * Manages the proxy's single Lua interpreter, and replaces it after a script has left it unusable. The scripts of one
+ * event-loop turn share a watchdog, because starting the watchdog's thread takes longer than most scripts run.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -14,7 +14,7 @@ import type { Host, Interpreter, LuaValue } from './interpreter.ts'
 export const LUA_MISSING =
   'scripts cannot run, because the dependency wasmoon-lua5.1 could not be loaded. Locks and rate limiters fail without it, and django-redis and Laravel go wrong silently. Install ringcache again, keep it out of any bundle, and restart the proxy'
 
-/** After scripts have run for so long, the event loop gets a turn. */
+/** How long scripts run back to back before the proxy yields to the event loop. */
 const SLICE_MS = 10
 
 export interface LuaPorts {
@@ -27,7 +27,7 @@ export interface LuaPorts {
 interface Run {
   readonly args: readonly LuaValue[]
   readonly host: Host
-  /** Is added to the time limit. Such a run has a watchdog of its own. */
+  /** Time to add to the script's time limit. A run with extra time gets its own watchdog. */
   readonly extraMs: number
   resolve(result: LuaValue): void
   reject(error: unknown): void
@@ -60,13 +60,13 @@ export class Lua {
     this.#interpreter = await this.#ports.loadLua()
   }
 
-  /** @throws Refusal if the package is missing */
+  /** Returns the interpreter. @throws Refusal if the Lua package is missing */
   require(): Interpreter {
     if (this.#interpreter === undefined) throw new Refusal(`ERR ${LUA_MISSING}`)
     return this.#interpreter
   }
 
-  /** Calls the sandbox's function in a later turn of the event loop. @throws Refusal beyond a limit */
+  /** Runs a script in the sandbox, in a later event-loop turn. @throws Refusal if the script exceeds a limit */
   run(args: readonly LuaValue[], host: Host, extraMs = 0): Promise<LuaValue> {
     return new Promise((resolve, reject) => {
       if (this.#waiting.push({ args, host, extraMs, resolve, reject }) === 1) void this.#work()
@@ -74,9 +74,9 @@ export class Lua {
   }
 
   /**
-   * Scripts that call SCAN or KEYS run one at a time, which bounds their memory. The queue has a bound of its own, because a
-   * script stays in it when its connection ends.
-   * @param bytes of its source, keys and arguments
+   * Queues a script that calls SCAN or KEYS. Such scripts run one at a time, which bounds their memory. The queue has
+   * its own size limit, because a script stays queued even after its connection has closed.
+   * @param bytes the total size of the script's source, keys and arguments
    */
   queueScan<T>(bytes: number, run: () => Promise<T>): Promise<T> {
     if (this.#queuedScanBytes + bytes > REQUEST_BYTES_MAX)

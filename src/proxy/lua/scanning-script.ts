@@ -1,12 +1,14 @@
 /**
- * A script that calls SCAN or KEYS. Its keys are in many partitions, so it cannot be a transaction.
+ * Runs a script that calls SCAN or KEYS. Such a script touches keys in many partitions, so it cannot be a transaction.
  *
- * Lua 5.1 cannot wait for the network within `pcall`, and a round trip for each command would be slow. So the script runs on a
- * draft, and again after what it asked for has been fetched, until one run has had only true answers.
+ * Lua 5.1 cannot wait for the network within `pcall`, and a round trip per command would be slow. The script therefore
+ * runs on a local draft, with placeholders for missing data. That data is then fetched and the script runs again, until
+ * a run needs no placeholder.
  *
  * Invariants:
- * - Only that last run has effects, and only after it has ended. So a refusal changes nothing.
- * - Its write commands go to the cluster, and not their results. So an INCR does not undo that of another client.
+ * - Only the last run has effects, and only after it has ended, so a refused script changes nothing.
+ * - The script's write commands are sent to the cluster, rather than the values that they computed, so an INCR does not
+ *   overwrite another client's INCR.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -24,9 +26,9 @@ import type { Lua } from './lua.ts'
 import { type Invocation, type Scanner, ScriptRun } from './script-run.ts'
 
 const RUNS_MAX = 32
-/** For waiting and reading, before the first write. */
+/** The time limit for queueing and reading, before the script's first write is sent. */
 const READ_MS_MAX = 60_000
-/** Is added to the time limit of a run for each key that was found. */
+/** The time that is added to a run's time limit for each key that the script's scans have found. */
 const KEY_MS = 0.03
 const WITHOUT_VALUE = ['del', 'unlink', 'exists', 'touch']
 
@@ -38,7 +40,9 @@ export class ScanningScript implements Scanner {
   readonly #deadlineMs: number
   #needsValue = true
   #hasListed = false
-  /** The commands of this run that write. Words take far less memory than steps. */
+  /**
+   * The write commands of the current run, stored as argument lists, which take far less memory than `Step` objects.
+   */
   #writes: (readonly Binary[])[] = []
   #writeBytes = 0
 
@@ -50,7 +54,10 @@ export class ScanningScript implements Scanner {
     this.#deadlineMs = clock.monotonicMs() + READ_MS_MAX
   }
 
-  /** Returns undefined, and changes nothing, if the script has called neither SCAN nor KEYS. */
+  /**
+   * Runs the script and commits its writes. Returns undefined, and changes nothing, if the script called neither SCAN
+   * nor KEYS.
+   */
   async run(lua: Lua): Promise<Reply | undefined> {
     const found = this.#found
     const base = { get: (key: string) => found.item(key, this.#needsValue) }
