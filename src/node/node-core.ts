@@ -450,6 +450,7 @@ export class NodeCore implements NodeContext {
         uncompress,
         options: this.options,
         cluster: this.control,
+        calls: this.control.calls,
         differed: (difference) => this.replicaChecks.recordDifference(difference),
         brokenRules: this.ports.brokenRules,
       })

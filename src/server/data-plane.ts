@@ -5,6 +5,7 @@
 
 import { ForeseenRing } from '../control/foreseen-ring.ts'
 import { Handovers } from '../control/handovers.ts'
+import type { NodeCalls } from '../control/node-calls.ts'
 import { failureTimes, type NodeOptions } from '../control/node-options.ts'
 import { Engine } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
@@ -24,6 +25,7 @@ import { RecordEncoder } from '../topology/record-encoder.ts'
 import { NO_SECURITY } from '../topology/security-record.ts'
 import type { NodeIndex, Topology } from '../topology/topology.ts'
 import { beginFrame, FrameType, finishFrame } from '../wire/frames.ts'
+import { AssumedWatermarks } from './assumed-watermarks.ts'
 import { Dispatcher } from './dispatcher.ts'
 import { LockRequests } from './lock-requests.ts'
 import { MessageHub } from './messages/message-hub.ts'
@@ -52,6 +54,7 @@ export interface DataPlanePorts {
   readonly options: NodeOptions
   /** The cluster functions that replication needs; undefined when the topology never changes. */
   readonly cluster?: ClusterPort
+  readonly calls?: NodeCalls
   readonly differed?: ReplicatorPorts['differed']
   readonly brokenRules?: BrokenRules | undefined
 }
@@ -67,6 +70,7 @@ export class DataPlane {
   readonly engine: Engine
   readonly replicator: Replicator
   readonly dispatcher: Dispatcher
+  readonly assumedWatermarks: AssumedWatermarks
   readonly messages: MessageHub
   readonly watches: Watches
   readonly locks: LockRequests
@@ -133,6 +137,7 @@ export class DataPlane {
         timeoutMaxMs: options.timeoutMaxMs,
       },
     )
+    this.assumedWatermarks = new AssumedWatermarks(clock, ports.calls)
     this.uploadRoom = new UploadBudget(Math.max(4 * options.valueBytesMax, options.memoryLimitBytes / 8))
     this.replicator.adopt(topology, self)
     this.#adoptAccessRules(topology)

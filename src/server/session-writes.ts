@@ -127,7 +127,8 @@ export class SessionWrites {
     const outcomes = operations.open(sessionIdHalf(session, 0), sessionIdHalf(session, 1), this.#host)
     if (outcomes?.watermark !== 0) return
     const watermark = outcomes.watermarkAround(counter)
-    if (watermark > 0) this.#announceWatermark(plane, outcomes, watermark)
+    if (watermark > 0 && plane.assumedWatermarks.areAllowed(plane.topology))
+      this.#announceWatermark(plane, outcomes, watermark)
   }
 }
 

@@ -4,6 +4,7 @@
  */
 
 import { expect, it, onTestFinished } from 'vitest'
+import { CacheError } from '../../src/kernel/errors.ts'
 import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
 import {
   Flag,
@@ -70,10 +71,45 @@ it('retries from an expired session take effect once in any order, and all repli
   const bench = await startBench()
   const client = await bench.client(0)
   const counters = [0, -1, 4, -65_535, 65_535].map((distance) => 2 ** 40 + distance)
+  // The first attempt makes the node ask its peers whether it may assume a watermark.
+  expect(await retry(bench, client, 1, 2 ** 40)).toBeNaN()
+  await bench.cluster.time.advance(100)
   const results: number[] = []
   for (const counter of [...counters, ...counters]) results.push(await retry(bench, client, 1, counter))
   expect(results).toEqual([1, 2, 3, 4, 5, 1, 2, 3, 4, 5])
   for (const table of tablesOf(bench.cluster)) expect(table.session(0, 1).watermark).toBe(2 ** 40 - 65_536)
+})
+
+it('no watermark is assumed for a counter that fits the window without one', async () => {
+  const bench = await startBench()
+  const client = await bench.client(0)
+  // The retry of another session makes the node ask its peers, so that it could assume a watermark afterwards.
+  await retry(bench, client, 2, MANY_WRITES)
+  await bench.cluster.time.advance(100)
+  const count = await retry(bench, client, 1, 131_071)
+  expect((await retry(bench, client, 1, 1)) - count).toBe(1)
+})
+
+it('no watermark is assumed until the last node of an older release has been upgraded', async () => {
+  const bench = await startBench()
+  const { cluster } = bench
+  const client = await bench.client(0)
+  const retryTwice = async () => {
+    await retry(bench, client, 1, MANY_WRITES)
+    await cluster.time.advance(100)
+    return retry(bench, client, 1, MANY_WRITES)
+  }
+  bench
+    .node(2)
+    .core?.control.calls.serve('assumed-watermarks', () =>
+      Promise.reject(new CacheError('UNSUPPORTED', 'an older release')),
+    )
+  expect(await retryTwice()).toBeNaN()
+  for (const table of tablesOf(cluster)) expect(table.session(0, 1).watermark).toBe(0)
+  cluster.killNode(bench.node(2))
+  cluster.startNode(bench.node(2))
+  await cluster.time.advance(5000)
+  expect(await retryTwice()).toBe(1)
 })
 
 it('followers accept a log record whose client session has expired on all nodes during an outage', async () => {

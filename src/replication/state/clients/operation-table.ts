@@ -145,9 +145,11 @@ export class SessionOutcomes {
   /**
    * The watermark to assume if none is known. It puts the counter into the middle of the window, because the session's
    * other unfinished writes may lie on either side. If it is too high, a write is refused as stale, but never repeated.
+   * @returns 0 if the counter fits the window without a watermark
    */
   watermarkAround(counter: number): number {
-    return counter - Math.floor(this.#limits.windowMax / 2)
+    const { windowMax } = this.#limits
+    return counter < windowMax ? 0 : counter - Math.floor(windowMax / 2)
   }
 
   /**
