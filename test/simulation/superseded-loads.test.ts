@@ -174,3 +174,25 @@ describe.each<[string, Loader<unknown>]>([
     expect(await cluster.run(cache.getOrSet('k', loadNew).catch(String))).not.toBe('new')
   })
 })
+
+it.each([
+  ['returns a value', 'old'],
+  ['finds nothing and removes the entry', undefined],
+])(
+  'a load with too many tags that %s does not answer a call that began after an invalidation',
+  async (_, value) => {
+    const { cluster, cache, connect } = await timedCluster({ node: { partitionCount: 4 } })
+    const other = await connect('other')
+    cache.on('loaderError', () => {})
+    if (value === undefined) await cluster.run(cache.set('k', 'expired', { ttl: 1, grace: '1h' }))
+    await cluster.time.advance(ROUND_TRIP_MS)
+    const load: Loader<unknown> = ({ set }) => {
+      set({ tags: Array.from({ length: 65 }, (_, i) => `t${i}`) })
+      return sleep(cluster.time, LOAD_MS).then(() => value)
+    }
+    void cache.getOrSet('k', load, { grace: '1h' })
+    await cluster.time.advance(2 * ROUND_TRIP_MS)
+    await cluster.run(other.invalidateTags('t0'))
+    expect(await cluster.run(cache.getOrSet('k', () => 'new'))).toBe('new')
+  },
+)

@@ -161,7 +161,7 @@ export class LoadRun {
         reportNotStored({ region: region.name, key, ...reason })
       } else if (value === undefined && !this.#isSkipped) {
         core.near?.of(region).forget(key)
-        const confirmedUpToRequest = this.#request.lastRequestNumber?.() ?? 0
+        const confirmedUpToRequest = this.#confirmableRequest()
         if (previous !== undefined && token > 0 && (await this.#remove()))
           return { ...end, copy: () => undefined, confirmedUpToRequest }
       }
@@ -360,11 +360,17 @@ export class LoadRun {
     return [...listOfTags(this.#request.settings.options.tags ?? []), ...this.#addedTags]
   }
 
+  /** Returns the latest request for which the primary can confirm the load, or 0 if it cannot be told the tags. */
+  #confirmableRequest(): number {
+    if (this.#allTags().length > 0 && this.#encodedTags() === undefined) return 0
+    return this.#request.lastRequestNumber?.() ?? 0
+  }
+
+  /** Returns undefined if there are no tags, or if they cannot be encoded, for example because there are too many. */
   #encodedTags(): Uint8Array | undefined {
     try {
       return encodeTags(this.#allTags())
     } catch {
-      // Malformed tags cannot have been invalidated, so the node need not check them.
       return undefined
     }
   }
@@ -396,7 +402,7 @@ export class LoadRun {
   #release(step: LeaseStep): Promise<number> {
     if (!this.#hasLease) return Promise.resolve(0)
     this.#hasLease = false
-    const requestNumber = this.#request.lastRequestNumber?.() ?? 0
+    const requestNumber = this.#confirmableRequest()
     return this.#sendLeaseStep(step, this.#encodedTags()).then(
       (isConfirmed) => (isConfirmed ? requestNumber : 0),
       () => 0,
