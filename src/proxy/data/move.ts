@@ -8,11 +8,11 @@
  *   other command has written that key since. A competing rename to the same key writes its own version, which
  *   therefore stays.
  * - Nothing is undone after an error, because this command may already have deleted the source.
+ * - The destination is overwritten only directly after a read of the source. A write to it between these steps is lost.
  */
 
 import type { Cache } from '../../client/cache.ts'
 import type { SetResult } from '../../client/calls/shown-entry.ts'
-import type { SetOptions } from '../../client/options/client-options.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { ReplyError } from '../resp/reply.ts'
@@ -38,6 +38,8 @@ export async function move(
   replaces: boolean,
 ): Promise<boolean> {
   let copy: Copy | undefined
+  // A conditional write to an existing key would upload the value in vain, and download the old value.
+  let overwrites = replaces && (await unlessDenied(cache.has(to))) !== false
   for (let copies = 0; copies < COPIES_MAX; copies++) {
     const [entry, ttlMs] = await Promise.all([cache.getEntry(from), cache.ttl(from)])
     if (entry === undefined || ttlMs === undefined) {
@@ -50,9 +52,18 @@ export async function move(
     const { value, version, tags, accessControl } = entry
     refuseEncrypted(value)
     const options = { ttl: Math.max(1, ttlMs), tags, accessControl, durability: 'all' } as const
-    if (copy === undefined) {
-      copy = await firstCopy(cache, to, value, options, replaces)
-      if (copy === undefined) return false
+    if (copy === undefined && overwrites) {
+      copy = { version: await cache.set(to, value, options), hasCreatedKey: false }
+    } else if (copy === undefined) {
+      const creation = cache.set(to, value, { ...options, when: 'absent' })
+      const created = await (replaces ? unlessDenied(creation) : creation)
+      if (!created?.ok) {
+        if (!replaces) return false
+        // Another rename may have moved a newer value of the source to the destination, so the source is read again.
+        overwrites = true
+        continue
+      }
+      copy = { version: created.version, hasCreatedKey: true }
     } else {
       const next: SetResult<Value> = await cache.set(to, value, {
         ...options,
@@ -68,20 +79,12 @@ export async function move(
   )
 }
 
-/** Writes the value to the destination key. Returns undefined if that key exists and must not be replaced. */
-async function firstCopy(
-  cache: Cache<Value>,
-  key: string,
-  value: Value,
-  options: Pick<SetOptions, 'ttl' | 'tags' | 'accessControl' | 'durability'>,
-  replaces: boolean,
-): Promise<Copy | undefined> {
+/** Returns undefined if the request needs the permission to read the destination, which RENAME does not require. */
+async function unlessDenied<T>(request: Promise<T>): Promise<T | undefined> {
   try {
-    const created = await cache.set(key, value, { ...options, when: 'absent' })
-    if (created.ok) return { version: created.version, hasCreatedKey: true }
+    return await request
   } catch (error) {
-    // Fall back to an unconditional write. A condition needs permission to read the key, which RENAME does not require.
-    if (!(replaces && error instanceof CacheError && error.code === 'PERMISSION_DENIED')) throw error
+    if (error instanceof CacheError && error.code === 'PERMISSION_DENIED') return undefined
+    throw error
   }
-  return replaces ? { version: await cache.set(key, value, options), hasCreatedKey: false } : undefined
 }

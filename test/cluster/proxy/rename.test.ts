@@ -95,3 +95,27 @@ it('a rename succeeds if a conditional write to the new key is not permitted', a
   expect(await rename()).toBe(true)
   expect(await ask('GET old', 'GET new')).toEqual(['nil', '$v'])
 })
+
+it('a rename succeeds if it may not ask whether the new key exists', async () => {
+  vi.spyOn(cache, 'has').mockRejectedValue(new CacheError('PERMISSION_DENIED', 'it needs read'))
+  expect(await rename()).toBe(true)
+  expect(await ask('GET old', 'GET new')).toEqual(['nil', '$v'])
+})
+
+it('a rename does not overwrite the newer value with which another rename has created the new key', async () => {
+  const set = cache.set.bind(cache)
+  vi.spyOn(cache, 'set').mockImplementationOnce(async (...args) => {
+    await other.all('SET old w', 'RENAME old new')
+    return set(...args)
+  })
+  const reply = await rename().catch(String)
+  expect(await ask('GET old', 'GET new')).toEqual(['nil', '$w'])
+  expect(reply).toContain('ERR no such key')
+})
+
+it('a rename onto an existing key sends the value once', async () => {
+  await ask('SET new w')
+  const set = vi.spyOn(cache, 'set')
+  expect(await rename()).toBe(true)
+  expect(set).toHaveBeenCalledTimes(1)
+})
