@@ -135,10 +135,7 @@ function settingsOf(options: GetOrSetOptions, timeoutMs: number): LoadSettings {
   durabilityCode(options.durability)
   checkFlag(options.fresh, 'fresh')
   warnOfFlag(options.returnEarly, 'returnEarly')
-  if (options.accessControl !== undefined) checkRoles(options.accessControl)
-  // Only the types of the tags are checked. Their length may depend on data, and must not fail a call that can load.
-  if (options.tags !== undefined && options.tags !== null)
-    for (const tag of listOfTags(options.tags)) if (typeof tag !== 'string') checkTag(tag)
+  checkRoleAndTagTypes(options)
   if (options.ttl !== undefined) parseTtlMs(options.ttl)
   if (options.negativeTtl !== undefined) parseTtlMs(options.negativeTtl)
   const hardTimeoutMs = positiveMs(options.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)
@@ -177,4 +174,17 @@ function positiveMs(value: Duration | undefined, name: string, defaultMs: number
   const ms = parseDurationMs(value, name)
   if (!(ms >= 1)) throw invalidArgument(`${name} is ${JSON.stringify(value)}; give at least 1 millisecond`)
   return ms
+}
+
+/**
+ * Checks only the types. The number and length of roles and tags may depend on data, and the loader may replace the
+ * roles, so they must not fail a call that can load.
+ */
+function checkRoleAndTagTypes({ accessControl, tags }: GetOrSetOptions): void {
+  if (accessControl !== undefined) {
+    const roles: unknown = accessControl?.roles
+    if (!Array.isArray(roles) || roles.some((role) => typeof role !== 'string')) checkRoles(accessControl)
+  }
+  if (tags !== undefined && tags !== null)
+    for (const tag of listOfTags(tags)) if (typeof tag !== 'string') checkTag(tag)
 }

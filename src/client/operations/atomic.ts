@@ -126,7 +126,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
 
   delete(key: string): this
   delete(key: string, surplus?: unknown): this {
-    refuseSurplus('atomic.delete', surplus)
+    refuseSurplus('atomic.delete', key, surplus)
     this.#writes.push({ key, mutation: new DeleteMutation(undefined, this.#defaults) })
     return this
   }
@@ -134,7 +134,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
   /** Deletes the entry and returns its value. The group fails with VALUE_TOO_LARGE if that takes more than 64 KiB. */
   getAndDelete(key: string): Atomic<V, R | V | undefined>
   getAndDelete(key: string, surplus?: unknown): Atomic<V, R | V | undefined> {
-    refuseSurplus('atomic.getAndDelete', surplus)
+    refuseSurplus('atomic.getAndDelete', key, surplus)
     this.#writes.push({ key, mutation: new ReturningMutation('getAndDelete', undefined, this.#defaults) })
     return this as Atomic<V, R | V | undefined>
   }
@@ -439,7 +439,9 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
 }
 
 /** Refuses a second key, a condition or a mode, because a deletion that ignored them would do something else. */
-function refuseSurplus(method: string, surplus: unknown): void {
+function refuseSurplus(method: string, key: string, surplus: unknown): void {
+  // The `forEach` of a set passes each key twice.
+  if (surplus === key) return
   const { when, mode } = Object(surplus)
   if (typeof surplus === 'string' || when !== undefined || mode === 'stale')
     throw invalidArgument(

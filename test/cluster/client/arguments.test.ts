@@ -101,6 +101,29 @@ describe('arguments', () => {
     expect(requests).toEqual([])
   })
 
+  it('getOrSet accepts an empty list of roles, because the loader can set the roles', async () => {
+    const { cache, run } = await open()
+    const loaded = cache.getOrSet(
+      'k',
+      ({ set }) => {
+        set({ accessControl: { roles: ['admin'] } })
+        return 1
+      },
+      { accessControl: { roles: [] } },
+    )
+    expect(await run(loaded)).toBe(1)
+  })
+
+  it('an atomic deletion accepts its key twice, as the forEach of a set passes it', async () => {
+    const { cache, run } = await open()
+    await run(cache.mset({ '{t}a': 1, '{t}b': 2 }))
+    const group = cache.atomic()
+    new Set(['{t}a']).forEach(group.delete, group)
+    new Set(['{t}b']).forEach(group.getAndDelete, group)
+    await run(group.execute())
+    expect(await run(cache.keys('{t}*'))).toEqual([])
+  })
+
   it('with the maximum key length or the maximum time to live are accepted', async () => {
     const { cache, run } = await open({ keyPrefix: 'p:' })
     await run(cache.set('x'.repeat(1022), 1))
