@@ -58,7 +58,7 @@ export async function synchronizer<V = unknown>(
 ): Promise<Synchronizer<V>> {
   const cache = clientOf(region)
   refuseUnknown(options, ['site', 'bus', 'onError', 'queueBytes'], 'synchronizer')
-  const { site, bus = direct(), onError = warn, queueBytes = QUEUE_BYTES } = options
+  const { site, bus = direct(), onError = warn, queueBytes = QUEUE_BYTES } = options ?? {}
   if (typeof bus?.open !== 'function') throw invalidArgument('bus must be direct(…) or kafka(…)')
   checkType(onError, 'onError', 'function')
   integerIn(queueBytes, 'queueBytes', 1)

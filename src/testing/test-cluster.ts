@@ -203,9 +203,11 @@ export class TestCluster {
 
   /** Starts a process on the node's machine. A restarted node is a new incarnation. */
   startNode(node: TestNode, options: StartOptions = {}): void {
+    checkNode(node, 'startNode')
     warnOfUnknown(options, ['disk'], 'startNode')
+    warnOfChoice(options?.disk, 'disk', ['kept', 'empty'])
     const { host, snapshotDisk } = node
-    if (options.disk === 'empty') {
+    if (options?.disk === 'empty') {
       node.disk.wipe()
       snapshotDisk?.wipe()
     }
@@ -241,13 +243,15 @@ export class TestCluster {
    * the data that it held.
    */
   killNode(node: TestNode, options: KillOptions = {}): NodeCore | undefined {
+    checkNode(node, 'killNode')
     warnOfUnknown(options, ['what'], 'killNode')
+    warnOfChoice(options?.what, 'what', ['process', 'power'])
     const { core } = node
     node.core = undefined
     node.disk.crash()
     node.snapshotDisk?.crash()
     node.host.crash()
-    if (options.what === 'power') this.network.powerOff(node.host)
+    if (options?.what === 'power') this.network.powerOff(node.host)
     else this.network.crash(node.host)
     return core
   }
@@ -256,6 +260,7 @@ export class TestCluster {
    * Stops the process gracefully, as on SIGTERM. @returns the error with which it exits, if it could not save its data.
    */
   async stopNode(node: TestNode): Promise<CacheError | undefined> {
+    checkNode(node, 'stopNode')
     const { core, host } = node
     if (core === undefined) return undefined
     const unsaved = await stopGracefully(core, host, host)
@@ -338,4 +343,13 @@ export class TestCluster {
       ...own,
     }
   }
+}
+
+function checkNode(node: TestNode, method: string): void {
+  if (node?.host === undefined) throw invalidArgument(`${method} needs a node, such as cluster.nodes[0]`)
+}
+
+function warnOfChoice(value: string | undefined, name: string, choices: readonly string[]): void {
+  if (value !== undefined && !choices.includes(value))
+    ignoredArguments.warn(`the option ${name} was ignored; give '${choices.join("' or '")}'`)
 }

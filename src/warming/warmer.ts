@@ -82,7 +82,7 @@ export class Warmer<V = unknown> implements AsyncDisposable {
     if (typeof cache?.getOrSetMany !== 'function')
       throw invalidArgument('a warmer needs a cache: new Warmer(await connect(…))')
     refuseUnknown(options, ['onError', 'stateRegion', 'host'], 'Warmer')
-    const { onError = warn, stateRegion = 'default', host } = options
+    const { onError = warn, stateRegion = 'default', host } = options ?? {}
     checkType(onError, 'onError', 'function')
     this.#cache = cache
     this.#services = {
@@ -152,6 +152,7 @@ export class Warmer<V = unknown> implements AsyncDisposable {
     const plan = planOf(options, 'schedule', ['cron', 'timeZone', 'source'])
     const { cron, timeZone, source } = options
     if (typeof cron !== 'string') throw invalidArgument(`schedule needs the option cron: ${SCHEDULE_ALLOWED}`)
+    if (timeZone !== undefined) checkType(timeZone, 'timeZone', 'string')
     const schedule = parseSchedule(cron, timeZone)
     if (typeof source !== 'function' && ('next' in checkItems(source) || Symbol.asyncIterator in source))
       throw invalidArgument('this source can be read only once: give a function that returns a new one')
