@@ -60,14 +60,17 @@ describe('tracing', () => {
     [{ OTEL_TRACES_EXPORTER: 'none' }, BOTH, /^$/],
     [{ OTEL_TRACES_SAMPLER: 'always_off' }, BOTH, /^$/],
     [{ OTEL_TRACES_SAMPLER: 'always_off' }, { ...BOTH, samplingRate: 1 }, /"get default"/],
-  ])('with the environment %j and the options %j exports data that matches %s', async (variables, options, expected) => {
-    const exported = await collect()
-    const cache = await connect({ embedded: true, timeout: '30s' })
-    onTestFinished(() => cache.close())
-    for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value)
-    onTestFinished(() => void vi.unstubAllEnvs())
-    const tracing = await startTracing(options)
-    await cache.get('book:1').finally(() => tracing.stop())
-    expect(exported()).toMatch(expected)
-  })
+  ])(
+    'with the environment %j and the options %j exports data that matches %s',
+    async (variables, options, expected) => {
+      const exported = await collect()
+      const cache = await connect({ embedded: true, timeout: '30s' })
+      onTestFinished(() => cache.close())
+      for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value)
+      onTestFinished(() => void vi.unstubAllEnvs())
+      const tracing = await startTracing(options)
+      await cache.get('book:1').finally(() => tracing.stop())
+      expect(exported()).toMatch(expected)
+    },
+  )
 })

@@ -125,10 +125,13 @@ it('keeps credentials that are about to expire while their source fails', async 
   expect(await signers()).toEqual([['brief', undefined]])
 })
 
-it.each(['eu_1', 'my.region', 'eu-1'])('signs requests to a custom endpoint with the region %s', async (region) => {
-  writeAwsFile('credentials', `[default]\n${keys('default')}`)
-  const server = new ScriptedHttp(() => ({ body: '<ListBucketResult></ListBucketResult>' }))
-  onTestFinished(() => server.close())
-  await (await S3Store.open({ bucket: 'b', endpoint: await server.listen(), region })).close()
-  expect(server.asked[0]?.headers.authorization).toContain(`/${region}/s3/aws4_request`)
-})
+it.each(['eu_1', 'my.region', 'eu-1'])(
+  'signs requests to a custom endpoint with the region %s',
+  async (region) => {
+    writeAwsFile('credentials', `[default]\n${keys('default')}`)
+    const server = new ScriptedHttp(() => ({ body: '<ListBucketResult></ListBucketResult>' }))
+    onTestFinished(() => server.close())
+    await (await S3Store.open({ bucket: 'b', endpoint: await server.listen(), region })).close()
+    expect(server.asked[0]?.headers.authorization).toContain(`/${region}/s3/aws4_request`)
+  },
+)

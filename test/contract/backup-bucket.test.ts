@@ -38,26 +38,29 @@ async function open(
 const deletes = ({ requests }: MemoryS3): number =>
   requests.filter(({ what }) => /^DELETE|delete$/.test(what)).length
 
-describe.each(['taken', 'wants-md5', 'not-implemented'] as const)('with a server whose handling of multi-object deletes is "%s"', (many) => {
-  it('removes objects', async () => {
-    const { server, store } = await open(many)
-    const names = Array.from({ length: 20 }, (_, i) => `x/${i}`)
-    for (const name of [...names, 'stays']) await store.put(name, pieces(1))
-    await store.delete([...names, 'never/was'])
-    expect([...server.objects.keys()]).toEqual(['day/stays'])
-  })
-
-  it('reports the objects that could not be removed, and removes the other objects', async () => {
-    const { server, store } = await open(many)
-    for (const name of ['a', 'b', 'c', 'd']) await store.put(name, pieces(1))
-    server.locked.add('day/b').add('day/c')
-    await expect(store.delete(['a', 'b', 'c', 'd'])).rejects.toMatchObject({
-      code: 'PERMISSION_DENIED',
-      message: expect.stringMatching(/^2 of 4 objects could not be removed .* such as (day\/)?b: /),
+describe.each(['taken', 'wants-md5', 'not-implemented'] as const)(
+  'with a server whose handling of multi-object deletes is "%s"',
+  (many) => {
+    it('removes objects', async () => {
+      const { server, store } = await open(many)
+      const names = Array.from({ length: 20 }, (_, i) => `x/${i}`)
+      for (const name of [...names, 'stays']) await store.put(name, pieces(1))
+      await store.delete([...names, 'never/was'])
+      expect([...server.objects.keys()]).toEqual(['day/stays'])
     })
-    expect([...server.objects.keys()]).toEqual(['day/b', 'day/c'])
-  })
-})
+
+    it('reports the objects that could not be removed, and removes the other objects', async () => {
+      const { server, store } = await open(many)
+      for (const name of ['a', 'b', 'c', 'd']) await store.put(name, pieces(1))
+      server.locked.add('day/b').add('day/c')
+      await expect(store.delete(['a', 'b', 'c', 'd'])).rejects.toMatchObject({
+        code: 'PERMISSION_DENIED',
+        message: expect.stringMatching(/^2 of 4 objects could not be removed .* such as (day\/)?b: /),
+      })
+      expect([...server.objects.keys()]).toEqual(['day/b', 'day/c'])
+    })
+  },
+)
 
 it('remembers that a server does not support multi-object deletes', async () => {
   const { server, store } = await open('not-implemented')

@@ -91,17 +91,20 @@ describe('the choice between the direct path and node:http2', () => {
     ['on', 'direct'],
     ['off', 'http2'],
     [' FALSE ', 'http2'],
-  ])('with RINGCACHE_DIRECT=%j results in the path %s, whether the node or the client sets it', async (text, path) => {
-    for (const end of ['node', 'client']) {
-      vi.stubEnv('RINGCACHE_DIRECT', end === 'node' ? text : '')
-      await listen()
-      vi.stubEnv('RINGCACHE_DIRECT', end === 'client' ? text : '')
-      dial()
-      await until(() => accepted.length === 1)
-      expect(accepted[0]?.remote.path).toBe(path)
-      await server?.close(0)
-    }
-  })
+  ])(
+    'with RINGCACHE_DIRECT=%j results in the path %s, whether the node or the client sets it',
+    async (text, path) => {
+      for (const end of ['node', 'client']) {
+        vi.stubEnv('RINGCACHE_DIRECT', end === 'node' ? text : '')
+        await listen()
+        vi.stubEnv('RINGCACHE_DIRECT', end === 'client' ? text : '')
+        dial()
+        await until(() => accepted.length === 1)
+        expect(accepted[0]?.remote.path).toBe(path)
+        await server?.close(0)
+      }
+    },
+  )
 
   it('fails if RINGCACHE_DIRECT has an unknown value', () => {
     vi.stubEnv('RINGCACHE_DIRECT', 'of')

@@ -80,26 +80,32 @@ describe('the port of a node', () => {
     while (!isFree) isFree = await isAccepted(await raw())
   })
 
-  it.runIf(hasAddresses)('still accepts connections from other addresses when one address has reached the total limit', async () => {
-    await listen({ connectionsMax: 32 })
-    const greedy = []
-    for (let i = 0; i < 40; i++) greedy.push(await isAccepted(await raw('127.0.0.2')))
-    expect(greedy.filter((isIn) => isIn)).toHaveLength(32)
-    const others = []
-    for (let i = 3; i < 8; i++) others.push(await isAccepted(await raw(`127.0.0.${i}`)))
-    expect(others).toEqual([true, true, true, true, true])
-  })
+  it.runIf(hasAddresses)(
+    'still accepts connections from other addresses when one address has reached the total limit',
+    async () => {
+      await listen({ connectionsMax: 32 })
+      const greedy = []
+      for (let i = 0; i < 40; i++) greedy.push(await isAccepted(await raw('127.0.0.2')))
+      expect(greedy.filter((isIn) => isIn)).toHaveLength(32)
+      const others = []
+      for (let i = 3; i < 8; i++) others.push(await isAccepted(await raw(`127.0.0.${i}`)))
+      expect(others).toEqual([true, true, true, true, true])
+    },
+  )
 
-  it.runIf(hasAddresses)('still accepts streams from other addresses when one address has reached the total limit', async () => {
-    const accepted = await listen({ streamsMax: { cache: 16, cluster: 1 }, streamsPerConnectionMax: 1 })
-    for (let i = 0; i < 20; i++) {
-      const connection = await raw('127.0.0.2')
-      connection.write(http2Frame(Http2Frame.headers, 4, 1, callHeaders(EXCHANGE)))
-      await until(() => connection.received.includes(Http2Frame.headers))
-    }
-    expect(accepted).toHaveLength(16)
-    await expectServed(accepted)
-  })
+  it.runIf(hasAddresses)(
+    'still accepts streams from other addresses when one address has reached the total limit',
+    async () => {
+      const accepted = await listen({ streamsMax: { cache: 16, cluster: 1 }, streamsPerConnectionMax: 1 })
+      for (let i = 0; i < 20; i++) {
+        const connection = await raw('127.0.0.2')
+        connection.write(http2Frame(Http2Frame.headers, 4, 1, callHeaders(EXCHANGE)))
+        await until(() => connection.received.includes(Http2Frame.headers))
+      }
+      expect(accepted).toHaveLength(16)
+      await expectServed(accepted)
+    },
+  )
 
   it('reserves its last file descriptors for other nodes, and names the limit to refused clients', async () => {
     const accepted = await listen({ filesMax: 16 })

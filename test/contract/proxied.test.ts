@@ -119,15 +119,18 @@ describe('a dead peer behind a proxy', () => {
 })
 
 describe('a live peer behind a proxy keeps its stream', () => {
-  it.each(['cache', 'cluster'] as const)('while a %s stream is idle, at the cost of only a few pings', async (service) => {
-    const { near, far, toNode, toDialler } = await open(service)
-    await pass(10_000)
-    const before = toNode.bytes + toDialler.bytes
-    await pass(60_000)
-    expect([near.log, far.log]).toEqual([['frame'], ['frame']])
-    // The limit allows for ten pings from a client and two from the node, each with its reply.
-    expect(toNode.bytes + toDialler.bytes - before).toBeLessThanOrEqual(24 * PING_BYTES)
-  })
+  it.each(['cache', 'cluster'] as const)(
+    'while a %s stream is idle, at the cost of only a few pings',
+    async (service) => {
+      const { near, far, toNode, toDialler } = await open(service)
+      await pass(10_000)
+      const before = toNode.bytes + toDialler.bytes
+      await pass(60_000)
+      expect([near.log, far.log]).toEqual([['frame'], ['frame']])
+      // The limit allows for ten pings from a client and two from the node, each with its reply.
+      expect(toNode.bytes + toDialler.bytes - before).toBeLessThanOrEqual(24 * PING_BYTES)
+    },
+  )
 
   it('if it runs an earlier release, and is not sent ping frames that it would not understand', async () => {
     proxy.droppedHeader = PINGS_HEADER

@@ -190,15 +190,18 @@ describe('every entry point of a node', () => {
       ['admin', adminProto, 'Admin', 'AlterRegion', { name: 'default', settings: { ttlMs: 0 } }],
     ]
     for (const [permission, proto, service, method, request] of CALLS) {
-      it.each(KINDS)(`requires for ${method} the permission ${permission} (credentials: %s)`, async (kind) => {
-        for (const address of all) {
-          const stub = stubOf(address, proto, service)
-          const answer = call(stub, method, request, await tokenOf(kind, permission))
-          if (kind === 'right') await answer
-          else expect(await codeOf(answer)).toBe(REFUSED[kind])
-          stub.close()
-        }
-      })
+      it.each(KINDS)(
+        `requires for ${method} the permission ${permission} (credentials: %s)`,
+        async (kind) => {
+          for (const address of all) {
+            const stub = stubOf(address, proto, service)
+            const answer = call(stub, method, request, await tokenOf(kind, permission))
+            if (kind === 'right') await answer
+            else expect(await codeOf(answer)).toBe(REFUSED[kind])
+            stub.close()
+          }
+        },
+      )
     }
 
     it.each(KINDS)('offers gRPC reflection only to authenticated callers (credentials: %s)', async (kind) => {
@@ -216,13 +219,16 @@ describe('every entry point of a node', () => {
       }
     })
 
-    it.each(KINDS)('answers health checks from anyone, since load balancers have no credentials (credentials: %s)', async (kind) => {
-      for (const address of all) {
-        const stub = stubOf(address, loadSync(healthProto, PROTOS), 'grpc', 'health', 'v1', 'Health')
-        expect(await call(stub, 'Check', {}, await tokenOf(kind, 'read'))).toEqual({ status: 'SERVING' })
-        stub.close()
-      }
-    })
+    it.each(KINDS)(
+      'answers health checks from anyone, since load balancers have no credentials (credentials: %s)',
+      async (kind) => {
+        for (const address of all) {
+          const stub = stubOf(address, loadSync(healthProto, PROTOS), 'grpc', 'health', 'v1', 'Health')
+          expect(await call(stub, 'Check', {}, await tokenOf(kind, 'read'))).toEqual({ status: 'SERVING' })
+          stub.close()
+        }
+      },
+    )
   })
 
   describe('refuses every peer that impersonates a node', () => {
@@ -301,31 +307,40 @@ describe('an embedded member without its own TLS or authentication settings', ()
     await cluster?.close()
   })
 
-  it.concurrent.each(SHOWN)("requires the cluster's credentials from clients (credentials: %s)", async (kind, shown) => {
-    const open = async (): Promise<unknown> => {
-      await using cache = await openWith(shown)
-      return await cache.mget(Array.from({ length: 50 }, (_, i) => `key${i}`))
-    }
-    if (kind === 'right') expect(await open()).toHaveLength(50)
-    else await expect(open()).rejects.toMatchObject({ code: REFUSED[kind] })
-  })
+  it.concurrent.each(SHOWN)(
+    "requires the cluster's credentials from clients (credentials: %s)",
+    async (kind, shown) => {
+      const open = async (): Promise<unknown> => {
+        await using cache = await openWith(shown)
+        return await cache.mget(Array.from({ length: 50 }, (_, i) => `key${i}`))
+      }
+      if (kind === 'right') expect(await open()).toHaveLength(50)
+      else await expect(open()).rejects.toMatchObject({ code: REFUSED[kind] })
+    },
+  )
 
-  it.concurrent.each(SHOWN)("requires the cluster's credentials for unary calls (credentials: %s)", async (kind, shown) => {
-    const cache = stub(cacheProto, 'Cache')
-    const answer = call(cache, 'Get', { key: 'key' }, shown)
-    if (kind === 'right') await answer
-    else expect(await codeOf(answer)).toBe(REFUSED[kind])
-    cache.close()
-  })
+  it.concurrent.each(SHOWN)(
+    "requires the cluster's credentials for unary calls (credentials: %s)",
+    async (kind, shown) => {
+      const cache = stub(cacheProto, 'Cache')
+      const answer = call(cache, 'Get', { key: 'key' }, shown)
+      if (kind === 'right') await answer
+      else expect(await codeOf(answer)).toBe(REFUSED[kind])
+      cache.close()
+    },
+  )
 
-  it.concurrent.each(SHOWN)("requires the cluster's credentials for admin calls (credentials: %s)", async (kind, shown) => {
-    const admin = stub(adminProto, 'Admin')
-    const answer = call(admin, 'Status', {}, shown)
-    // Even the valid token is denied, because no access rule grants the permission `monitor`.
-    expect(await codeOf(answer)).toBe(kind === 'right' ? 'PERMISSION_DENIED' : REFUSED[kind])
-    await call(admin, 'Status', {}, tokenNamed('admin'))
-    admin.close()
-  })
+  it.concurrent.each(SHOWN)(
+    "requires the cluster's credentials for admin calls (credentials: %s)",
+    async (kind, shown) => {
+      const admin = stub(adminProto, 'Admin')
+      const answer = call(admin, 'Status', {}, shown)
+      // Even the valid token is denied, because no access rule grants the permission `monitor`.
+      expect(await codeOf(answer)).toBe(kind === 'right' ? 'PERMISSION_DENIED' : REFUSED[kind])
+      await call(admin, 'Status', {}, tokenNamed('admin'))
+      admin.close()
+    },
+  )
 
   it('lets the client in its own process do everything', async () => {
     await member.set('mine', 1)

@@ -41,12 +41,15 @@ afterAll(async () => {
   await processes?.[Symbol.asyncDispose]()
 })
 
-it.each([0, 1, 2])('process %i is marked as failed while suspended, and gets its replicas back after it resumes', async (at) => {
-  const { id, child } = processes.nodes[at] as NodeProcess
-  await untilWhole()
-  child.kill('SIGSTOP')
-  await expect.poll(() => stateOf(id)).toBe('failed')
-  await sleep(HELD_MS)
-  child.kill('SIGCONT')
-  await untilWhole()
-})
+it.each([0, 1, 2])(
+  'process %i is marked as failed while suspended, and gets its replicas back after it resumes',
+  async (at) => {
+    const { id, child } = processes.nodes[at] as NodeProcess
+    await untilWhole()
+    child.kill('SIGSTOP')
+    await expect.poll(() => stateOf(id)).toBe('failed')
+    await sleep(HELD_MS)
+    child.kill('SIGCONT')
+    await untilWhole()
+  },
+)

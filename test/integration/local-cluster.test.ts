@@ -267,22 +267,25 @@ const MANAGERS = {
     'cluster.setupPrimary({ exec: args[0], args: args.slice(1) }); const start = () => cluster.fork().process',
 }
 
-it.for(Object.entries(MANAGERS))('a node whose port is in use names the port and exits when it runs under %s', async ([, start]) => {
-  writeFileSync(config, `nodes: [{ id: node1, address: '127.0.0.1:${PORT}', dataDir: none }]`)
-  const manager = join(folder, 'manager.cjs')
-  writeFileSync(
-    manager,
-    `const [{ fork, spawn }, cluster, args] = [require('child_process'), require('cluster'), process.argv.slice(2)]
+it.for(Object.entries(MANAGERS))(
+  'a node whose port is in use names the port and exits when it runs under %s',
+  async ([, start]) => {
+    writeFileSync(config, `nodes: [{ id: node1, address: '127.0.0.1:${PORT}', dataDir: none }]`)
+    const manager = join(folder, 'manager.cjs')
+    writeFileSync(
+      manager,
+      `const [{ fork, spawn }, cluster, args] = [require('child_process'), require('cluster'), process.argv.slice(2)]
     ${start}
     const children = [start(), start()]
     const end = () => children.forEach((child) => child.kill())
     process.once('SIGTERM', end)
     for (const child of children) child.on('exit', (code) => { process.exitCode ??= code; end() })`,
-  )
-  const child = spawn(process.execPath, [manager, MAIN, 'start', '--config', config, '--node', 'node1'])
-  onTestFinished(() => void child.kill())
-  const said = text(child.stderr)
-  child.stdout.resume()
-  await expect.poll(() => child.exitCode).toBe(1)
-  expect(await said).toMatch(new RegExp(`^port ${PORT} is already in use[^\\n]*\\n$`))
-})
+    )
+    const child = spawn(process.execPath, [manager, MAIN, 'start', '--config', config, '--node', 'node1'])
+    onTestFinished(() => void child.kill())
+    const said = text(child.stderr)
+    child.stdout.resume()
+    await expect.poll(() => child.exitCode).toBe(1)
+    expect(await said).toMatch(new RegExp(`^port ${PORT} is already in use[^\\n]*\\n$`))
+  },
+)

@@ -88,32 +88,35 @@ describe('a cluster with TLS', () => {
     }
   })
 
-  it.runIf(isFull)("makes connect fail at once with the reason if the client's TLS settings do not match", async () => {
-    // This timeout exceeds the test's own time limit, so the test passes only if `connect` fails without waiting for
-    // it.
-    const connectTimeout = 1_000_000
-    const refused = async (nodes: readonly string[], own?: TlsOptions): Promise<unknown> =>
-      connect({ nodes, connectTimeout, ...(own && { tls: own }) }).catch((error: unknown) => error)
-    {
-      await using cluster = await startNodeCluster(FIRST_PORT, 3, { tls })
-      const nodes = cluster.addresses
-      expect(await refused(nodes)).toMatchObject({
-        code: 'UNAUTHENTICATED',
-        message: expect.stringMatching(/only encrypted connections/),
+  it.runIf(isFull)(
+    "makes connect fail at once with the reason if the client's TLS settings do not match",
+    async () => {
+      // This timeout exceeds the test's own time limit, so the test passes only if `connect` fails without waiting for
+      // it.
+      const connectTimeout = 1_000_000
+      const refused = async (nodes: readonly string[], own?: TlsOptions): Promise<unknown> =>
+        connect({ nodes, connectTimeout, ...(own && { tls: own }) }).catch((error: unknown) => error)
+      {
+        await using cluster = await startNodeCluster(FIRST_PORT, 3, { tls })
+        const nodes = cluster.addresses
+        expect(await refused(nodes)).toMatchObject({
+          code: 'UNAUTHENTICATED',
+          message: expect.stringMatching(/only encrypted connections/),
+        })
+        expect(await refused(nodes, { ca: tls.ca })).toMatchObject({
+          message: expect.stringMatching(/requires a client certificate/),
+        })
+        const other = await TestAuthority.create()
+        expect(await refused(nodes, { ca: other.ca })).toMatchObject({
+          message: expect.stringMatching(/not signed by an authority/),
+        })
+      }
+      await using open = await startNodeCluster(FIRST_PORT, 1)
+      expect(await refused(open.addresses, { ca: tls.ca })).toMatchObject({
+        message: expect.stringMatching(/does not speak TLS/),
       })
-      expect(await refused(nodes, { ca: tls.ca })).toMatchObject({
-        message: expect.stringMatching(/requires a client certificate/),
-      })
-      const other = await TestAuthority.create()
-      expect(await refused(nodes, { ca: other.ca })).toMatchObject({
-        message: expect.stringMatching(/not signed by an authority/),
-      })
-    }
-    await using open = await startNodeCluster(FIRST_PORT, 1)
-    expect(await refused(open.addresses, { ca: tls.ca })).toMatchObject({
-      message: expect.stringMatching(/does not speak TLS/),
-    })
-  })
+    },
+  )
 
   it.runIf(isFull)('accepts an embedded member only if the member has a server certificate', async () => {
     await using cluster = await startNodeCluster(FIRST_PORT, 3, { tls })

@@ -80,19 +80,25 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     expect((await client.execute('select * from indexed')).rows).toHaveLength(1)
   })
 
-  it.for(['drop table faulty', 'alter table faulty drop value'])('reports a configuration error, and not a refused row, after %s', async (fault) => {
-    const store = open('faulty')
-    await put(store, 'row', 1)
-    await client.execute(fault)
-    await expect(put(store, 'row', 2, 2n)).rejects.toMatchObject({ code: 'CONFIGURATION' })
-  })
+  it.for(['drop table faulty', 'alter table faulty drop value'])(
+    'reports a configuration error, and not a refused row, after %s',
+    async (fault) => {
+      const store = open('faulty')
+      await put(store, 'row', 1)
+      await client.execute(fault)
+      await expect(put(store, 'row', 2, 2n)).rejects.toMatchObject({ code: 'CONFIGURATION' })
+    },
+  )
 
-  it.for(['LOCAL_QUORUM', 'EACH_QUORUM', 'ALL'] as const)('works at the consistency level %s', async (consistency) => {
-    const store = open('levels', { consistency })
-    expect(await store.generation('owner', never)).toBe(1)
-    await put(store, consistency, 1)
-    expect(await store.load([consistency], never)).toEqual(new Map([[consistency, 1]]))
-  })
+  it.for(['LOCAL_QUORUM', 'EACH_QUORUM', 'ALL'] as const)(
+    'works at the consistency level %s',
+    async (consistency) => {
+      const store = open('levels', { consistency })
+      expect(await store.generation('owner', never)).toBe(1)
+      await put(store, consistency, 1)
+      expect(await store.load([consistency], never)).toEqual(new Map([[consistency, 1]]))
+    },
+  )
 
   it('leaves no socket open after a failed connect', async () => {
     let sockets = 0
@@ -144,7 +150,8 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     expect(() => open('varied', { localDataCenter: undefined })).toThrow('localDataCenter')
   })
 
-  it('aborts a load through its signal if the server never answers', () => expectAbortOnSilence((port) => open('any', cassandraAccess(port))))
+  it('aborts a load through its signal if the server never answers', () =>
+    expectAbortOnSilence((port) => open('any', cassandraAccess(port))))
 
   it('fails while the server is dead, and has its rows after the restart', async () => {
     const [used, fresh] = [open('varied'), open('varied')]

@@ -42,11 +42,17 @@ describe.skipIf(!existsSync(HELM))('the Helm chart', () => {
     ['resources: { limits: { memory: 1G }, requests: { memory: 512Mi } }', '825mb', '512Mi', '1G'],
     ['resources: { requests: { memory: 2Gi } }', '1024mb', '2Gi', '2Gi'],
     ['{ memoryMiB: 512, resources: { limits: { memory: 1073741824 } } }', '512mb', 2 ** 30, 2 ** 30],
-  ])('turns %s into a node memory limit of %s, a container request of %s and a container limit of %s', (values, limit, requested, most) => {
-    const { config, node } = render(values)
-    expect(config.memory.limit).toBe(limit)
-    expect(node.resources).toEqual({ requests: { cpu: '500m', memory: requested }, limits: { memory: most } })
-  })
+  ])(
+    'turns %s into a node memory limit of %s, a container request of %s and a container limit of %s',
+    (values, limit, requested, most) => {
+      const { config, node } = render(values)
+      expect(config.memory.limit).toBe(limit)
+      expect(node.resources).toEqual({
+        requests: { cpu: '500m', memory: requested },
+        limits: { memory: most },
+      })
+    },
+  )
 
   it.each([
     ['cpu: 2', '2'],

@@ -75,35 +75,41 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       return { opened, unlock, changed }
     }
 
-    it.each([1, 40])('stay pending while write-behind stores the other rows (%i locked)', async (lockedCount) => {
-      const { opened, unlock, changed } = await open(lockedCount)
-      const client = await startBehind(opened)
-      const [rows, hasty] = [await client(LONG_TIMEOUT), await client(HASTY)]
-      await rows.mset(entries(1))
-      await expect.poll(changed).toBe(ROW_COUNT - lockedCount)
-      await expect.poll(() => hasty.flush().catch(String)).toMatch(/row "\d+" was not stored.*locked/)
-      expect(await rows.get('0')).toEqual({ n: 1 })
-      await unlock()
-      await expect.poll(changed).toBe(ROW_COUNT)
-    })
+    it.each([1, 40])(
+      'stay pending while write-behind stores the other rows (%i locked)',
+      async (lockedCount) => {
+        const { opened, unlock, changed } = await open(lockedCount)
+        const client = await startBehind(opened)
+        const [rows, hasty] = [await client(LONG_TIMEOUT), await client(HASTY)]
+        await rows.mset(entries(1))
+        await expect.poll(changed).toBe(ROW_COUNT - lockedCount)
+        await expect.poll(() => hasty.flush().catch(String)).toMatch(/row "\d+" was not stored.*locked/)
+        expect(await rows.get('0')).toEqual({ n: 1 })
+        await unlock()
+        await expect.poll(changed).toBe(ROW_COUNT)
+      },
+    )
 
-    it.each([1, 40])('make only their own write-throughs fail, with a definite outcome (%i locked)', async (lockedCount) => {
-      const { opened, unlock, changed } = await open(lockedCount)
-      await using cache = await cacheWith({ rows: 'through' })
-      // One call writes both the locked rows, which must time out, and the other rows. With this timeout, the rows are
-      // retried for 12 s, and the remaining time is a margin for a stalled machine.
-      const rows = cache.region('rows', { store: opened, flushInterval: '1h', storeTimeout: '20s' })
-      const outcomes = await rows.mset(entries(1))
-      const failed = KEYS.filter((key) => outcomes.get(key) instanceof Error)
-      expect(failed).toEqual(KEYS.slice(0, lockedCount))
-      for (const key of failed)
-        expect(outcomes.get(key)).toMatchObject({ code: 'STORAGE_FAILED', outcome: 'none' })
-      expect(await rows.get('0')).toEqual({ n: 0 })
-      await unlock()
-      await rows.flush()
-      expect(await changed()).toBe(ROW_COUNT - lockedCount)
-      await rows.set('0', { n: 1 })
-    })
+    it.each([1, 40])(
+      'make only their own write-throughs fail, with a definite outcome (%i locked)',
+      async (lockedCount) => {
+        const { opened, unlock, changed } = await open(lockedCount)
+        await using cache = await cacheWith({ rows: 'through' })
+        // One call writes both the locked rows, which must time out, and the other rows. With this timeout, the rows are
+        // retried for 12 s, and the remaining time is a margin for a stalled machine.
+        const rows = cache.region('rows', { store: opened, flushInterval: '1h', storeTimeout: '20s' })
+        const outcomes = await rows.mset(entries(1))
+        const failed = KEYS.filter((key) => outcomes.get(key) instanceof Error)
+        expect(failed).toEqual(KEYS.slice(0, lockedCount))
+        for (const key of failed)
+          expect(outcomes.get(key)).toMatchObject({ code: 'STORAGE_FAILED', outcome: 'none' })
+        expect(await rows.get('0')).toEqual({ n: 0 })
+        await unlock()
+        await rows.flush()
+        expect(await changed()).toBe(ROW_COUNT - lockedCount)
+        await rows.set('0', { n: 1 })
+      },
+    )
   })
 
   it('write-throughs of many locked rows keep fewer than ten SQL statements waiting', async () => {
@@ -216,6 +222,9 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       const bouncer = await startPgBouncer(BOUNCER_PORT, PORT)
       return () => bouncer.stop()
     })
-    it.each(['load', 'write'])('an aborted %s is cancelled on the server through the pooler', endsOnServer(BOUNCER_PORT))
+    it.each(['load', 'write'])(
+      'an aborted %s is cancelled on the server through the pooler',
+      endsOnServer(BOUNCER_PORT),
+    )
   })
 })

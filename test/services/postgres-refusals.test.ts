@@ -93,34 +93,40 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     ['a privilege', 'revoke update on $T from app', 'grant update on $T to app'],
     ['the table', 'alter table $T rename to $T_away', 'alter table $T_away rename to $T'],
     ['the key column', 'alter table $T rename id to away', 'alter table $T rename away to id'],
-  ])('a write-through fails with a definite outcome if %s is missing, and does not block its key', async (_, harm, repair) => {
-    const { table, store, values } = await create()
-    await using cache = await cacheWith({ rows: 'through' })
-    const rows = cache.region('rows', { store, ...BY_CALL, storeTimeout: '1h' })
-    await rows.set('1', { n: 1 })
-    await sql(harm.replaceAll('$T', table))
-    for (const n of [2, 3])
-      await expect(rows.set('1', { n })).rejects.toMatchObject({ code: 'CONFIGURATION', outcome: 'none' })
-    await sql(repair.replaceAll('$T', table))
-    expect(await rows.get('1')).toEqual({ n: 1 })
-    await rows.set('1', { n: 4 })
-    expect(await values()).toEqual([4])
-  })
+  ])(
+    'a write-through fails with a definite outcome if %s is missing, and does not block its key',
+    async (_, harm, repair) => {
+      const { table, store, values } = await create()
+      await using cache = await cacheWith({ rows: 'through' })
+      const rows = cache.region('rows', { store, ...BY_CALL, storeTimeout: '1h' })
+      await rows.set('1', { n: 1 })
+      await sql(harm.replaceAll('$T', table))
+      for (const n of [2, 3])
+        await expect(rows.set('1', { n })).rejects.toMatchObject({ code: 'CONFIGURATION', outcome: 'none' })
+      await sql(repair.replaceAll('$T', table))
+      expect(await rows.get('1')).toEqual({ n: 1 })
+      await rows.set('1', { n: 4 })
+      expect(await values()).toEqual([4])
+    },
+  )
 
-  it.each(['insert', 'update', 'delete'])('write-behinds stay pending until the privilege %s is granted', async (privilege) => {
-    const { table, store, values } = await create(
-      `insert into $T values (1, 0), (2, 0); revoke ${privilege} on $T from app`,
-    )
-    await using cache = await cacheWith({ rows: 'behind' })
-    const rows = cache.region('rows', { store, ...BY_TIMER })
-    await Promise.all([rows.set('1', { n: 1 }), rows.delete('2'), rows.set('3', { n: 3 })])
-    await expect(rows.flush()).rejects.toMatchObject({
-      code: 'CONFIGURATION',
-      message: expect.stringContaining('grant'),
-    })
-    await sql(`grant ${privilege} on ${table} to app`)
-    await expect.poll(values).toEqual([1, 3])
-  })
+  it.each(['insert', 'update', 'delete'])(
+    'write-behinds stay pending until the privilege %s is granted',
+    async (privilege) => {
+      const { table, store, values } = await create(
+        `insert into $T values (1, 0), (2, 0); revoke ${privilege} on $T from app`,
+      )
+      await using cache = await cacheWith({ rows: 'behind' })
+      const rows = cache.region('rows', { store, ...BY_TIMER })
+      await Promise.all([rows.set('1', { n: 1 }), rows.delete('2'), rows.set('3', { n: 3 })])
+      await expect(rows.flush()).rejects.toMatchObject({
+        code: 'CONFIGURATION',
+        message: expect.stringContaining('grant'),
+      })
+      await sql(`grant ${privilege} on ${table} to app`)
+      await expect.poll(values).toEqual([1, 3])
+    },
+  )
 
   describe('a child row that is flushed before the parent row that it references', () => {
     const family = async (parentTiming: object, childTiming: object) => {

@@ -103,30 +103,33 @@ describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.atLevel7))('with Postg
       return cache.region(region, { store, flushInterval: '1h', storeTimeout: '1m' })
     }
 
-    it.each(['through', 'behind'])('old and new clients share the rows of a write-%s region', async (mode) => {
-      const table = `${mode}_${age}`
-      await sql(`create table ${table} (id integer primary key, name text, n integer default 7, born date);
+    it.each(['through', 'behind'])(
+      'old and new clients share the rows of a write-%s region',
+      async (mode) => {
+        const table = `${mode}_${age}`
+        await sql(`create table ${table} (id integer primary key, name text, n integer default 7, born date);
         insert into ${table} values (9, 'gone')`)
-      const [older, newer] = [await open(released, mode, 'id'), await open(current, mode, 'id')]
-      const texts = () => column(`select t::text from ${table} t order by id`)
+        const [older, newer] = [await open(released, mode, 'id'), await open(current, mode, 'id')]
+        const texts = () => column(`select t::text from ${table} t order by id`)
 
-      await older.mset({ 1: { name: 'Ada', n: 1, born: BORN }, 2: { name: 'Bo' }, 3: { name: 'Cy' } })
-      await older.delete('9')
-      expect(await newer.get('1')).toStrictEqual({ name: 'Ada', n: 1, born: BORN })
-      await newer.set('1', { ...(await newer.get('1')), n: 2 })
-      await newer.set('3', { ...(await newer.get('3')), n: 3 })
-      await newer.flush()
-      expect(await texts()).toEqual(['(1,Ada,2,1990-05-11)', '(2,Bo,7,)', '(3,Cy,3,)'])
-      expect(await newer.get('2')).toStrictEqual({ name: 'Bo', n: 7, born: null })
+        await older.mset({ 1: { name: 'Ada', n: 1, born: BORN }, 2: { name: 'Bo' }, 3: { name: 'Cy' } })
+        await older.delete('9')
+        expect(await newer.get('1')).toStrictEqual({ name: 'Ada', n: 1, born: BORN })
+        await newer.set('1', { ...(await newer.get('1')), n: 2 })
+        await newer.set('3', { ...(await newer.get('3')), n: 3 })
+        await newer.flush()
+        expect(await texts()).toEqual(['(1,Ada,2,1990-05-11)', '(2,Bo,7,)', '(3,Cy,3,)'])
+        expect(await newer.get('2')).toStrictEqual({ name: 'Bo', n: 7, born: null })
 
-      await newer.set('4', { name: 'Di', n: 4, born: BORN })
-      await newer.set('2', { born: BORN })
-      await newer.delete('3')
-      await older.set('4', { ...(await older.get('4')), n: 5 })
-      await older.flush()
-      expect(await texts()).toEqual(['(1,Ada,2,1990-05-11)', '(2,Bo,7,1990-05-11)', '(4,Di,5,1990-05-11)'])
-      expect(await newer.get('2')).toStrictEqual({ name: 'Bo', n: 7, born: BORN })
-    })
+        await newer.set('4', { name: 'Di', n: 4, born: BORN })
+        await newer.set('2', { born: BORN })
+        await newer.delete('3')
+        await older.set('4', { ...(await older.get('4')), n: 5 })
+        await older.flush()
+        expect(await texts()).toEqual(['(1,Ada,2,1990-05-11)', '(2,Bo,7,1990-05-11)', '(4,Di,5,1990-05-11)'])
+        expect(await newer.get('2')).toStrictEqual({ name: 'Bo', n: 7, born: BORN })
+      },
+    )
 
     it('old and new clients share a table of keys and values', async () => {
       const [older, newer] = [await open(released, 'pairs'), await open(current, 'pairs')]

@@ -117,11 +117,14 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toBeUndefined()
     })
 
-    it.each(['$S', '$G'])('reports row security on the table %s as a configuration error, and not as a refused row', async (side) => {
-      const { run, opened } = await create(key)
-      await run(`alter table ${side} enable row level security`)
-      await expect(put(opened, 1, 3)).rejects.toMatchObject(configurationError(/row security hides/))
-    })
+    it.each(['$S', '$G'])(
+      'reports row security on the table %s as a configuration error, and not as a refused row',
+      async (side) => {
+        const { run, opened } = await create(key)
+        await run(`alter table ${side} enable row level security`)
+        await expect(put(opened, 1, 3)).rejects.toMatchObject(configurationError(/row security hides/))
+      },
+    )
 
     it('refuses a change that a policy forbids', async () => {
       const { run, opened } = await create(key)

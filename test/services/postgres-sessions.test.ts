@@ -135,18 +135,21 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toEqual({ n: 1 })
     })
 
-    it.each(['lock_timeout', 'statement_timeout'])("is not limited by the session's %s, and leaves that setting unchanged", async (limit) => {
-      const table = await create()
-      const pool = poolOf({ connectionString: urlWith(`${limit}=500`) })
-      const opened = store(table, { key, url: undefined, pool })
-      const unlock = await hold(`lock ${table}`)
-      const calls = Promise.all([get(opened), put(opened, { n: 1 }, '2')])
-      const long = `select from pg_stat_activity where wait_event_type = 'Lock' and query_start < now() - interval '1s'`
-      await Promise.race([calls, expect.poll(() => column(long)).toHaveLength(2)])
-      await unlock()
-      expect(await calls).toEqual([{ n: 0 }, undefined])
-      expect((await pool.query(`show ${limit}`)).rows).toEqual([{ [limit]: '500ms' }])
-    })
+    it.each(['lock_timeout', 'statement_timeout'])(
+      "is not limited by the session's %s, and leaves that setting unchanged",
+      async (limit) => {
+        const table = await create()
+        const pool = poolOf({ connectionString: urlWith(`${limit}=500`) })
+        const opened = store(table, { key, url: undefined, pool })
+        const unlock = await hold(`lock ${table}`)
+        const calls = Promise.all([get(opened), put(opened, { n: 1 }, '2')])
+        const long = `select from pg_stat_activity where wait_event_type = 'Lock' and query_start < now() - interval '1s'`
+        await Promise.race([calls, expect.poll(() => column(long)).toHaveLength(2)])
+        await unlock()
+        expect(await calls).toEqual([{ n: 0 }, undefined])
+        expect((await pool.query(`show ${limit}`)).rows).toEqual([{ [limit]: '500ms' }])
+      },
+    )
 
     it('limits how long a write waits for a locked table', async () => {
       const table = await create()
@@ -308,40 +311,46 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   describe('behind a proxy that requires TLS, a server name and a certificate', () => {
     beforeAll(() => sql('create table secret (id integer primary key)'))
 
-    it.each(['postgres', 'direct'] as const)('an aborted load is cancelled on the server (sslnegotiation: %s)', async (sslnegotiation) => {
-      const validity = { fromMs: Date.now() - 60_000, untilMs: Date.now() + 3_600_000 }
-      const authority = await createAuthority('test', validity)
-      const pair = await issueCertificate(authority, { ...validity, name: 'db', hosts: ['db.test'] })
-      const tls = { ...pair, ca: authority.cert }
-      let refusedCount = 0
-      const secure = createTlsServer({ ...tls, requestCert: true, ALPNProtocols: ['postgresql'] }, (near) => {
-        if (near.servername !== 'db.test' || (sslnegotiation === 'direct' && !near.alpnProtocol))
-          return void near.destroy()
-        const far = dial(PORT, '127.0.0.1').on('error', () => {})
-        near.on('error', () => {}).on('close', () => far.destroy())
-        near.pipe(far).pipe(near)
-      }).on('tlsClientError', () => refusedCount++)
-      const proxy = createServer((socket: Socket) => {
-        socket.on('error', () => {})
-        if (sslnegotiation === 'direct') return void secure.emit('connection', socket)
-        socket.once('data', () => {
-          socket.write('S')
-          secure.emit('connection', socket)
-        })
-      }).listen(PROXY_PORT, '127.0.0.1')
-      onTestFinished(async () => void (await once(proxy.close(), 'close')))
-      await once(proxy, 'listening')
-      const config = { ssl: { ...tls, servername: 'db.test' }, sslnegotiation }
-      const pool = poolOf({ connectionString: postgresUrl(PROXY_PORT), ...config })
+    it.each(['postgres', 'direct'] as const)(
+      'an aborted load is cancelled on the server (sslnegotiation: %s)',
+      async (sslnegotiation) => {
+        const validity = { fromMs: Date.now() - 60_000, untilMs: Date.now() + 3_600_000 }
+        const authority = await createAuthority('test', validity)
+        const pair = await issueCertificate(authority, { ...validity, name: 'db', hosts: ['db.test'] })
+        const tls = { ...pair, ca: authority.cert }
+        let refusedCount = 0
+        const secure = createTlsServer(
+          { ...tls, requestCert: true, ALPNProtocols: ['postgresql'] },
+          (near) => {
+            if (near.servername !== 'db.test' || (sslnegotiation === 'direct' && !near.alpnProtocol))
+              return void near.destroy()
+            const far = dial(PORT, '127.0.0.1').on('error', () => {})
+            near.on('error', () => {}).on('close', () => far.destroy())
+            near.pipe(far).pipe(near)
+          },
+        ).on('tlsClientError', () => refusedCount++)
+        const proxy = createServer((socket: Socket) => {
+          socket.on('error', () => {})
+          if (sslnegotiation === 'direct') return void secure.emit('connection', socket)
+          socket.once('data', () => {
+            socket.write('S')
+            secure.emit('connection', socket)
+          })
+        }).listen(PROXY_PORT, '127.0.0.1')
+        onTestFinished(async () => void (await once(proxy.close(), 'close')))
+        await once(proxy, 'listening')
+        const config = { ssl: { ...tls, servername: 'db.test' }, sslnegotiation }
+        const pool = poolOf({ connectionString: postgresUrl(PROXY_PORT), ...config })
 
-      await hold('lock secret')
-      const caller = new AbortController()
-      const loading = store('secret', { url: undefined, pool }).load(['1'], caller.signal).catch(String)
-      await expect.poll(waiting).toHaveLength(1)
-      caller.abort()
-      await loading
-      await expect.poll(waiting).toEqual([])
-      expect(refusedCount).toBe(0)
-    })
+        await hold('lock secret')
+        const caller = new AbortController()
+        const loading = store('secret', { url: undefined, pool }).load(['1'], caller.signal).catch(String)
+        await expect.poll(waiting).toHaveLength(1)
+        caller.abort()
+        await loading
+        await expect.poll(waiting).toEqual([])
+        expect(refusedCount).toBe(0)
+      },
+    )
   })
 })

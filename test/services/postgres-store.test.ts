@@ -301,7 +301,8 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       const bouncer = await startPgBouncer(BOUNCER_PORT, PORT)
       return () => bouncer.stop()
     })
-    describe('with a key-value table', () => keyValueStoreContract((table) => open(`pooled_${table}`, through)))
+    describe('with a key-value table', () =>
+      keyValueStoreContract((table) => open(`pooled_${table}`, through)))
     describe('with an existing table of rows', () => existingTableContract('pooled_numbers', through))
   })
 

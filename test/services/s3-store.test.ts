@@ -121,16 +121,19 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
     expect(kept.equals(given)).toBe(true)
   })
 
-  it.each(['error-500', 'cut'] as const)('gives up if every request fails with the fault %s', async (fault) => {
-    const { store, proxy } = await openFaulty(() => fault, { attempts: 3 })
-    await expect(store.put('x', pieces(1))).rejects.toMatchObject({
-      code: 'UNAVAILABLE',
-      retryable: true,
-      message: expect.stringContaining('after 3 tries'),
-    })
-    expect(proxy.requests).toBe(3)
-    await expect(whole(store.get('x'))).rejects.toMatchObject({ code: 'UNAVAILABLE' })
-  })
+  it.each(['error-500', 'cut'] as const)(
+    'gives up if every request fails with the fault %s',
+    async (fault) => {
+      const { store, proxy } = await openFaulty(() => fault, { attempts: 3 })
+      await expect(store.put('x', pieces(1))).rejects.toMatchObject({
+        code: 'UNAVAILABLE',
+        retryable: true,
+        message: expect.stringContaining('after 3 tries'),
+      })
+      expect(proxy.requests).toBe(3)
+      await expect(whole(store.get('x'))).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+    },
+  )
 
   it('gives up on a server that never answers', async () => {
     const { store } = await openFaulty(() => 'hang', { attempts: 2, silenceTimeoutMs: 300 })

@@ -91,19 +91,22 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
   it.each([
     ['failed: node-3', [2]],
     ['missing: node-2, node-3', [1, 2]],
-  ])('the wait reports "%s" and times out, and the moves continue once the nodes return', async (cause, victims) => {
-    const cluster = await ScriptedCluster.start({ nodes: 4 })
-    const { said, end } = await interrupted(cluster, work, victims)
-    await cluster.time.advance(5000)
-    expect(said.at(-1)).toContain(cause)
-    await cluster.time.advance(10_000)
-    expect(end()).toMatchObject(timeout(cause))
-    for (const at of victims) cluster.startNode(cluster.node(at))
-    await cluster.waitFor(
-      () => cluster.record.partitions.every(({ inSync }) => !inSync.includes(3 as NodeIndex)),
-      MINUTE_MS,
-    )
-  })
+  ])(
+    'the wait reports "%s" and times out, and the moves continue once the nodes return',
+    async (cause, victims) => {
+      const cluster = await ScriptedCluster.start({ nodes: 4 })
+      const { said, end } = await interrupted(cluster, work, victims)
+      await cluster.time.advance(5000)
+      expect(said.at(-1)).toContain(cause)
+      await cluster.time.advance(10_000)
+      expect(end()).toMatchObject(timeout(cause))
+      for (const at of victims) cluster.startNode(cluster.node(at))
+      await cluster.waitFor(
+        () => cluster.record.partitions.every(({ inSync }) => !inSync.includes(3 as NodeIndex)),
+        MINUTE_MS,
+      )
+    },
+  )
 
   it('the wait succeeds if the failed node restarts in time', async () => {
     const cluster = await ScriptedCluster.start({ nodes: 4 })

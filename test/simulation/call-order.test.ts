@@ -423,22 +423,25 @@ describe('an integration that clears its prefix', () => {
 })
 
 describe('the tags that a loader sets', () => {
-  it.each(['of the call', 'first', 'second'])('add to the call\'s tags, so that invalidating the tag "%s" removes the entry', async (tag) => {
-    const { cache, all, read } = await start()
-    const options = { tags: 'of the call' }
-    await all(
-      cache.getOrSet(
-        'k',
-        ({ set }) => {
-          set({ tags: ['first'] })
-          set({ tags: 'second' })
-          return 1
-        },
-        options,
-      ),
-    )
-    expect(await read()).toBe(1)
-    await all(cache.invalidateTags(tag))
-    expect(await read()).toBeUndefined()
-  })
+  it.each(['of the call', 'first', 'second'])(
+    'add to the call\'s tags, so that invalidating the tag "%s" removes the entry',
+    async (tag) => {
+      const { cache, all, read } = await start()
+      const options = { tags: 'of the call' }
+      await all(
+        cache.getOrSet(
+          'k',
+          ({ set }) => {
+            set({ tags: ['first'] })
+            set({ tags: 'second' })
+            return 1
+          },
+          options,
+        ),
+      )
+      expect(await read()).toBe(1)
+      await all(cache.invalidateTags(tag))
+      expect(await read()).toBeUndefined()
+    },
+  )
 })

@@ -112,20 +112,23 @@ describe('a wall clock that jumps', () => {
     await before.checkEnd()
   })
 
-  it.each([-HOUR_MS, HOUR_MS])('by %i ms does not distort the timestamps or the remaining time to live of an entry', async (jumpMs) => {
-    await start([-jumpMs, -jumpMs, -jumpMs])
-    for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
-    await cluster.time.advance(1000)
-    await cluster.run(cache.set('key', 1, { ttl: 60_000 }))
-    const entry = await cluster.run(cache.getEntry('key'))
-    expect(Math.abs((entry?.ttlRemaining ?? 0) - 60_000)).toBeLessThan(SLACK_MS)
-    expect(Math.abs((entry?.createdAt ?? 0) - cluster.time.wallMs())).toBeLessThan(SLACK_MS)
-    const held = await cluster.run(cache.set('key', 2, { when: 'absent' }))
-    const current = held.ok ? undefined : held.current
-    expect(current?.expiresAt).toBe(entry?.expiresAt)
-    await cluster.run(cache.set('forever', 1, { ttl: 'never' }))
-    expect((await cluster.run(cache.getEntry('forever')))?.expiresAt).toBeUndefined()
-  })
+  it.each([-HOUR_MS, HOUR_MS])(
+    'by %i ms does not distort the timestamps or the remaining time to live of an entry',
+    async (jumpMs) => {
+      await start([-jumpMs, -jumpMs, -jumpMs])
+      for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
+      await cluster.time.advance(1000)
+      await cluster.run(cache.set('key', 1, { ttl: 60_000 }))
+      const entry = await cluster.run(cache.getEntry('key'))
+      expect(Math.abs((entry?.ttlRemaining ?? 0) - 60_000)).toBeLessThan(SLACK_MS)
+      expect(Math.abs((entry?.createdAt ?? 0) - cluster.time.wallMs())).toBeLessThan(SLACK_MS)
+      const held = await cluster.run(cache.set('key', 2, { when: 'absent' }))
+      const current = held.ok ? undefined : held.current
+      expect(current?.expiresAt).toBe(entry?.expiresAt)
+      await cluster.run(cache.set('forever', 1, { ttl: 'never' }))
+      expect((await cluster.run(cache.getEntry('forever')))?.expiresAt).toBeUndefined()
+    },
+  )
 
   it('does not affect expiry in any partition, whichever node the clock belongs to', async () => {
     await start([0, 0, 0])
@@ -213,16 +216,19 @@ describe('snapshots', () => {
     await long.checkEnd()
   })
 
-  it.each([-HOUR_MS, HOUR_MS])('restore entries that expire on time after the wall clock jumps by %i ms', async (jumpMs) => {
-    await start([-jumpMs, -jumpMs, -jumpMs], { node: { snapshots: SNAPSHOTS } })
-    for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
-    const short = await Entries.write('short', 30_000)
-    const long = await Entries.write('long', 120_000)
-    await restart(30_000, 0)
-    await short.check()
-    await long.check()
-    await long.checkEnd()
-  })
+  it.each([-HOUR_MS, HOUR_MS])(
+    'restore entries that expire on time after the wall clock jumps by %i ms',
+    async (jumpMs) => {
+      await start([-jumpMs, -jumpMs, -jumpMs], { node: { snapshots: SNAPSHOTS } })
+      for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
+      const short = await Entries.write('short', 30_000)
+      const long = await Entries.write('long', 120_000)
+      await restart(30_000, 0)
+      await short.check()
+      await long.check()
+      await long.checkEnd()
+    },
+  )
 })
 
 describe.runIf(isFull)('a random run', () => {

@@ -120,12 +120,15 @@ describe('a miss', () => {
     expect(near.peek('k')).toBeUndefined()
   })
 
-  it.each([10, 40_000])('stores the original %i bytes even if the caller modifies the returned buffer', async (size) => {
-    await start()
-    const value = await run(cache.getOrSet('k', () => Buffer.alloc(size, 1), EARLY))
-    value.fill(2)
-    expect(Buffer.alloc(size, 1).equals((await run(cache.get('k'))) as Buffer)).toBe(true)
-  })
+  it.each([10, 40_000])(
+    'stores the original %i bytes even if the caller modifies the returned buffer',
+    async (size) => {
+      await start()
+      const value = await run(cache.getOrSet('k', () => Buffer.alloc(size, 1), EARLY))
+      value.fill(2)
+      expect(Buffer.alloc(size, 1).equals((await run(cache.get('k'))) as Buffer)).toBe(true)
+    },
+  )
 
   it('is read at once from a node in the same process', async () => {
     const embedded = await openEmbedded({ compression: false })
@@ -287,21 +290,24 @@ describe('a background write that fails', () => {
     ['SERIALIZATION', () => ({ method: () => 1, seenBy: [] as number[] })],
     // The node rejects this value, after `getOrSet` has already returned.
     ['VALUE_TOO_LARGE', () => ({ text: LARGE.repeat(10), seenBy: [] as number[] })],
-  ])('with %s is reported, and each waiting caller gets its own copy of the value loaded once', async (code, make) => {
-    await start({}, { regions: [{ sizeBytes: 100_000 }] })
-    const errors: unknown[] = []
-    cache.on('loaderError', ({ error }) => errors.push(error))
-    const load = vi.fn<() => { seenBy: number[] }>(make)
-    const ask = async (caller: number) => {
-      const { seenBy } = await cache.getOrSet('k', load, EARLY)
-      seenBy.push(caller)
-      return seenBy
-    }
-    expect(await run(Promise.all([0, 1, 2].map(ask)))).toEqual([[0], [1], [2]])
-    expect(load).toHaveBeenCalledOnce()
-    expect(errors).toMatchObject([{ code }])
-    expect(notStored).toMatchObject([{ key: 'k', reason: 'refused' }])
-  })
+  ])(
+    'with %s is reported, and each waiting caller gets its own copy of the value loaded once',
+    async (code, make) => {
+      await start({}, { regions: [{ sizeBytes: 100_000 }] })
+      const errors: unknown[] = []
+      cache.on('loaderError', ({ error }) => errors.push(error))
+      const load = vi.fn<() => { seenBy: number[] }>(make)
+      const ask = async (caller: number) => {
+        const { seenBy } = await cache.getOrSet('k', load, EARLY)
+        seenBy.push(caller)
+        return seenBy
+      }
+      expect(await run(Promise.all([0, 1, 2].map(ask)))).toEqual([[0], [1], [2]])
+      expect(load).toHaveBeenCalledOnce()
+      expect(errors).toMatchObject([{ code }])
+      expect(notStored).toMatchObject([{ key: 'k', reason: 'refused' }])
+    },
+  )
 })
 
 describe('background writes in progress', () => {

@@ -47,7 +47,9 @@ async function keepReading(cluster: TestCluster, cache: Cache, key: string, seco
 }
 
 describe('hot keys', () => {
-  it('at least 19 of the 20 hottest keys are detected under a Zipf distribution with exponent 0.99', { timeout: 120_000 }, async () => {
+  it('at least 19 of the 20 hottest keys are detected under a Zipf distribution with exponent 0.99', {
+    timeout: 120_000,
+  }, async () => {
     expect(await topKeysFound(sized(10_000, 1_000_000), sized(2000, 10_000), 1)).toBeGreaterThanOrEqual(19)
   })
 

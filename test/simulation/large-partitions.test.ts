@@ -216,31 +216,34 @@ it('a node that returns with many outdated entries removes only a few thousand p
   expect(most()).toBeLessThan(sized(9000, 20_000))
 })
 
-it.runIf(isFull)('listing a page of pending records visits only a few thousand entries, and a flush still finds all', async () => {
-  const cache = await start({
-    nodes: 1,
-    node: { replicationFactor: 1 },
-    regions: [{}, { name: 'rows', write: 'behind' }],
-  })
-  const written = new Set<string>()
-  const store = {
-    load: async () => new Map<string, unknown>(),
-    write: async (rows: readonly { readonly key: string }[]) => {
-      for (const { key } of rows) written.add(key)
-    },
-  }
-  const rows = cache.region('rows', { store, flushInterval: '1h' })
-  await fill(rows, 5000)
-  const engine = engineOf(cluster.nodes[0] as TestNode)
-  const tagged = engine.tags.find.bind(engine.tags)
-  let listed = 0
-  engine.tags.find = (...search) => {
-    const entries = tagged(...search)
-    listed = Math.max(listed, entries.length)
-    return entries
-  }
-  const most = meter()
-  await run(rows.flush())
-  expect(written.size).toBe(5000)
-  expect(Math.max(listed, most())).toBeLessThan(4200)
-})
+it.runIf(isFull)(
+  'listing a page of pending records visits only a few thousand entries, and a flush still finds all',
+  async () => {
+    const cache = await start({
+      nodes: 1,
+      node: { replicationFactor: 1 },
+      regions: [{}, { name: 'rows', write: 'behind' }],
+    })
+    const written = new Set<string>()
+    const store = {
+      load: async () => new Map<string, unknown>(),
+      write: async (rows: readonly { readonly key: string }[]) => {
+        for (const { key } of rows) written.add(key)
+      },
+    }
+    const rows = cache.region('rows', { store, flushInterval: '1h' })
+    await fill(rows, 5000)
+    const engine = engineOf(cluster.nodes[0] as TestNode)
+    const tagged = engine.tags.find.bind(engine.tags)
+    let listed = 0
+    engine.tags.find = (...search) => {
+      const entries = tagged(...search)
+      listed = Math.max(listed, entries.length)
+      return entries
+    }
+    const most = meter()
+    await run(rows.flush())
+    expect(written.size).toBe(5000)
+    expect(Math.max(listed, most())).toBeLessThan(4200)
+  },
+)

@@ -80,12 +80,15 @@ it('callers get copies of a value that can not be stored', async () => {
 it.each([
   ['t', 'new'],
   ['other', undefined],
-])('the empty result of a load is shared with a later caller unless its tag is invalidated (%s)', async (tag, expected) => {
-  void cache.getOrSet('k', () => after(400, undefined), { tags: 't' })
-  await cluster.time.advance(100)
-  await cluster.run(cache.invalidateTags(tag))
-  expect(await cluster.run(cache.getOrSet('k', () => 'new', { tags: 't' }))).toBe(expected)
-})
+])(
+  'the empty result of a load is shared with a later caller unless its tag is invalidated (%s)',
+  async (tag, expected) => {
+    void cache.getOrSet('k', () => after(400, undefined), { tags: 't' })
+    await cluster.time.advance(100)
+    await cluster.run(cache.invalidateTags(tag))
+    expect(await cluster.run(cache.getOrSet('k', () => 'new', { tags: 't' }))).toBe(expected)
+  },
+)
 
 it('a load may take its whole hardTimeout', async () => {
   const load = vi.fn(() => after(35_000, 1))

@@ -318,14 +318,17 @@ it.each([7000, 12_000])(
   },
 )
 
-it.runIf(isFull)('a node takes over all locks of a failed node, even beyond its limit of 65,536 locks', async () => {
-  await cluster.close()
-  cluster = await createTestCluster({ nodes: 3, seed: 5, node: { partitionCount: 3 } })
-  const cache = await cluster.connect({ timeout: 20_000 })
-  const keys = Array.from({ length: 102_000 }, (_, i) => `k${i}`)
-  const tryAll = (some: string[]) =>
-    cluster.run(Promise.all(some.map((key) => cache.tryLock(key, { ttl: '30s' }))))
-  for (let at = 0; at < keys.length; at += 2000) await tryAll(keys.slice(at, at + 2000))
-  cluster.killNode(primary())
-  expect(new Set(await tryAll(keys.filter((_, i) => i % 50 === 0)))).toEqual(new Set([undefined]))
-})
+it.runIf(isFull)(
+  'a node takes over all locks of a failed node, even beyond its limit of 65,536 locks',
+  async () => {
+    await cluster.close()
+    cluster = await createTestCluster({ nodes: 3, seed: 5, node: { partitionCount: 3 } })
+    const cache = await cluster.connect({ timeout: 20_000 })
+    const keys = Array.from({ length: 102_000 }, (_, i) => `k${i}`)
+    const tryAll = (some: string[]) =>
+      cluster.run(Promise.all(some.map((key) => cache.tryLock(key, { ttl: '30s' }))))
+    for (let at = 0; at < keys.length; at += 2000) await tryAll(keys.slice(at, at + 2000))
+    cluster.killNode(primary())
+    expect(new Set(await tryAll(keys.filter((_, i) => i % 50 === 0)))).toEqual(new Set([undefined]))
+  },
+)

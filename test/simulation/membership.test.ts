@@ -73,23 +73,26 @@ describe('a killed process', () => {
 })
 
 describe('a hung process', () => {
-  it.each(SIZES)('among %i nodes is declared dead after about three seconds, but not proven dead', async (size) => {
-    for (let seed = 1; seed <= 4; seed++) {
-      const cluster = await GossipCluster.started(size, seed)
-      const hung = cluster.node(2)
-      await cluster.time.advance(91 * seed)
-      const hungMs = cluster.time.monotonicMs()
-      hung.host.pause()
-      await cluster.time.advance(8000)
-      const { losses } = cluster
-      expect(new Set(losses.map(({ seenBy }) => seenBy)).size, `seed ${seed}`).toBe(size - 1)
-      expect(losses.every(({ nodeId, proven }) => nodeId === 'n2' && !proven)).toBe(true)
-      const firstMs = Math.min(...losses.map(({ atMs }) => atMs)) - hungMs
-      const lastMs = Math.max(...losses.map(({ atMs }) => atMs)) - hungMs
-      expect(firstMs, `seed ${seed}`).toBeGreaterThan(2500)
-      expect(lastMs, `seed ${seed}`).toBeLessThan(4000)
-    }
-  })
+  it.each(SIZES)(
+    'among %i nodes is declared dead after about three seconds, but not proven dead',
+    async (size) => {
+      for (let seed = 1; seed <= 4; seed++) {
+        const cluster = await GossipCluster.started(size, seed)
+        const hung = cluster.node(2)
+        await cluster.time.advance(91 * seed)
+        const hungMs = cluster.time.monotonicMs()
+        hung.host.pause()
+        await cluster.time.advance(8000)
+        const { losses } = cluster
+        expect(new Set(losses.map(({ seenBy }) => seenBy)).size, `seed ${seed}`).toBe(size - 1)
+        expect(losses.every(({ nodeId, proven }) => nodeId === 'n2' && !proven)).toBe(true)
+        const firstMs = Math.min(...losses.map(({ atMs }) => atMs)) - hungMs
+        const lastMs = Math.max(...losses.map(({ atMs }) => atMs)) - hungMs
+        expect(firstMs, `seed ${seed}`).toBeGreaterThan(2500)
+        expect(lastMs, `seed ${seed}`).toBeLessThan(4000)
+      }
+    },
+  )
 
   it('that resumes after it was declared dead refutes the verdict and counts as alive again', async () => {
     const cluster = await GossipCluster.started(3)
@@ -107,22 +110,25 @@ describe('a hung process', () => {
     expect(cluster.node(1).gossip?.counters.deathsRefuted).toBe(1)
   })
 
-  it.each(SIZES)('among %i nodes that resumes after two seconds suspects no other node and is not declared dead', async (size) => {
-    for (let seed = 1; seed <= 6; seed++) {
-      const cluster = await GossipCluster.started(size, seed)
-      const stalled = cluster.node(1)
-      await cluster.time.advance(173 * seed)
-      stalled.host.pause()
-      await cluster.time.advance(2000)
-      stalled.host.resume()
-      await cluster.time.advance(8000)
-      expect(cluster.losses, `seed ${seed}`).toEqual([])
-      const accused = cluster.changes.filter(({ verdict }) => verdict === 'suspect')
-      expect(new Set(accused.map(({ nodeId }) => nodeId)), `seed ${seed}`).toEqual(new Set(['n1']))
-      for (const node of cluster.nodes) cluster.expectAlive(node, stalled)
-      expect(stalled.gossip?.counters.suspicions).toBe(0)
-    }
-  })
+  it.each(SIZES)(
+    'among %i nodes that resumes after two seconds suspects no other node and is not declared dead',
+    async (size) => {
+      for (let seed = 1; seed <= 6; seed++) {
+        const cluster = await GossipCluster.started(size, seed)
+        const stalled = cluster.node(1)
+        await cluster.time.advance(173 * seed)
+        stalled.host.pause()
+        await cluster.time.advance(2000)
+        stalled.host.resume()
+        await cluster.time.advance(8000)
+        expect(cluster.losses, `seed ${seed}`).toEqual([])
+        const accused = cluster.changes.filter(({ verdict }) => verdict === 'suspect')
+        expect(new Set(accused.map(({ nodeId }) => nodeId)), `seed ${seed}`).toEqual(new Set(['n1']))
+        for (const node of cluster.nodes) cluster.expectAlive(node, stalled)
+        expect(stalled.gossip?.counters.suspicions).toBe(0)
+      }
+    },
+  )
 
   it('is not declared dead by a briefly stalled node that has received its refutation but not yet read it', async () => {
     const cluster = await GossipCluster.started(3)
@@ -156,14 +162,17 @@ describe('a hung process', () => {
 })
 
 describe('a network cut', () => {
-  it.each([3, 5])('between two of %i nodes gets neither node suspected while both reach the other nodes', async (size) => {
-    for (let seed = 1; seed <= 4; seed++) {
-      const cluster = await GossipCluster.started(size, seed)
-      cluster.cutBoth(cluster.node(1), cluster.node(2))
-      await cluster.time.advance(20_000)
-      expect(cluster.changes, `seed ${seed}`).toEqual([])
-    }
-  })
+  it.each([3, 5])(
+    'between two of %i nodes gets neither node suspected while both reach the other nodes',
+    async (size) => {
+      for (let seed = 1; seed <= 4; seed++) {
+        const cluster = await GossipCluster.started(size, seed)
+        cluster.cutBoth(cluster.node(1), cluster.node(2))
+        await cluster.time.advance(20_000)
+        expect(cluster.changes, `seed ${seed}`).toEqual([])
+      }
+    },
+  )
 
   it('in only one direction gets neither node suspected', async () => {
     const cluster = await GossipCluster.started(3)

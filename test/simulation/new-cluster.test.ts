@@ -131,45 +131,51 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     expect(await run(cache.get('sent'))).toBeUndefined()
   })
 
-  it.runIf(isFull)('applies each write at most once under load, at whatever moment the old cluster dies', async () => {
-    let interrupted = 0
-    for (let seed = 1; seed <= 20; seed++) {
-      const cluster = await createTestCluster({ seed })
-      const entries = () =>
-        cluster.nodes.reduce(
-          (sum, { core }) => sum + (core?.dataPlane?.engine.regionStats(0).entries ?? 0),
-          0,
-        )
-      onTestFinished(() => cluster.close())
-      const cache = await cluster.connect(LONG)
-      const ends = new Map<string, number | CacheError>()
-      let isOver = false
-      const lanes = Array.from({ length: 8 }, async (_, lane) => {
-        for (let i = 0; !isOver; i++)
-          ends.set(`${lane}:${i}`, await cache.increment(`${lane}:${i}`).catch(toCacheError))
-      })
-      await cluster.time.advance(10 + 3 * seed)
-      const inOld = entries()
-      await createAnew(cluster)
-      await cluster.run(cache.get('adopted'))
-      await cluster.time.advance(20)
-      isOver = true
-      await cluster.run(Promise.all(lanes))
-      const values = await cluster.run(cache.mget(ends.keys()))
-      const counts = new Map([...ends.keys()].map((key, i) => [key, values[i]]))
-      expect(new Set(values), `seed ${seed}`).toEqual(new Set([undefined, 1]))
-      const unknown = [...ends].filter(([, end]) => end !== 1)
-      // No key may have been written to both clusters, so together they hold at most one entry per write.
-      expect(inOld + entries(), `seed ${seed}`).toBeLessThanOrEqual(ends.size)
-      expect(inOld + entries() + unknown.length, `seed ${seed}`).toBeGreaterThanOrEqual(ends.size)
-      // Not every seed interrupts a write, because all responses may already be in flight when the cluster dies.
-      if (unknown.length > 0) interrupted++
-      for (const [key, end] of unknown)
-        expect([end, counts.get(key)], `seed ${seed}`).toMatchObject([{ code: 'OUTCOME_UNKNOWN' }, undefined])
-      await cluster.run(cache.close())
-    }
-    expect(interrupted).toBeGreaterThan(15)
-  })
+  it.runIf(isFull)(
+    'applies each write at most once under load, at whatever moment the old cluster dies',
+    async () => {
+      let interrupted = 0
+      for (let seed = 1; seed <= 20; seed++) {
+        const cluster = await createTestCluster({ seed })
+        const entries = () =>
+          cluster.nodes.reduce(
+            (sum, { core }) => sum + (core?.dataPlane?.engine.regionStats(0).entries ?? 0),
+            0,
+          )
+        onTestFinished(() => cluster.close())
+        const cache = await cluster.connect(LONG)
+        const ends = new Map<string, number | CacheError>()
+        let isOver = false
+        const lanes = Array.from({ length: 8 }, async (_, lane) => {
+          for (let i = 0; !isOver; i++)
+            ends.set(`${lane}:${i}`, await cache.increment(`${lane}:${i}`).catch(toCacheError))
+        })
+        await cluster.time.advance(10 + 3 * seed)
+        const inOld = entries()
+        await createAnew(cluster)
+        await cluster.run(cache.get('adopted'))
+        await cluster.time.advance(20)
+        isOver = true
+        await cluster.run(Promise.all(lanes))
+        const values = await cluster.run(cache.mget(ends.keys()))
+        const counts = new Map([...ends.keys()].map((key, i) => [key, values[i]]))
+        expect(new Set(values), `seed ${seed}`).toEqual(new Set([undefined, 1]))
+        const unknown = [...ends].filter(([, end]) => end !== 1)
+        // No key may have been written to both clusters, so together they hold at most one entry per write.
+        expect(inOld + entries(), `seed ${seed}`).toBeLessThanOrEqual(ends.size)
+        expect(inOld + entries() + unknown.length, `seed ${seed}`).toBeGreaterThanOrEqual(ends.size)
+        // Not every seed interrupts a write, because all responses may already be in flight when the cluster dies.
+        if (unknown.length > 0) interrupted++
+        for (const [key, end] of unknown)
+          expect([end, counts.get(key)], `seed ${seed}`).toMatchObject([
+            { code: 'OUTCOME_UNKNOWN' },
+            undefined,
+          ])
+        await cluster.run(cache.close())
+      }
+      expect(interrupted).toBeGreaterThan(15)
+    },
+  )
 
   it('fails a condition on a version from the old cluster, even if the version numbers match', async () => {
     const { cluster, cache, run } = await openOwnCluster({}, { nodes: 1 })

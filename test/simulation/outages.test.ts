@@ -28,36 +28,39 @@ async function start(options: TestClusterOptions = {}, timeout = 2000) {
 }
 
 describe.each(Object.entries(OUTAGES))('when %s', (_, outage) => {
-  it.each(['idle', 'busy'])('a client that is %s emits disconnected once, and reconnects by itself afterwards', async (kind) => {
-    const { cluster, cache, events, keys } = await start()
-    outage.begin(cluster)
-    // Make one call anyway. The simulated network has no pings, so only a call lets the client notice that every node
-    // hangs.
-    if (kind === 'idle' && outage === OUTAGES['all nodes hang']) void cache.get('k').catch(() => {})
-    for (let ms = 0; ms < 20_000; ms += 500) {
-      if (kind === 'busy') for (const key of keys) void cache.set(key, ms).catch(() => {})
-      await cluster.time.advance(500)
-      if (ms >= 7000) expect(cache.status).toBe('disconnected')
-    }
-    expect(events.filter((event) => event !== 'degraded')).toEqual(['disconnected'])
-    for (const key of keys)
-      for (const call of [() => cache.get(key), () => cache.set(key, 1), () => cache.mget(keys)]) {
-        const { ms, result } = await timed(cluster, call)
-        expect(result).toMatchObject({
-          code: expect.stringMatching(/UNAVAILABLE|NOT_READY/),
-          outcome: 'none',
-        })
-        expect(ms).toBeLessThan(10)
+  it.each(['idle', 'busy'])(
+    'a client that is %s emits disconnected once, and reconnects by itself afterwards',
+    async (kind) => {
+      const { cluster, cache, events, keys } = await start()
+      outage.begin(cluster)
+      // Make one call anyway. The simulated network has no pings, so only a call lets the client notice that every node
+      // hangs.
+      if (kind === 'idle' && outage === OUTAGES['all nodes hang']) void cache.get('k').catch(() => {})
+      for (let ms = 0; ms < 20_000; ms += 500) {
+        if (kind === 'busy') for (const key of keys) void cache.set(key, ms).catch(() => {})
+        await cluster.time.advance(500)
+        if (ms >= 7000) expect(cache.status).toBe('disconnected')
       }
+      expect(events.filter((event) => event !== 'degraded')).toEqual(['disconnected'])
+      for (const key of keys)
+        for (const call of [() => cache.get(key), () => cache.set(key, 1), () => cache.mget(keys)]) {
+          const { ms, result } = await timed(cluster, call)
+          expect(result).toMatchObject({
+            code: expect.stringMatching(/UNAVAILABLE|NOT_READY/),
+            outcome: 'none',
+          })
+          expect(ms).toBeLessThan(10)
+        }
 
-    events.length = 0
-    outage.end(cluster)
-    await cluster.waitFor(() => cache.status !== 'disconnected', 6000)
-    for (const key of keys) await cluster.run(cache.set(key, 'back', { timeout: '10s' }))
-    await cluster.time.advance(10_000)
-    expect(events).not.toContain('disconnected')
-    expect(cache.status).toBe('connected')
-  })
+      events.length = 0
+      outage.end(cluster)
+      await cluster.waitFor(() => cache.status !== 'disconnected', 6000)
+      for (const key of keys) await cluster.run(cache.set(key, 'back', { timeout: '10s' }))
+      await cluster.time.advance(10_000)
+      expect(events).not.toContain('disconnected')
+      expect(cache.status).toBe('connected')
+    },
+  )
 })
 
 describe('without a majority', () => {

@@ -53,16 +53,19 @@ describe("a write that is overtaken by its client's later invalidation", () => {
   it.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['invalidateTags', (cache) => cache.invalidateTags('t')],
     ['clear', (cache) => cache.clear()],
-  ])('still replaces an earlier write of its client that reaches the node only after %s', async (_, invalidate) => {
-    const { cluster, cache, run } = await start()
-    await run(cache.set('k', LARGE))
-    const release = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
-    cluster.time.after(200, release)
-    const earlier = cache.set('k', LARGE)
-    await cluster.time.advance(1)
-    const calls = [earlier, cache.set('k', 'last', { tags: 't' }), cache.has('k'), invalidate(cache)]
-    expect([(await run(Promise.all(calls)))[2], await run(cache.has('k'))]).toEqual([false, false])
-  })
+  ])(
+    'still replaces an earlier write of its client that reaches the node only after %s',
+    async (_, invalidate) => {
+      const { cluster, cache, run } = await start()
+      await run(cache.set('k', LARGE))
+      const release = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
+      cluster.time.after(200, release)
+      const earlier = cache.set('k', LARGE)
+      await cluster.time.advance(1)
+      const calls = [earlier, cache.set('k', 'last', { tags: 't' }), cache.has('k'), invalidate(cache)]
+      expect([(await run(Promise.all(calls)))[2], await run(cache.has('k'))]).toEqual([false, false])
+    },
+  )
 
   it('counts as older than that invalidation, and as newer than earlier invalidations', async () => {
     const { cache, other, run } = await start()
@@ -136,32 +139,35 @@ describe.each<
   ['a rate limit', (cache) => cache.rateLimit('k', { limit: 5, window: '1h' })],
   ['an increment', (cache) => cache.increment('k')],
 ])('%s, whose result has no version,', (_, count) => {
-  it.each(['alone', 'in a long batch'])('does not cause an overtaking clear to take effect twice: %s', async (how) => {
-    const { cluster, cache, other, run } = await start({}, { node: { partitionCount: 1 } })
-    const batch = cache.batch()
-    for (const key of KEYS) batch.has(key)
-    count(batch)
-    // The write has to wait for the preceding read, which lets the clear overtake it.
-    const counting = how === 'alone' ? [cache.has('k'), count(cache)] : [batch.execute()]
-    const clearing = cache.clear()
-    let isStored = false
-    for (let ms = 0; ms < 1000 && !isStored; ms++) {
-      void other.has('k').then(
-        (has) => (isStored ||= has),
-        () => {},
-      )
-      await cluster.time.advance(1)
-    }
-    expect(isStored).toBe(true)
-    const release = cluster.network.hold(({ from }) => from === 'client')
-    await cluster.time.advance(100)
-    await run(other.delete('k').then(() => count(other)))
-    await run(other.set('witness', 1))
-    release()
-    await run(Promise.all([...counting, clearing]))
-    // Both keys were written at the same time, so the clear must have removed either both or neither.
-    expect(await run(other.has('k'))).toBe(await run(other.has('witness')))
-  })
+  it.each(['alone', 'in a long batch'])(
+    'does not cause an overtaking clear to take effect twice: %s',
+    async (how) => {
+      const { cluster, cache, other, run } = await start({}, { node: { partitionCount: 1 } })
+      const batch = cache.batch()
+      for (const key of KEYS) batch.has(key)
+      count(batch)
+      // The write has to wait for the preceding read, which lets the clear overtake it.
+      const counting = how === 'alone' ? [cache.has('k'), count(cache)] : [batch.execute()]
+      const clearing = cache.clear()
+      let isStored = false
+      for (let ms = 0; ms < 1000 && !isStored; ms++) {
+        void other.has('k').then(
+          (has) => (isStored ||= has),
+          () => {},
+        )
+        await cluster.time.advance(1)
+      }
+      expect(isStored).toBe(true)
+      const release = cluster.network.hold(({ from }) => from === 'client')
+      await cluster.time.advance(100)
+      await run(other.delete('k').then(() => count(other)))
+      await run(other.set('witness', 1))
+      release()
+      await run(Promise.all([...counting, clearing]))
+      // Both keys were written at the same time, so the clear must have removed either both or neither.
+      expect(await run(other.has('k'))).toBe(await run(other.has('witness')))
+    },
+  )
 })
 
 describe.each<[string, (cache: Cache) => Promise<unknown>]>([
@@ -191,13 +197,16 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   }
   const timesOut = (cache: Cache) => cache.set('k', LARGE, { tags: 't', timeout: 400 })
 
-  it.each([undefined, 'later'])('removes only the uploaded value if its write timed out, and leaves the key as %s', async (later) => {
-    const { other, run, release, codes } = await overtake(timesOut)
-    if (later !== undefined) await run(other.set('k', later, { tags: 't' }))
-    release()
-    expect(await codes()).toEqual(['OUTCOME_UNKNOWN', undefined])
-    expect(await run(other.get('k'))).toBe(later)
-  })
+  it.each([undefined, 'later'])(
+    'removes only the uploaded value if its write timed out, and leaves the key as %s',
+    async (later) => {
+      const { other, run, release, codes } = await overtake(timesOut)
+      if (later !== undefined) await run(other.set('k', later, { tags: 't' }))
+      release()
+      expect(await codes()).toEqual(['OUTCOME_UNKNOWN', undefined])
+      expect(await run(other.get('k'))).toBe(later)
+    },
+  )
 
   it("fails with OUTCOME_UNKNOWN and removes nothing if the upload's response is lost", async () => {
     const { cluster, cache, other, run, release, codes } = await overtake(timesOut)
@@ -213,15 +222,18 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   it.each<[string, string[]]>([
     ['set', ['k']],
     ['entry of a long mset', [...KEYS, 'k']],
-  ])('keeps a later write of another client when it drops the %s queued behind the upload', async (_, keys) => {
-    const { other, run, release, codes } = await overtake((cache) =>
-      Promise.all([cache.set('k', LARGE), cache.mset(ones(keys), { tags: 't' })]),
-    )
-    await run(other.set('k', 'later', { tags: 't' }))
-    release()
-    expect(await codes()).toEqual([undefined, undefined])
-    expect(await run(other.get('k'))).toBe('later')
-  })
+  ])(
+    'keeps a later write of another client when it drops the %s queued behind the upload',
+    async (_, keys) => {
+      const { other, run, release, codes } = await overtake((cache) =>
+        Promise.all([cache.set('k', LARGE), cache.mset(ones(keys), { tags: 't' })]),
+      )
+      await run(other.set('k', 'later', { tags: 't' }))
+      release()
+      expect(await codes()).toEqual([undefined, undefined])
+      expect(await run(other.get('k'))).toBe('later')
+    },
+  )
 })
 
 describe('an mset from an iterator', () => {

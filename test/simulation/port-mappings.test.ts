@@ -59,19 +59,22 @@ it.for(['refusing', 'silent'])(
   },
 )
 
-it.runIf(isFull)('a client finds nodes again after they restart, swap their ports, or form a new cluster', async () => {
-  let route = mapped('refusing')
-  const { cluster, failures } = await behind((address) => route(address))
-  for (const disk of ['kept', 'empty'] as const) {
-    for (const node of cluster.nodes) cluster.killNode(node)
-    const before = route
-    route = (address) =>
-      before(PORTS.includes(address) ? `host:${(Number(address.at(-1)) % 3) + 1}` : address)
-    for (const node of cluster.nodes) cluster.startNode(node, { disk })
-    await cluster.time.advance(15_000)
-    expect(await failures(), disk).toEqual([])
-  }
-})
+it.runIf(isFull)(
+  'a client finds nodes again after they restart, swap their ports, or form a new cluster',
+  async () => {
+    let route = mapped('refusing')
+    const { cluster, failures } = await behind((address) => route(address))
+    for (const disk of ['kept', 'empty'] as const) {
+      for (const node of cluster.nodes) cluster.killNode(node)
+      const before = route
+      route = (address) =>
+        before(PORTS.includes(address) ? `host:${(Number(address.at(-1)) % 3) + 1}` : address)
+      for (const node of cluster.nodes) cluster.startNode(node, { disk })
+      await cluster.time.advance(15_000)
+      expect(await failures(), disk).toEqual([])
+    }
+  },
+)
 
 it.runIf(isFull)('a client finds a node that was down when the client connected', async () => {
   let isDown = true
@@ -89,13 +92,16 @@ it.runIf(isFull)('a client finds a node that was down when the client connected'
   expect(await failures()).toEqual([])
 })
 
-it.for(['refusing', 'silent'])("a client's errors name a %s advertised address that has no port mapping", async (kind) => {
-  const { failures } = await behind(mapped(kind), PORTS.slice(0, 2))
-  const errors = await failures()
-  expect(errors.length).toBeGreaterThan(0)
-  for (const { message } of errors)
-    expect(message).toMatch(/never reached 10\.0\.0\.3:7401, which node-3 advertises .* forwards/)
-})
+it.for(['refusing', 'silent'])(
+  "a client's errors name a %s advertised address that has no port mapping",
+  async (kind) => {
+    const { failures } = await behind(mapped(kind), PORTS.slice(0, 2))
+    const errors = await failures()
+    expect(errors.length).toBeGreaterThan(0)
+    for (const { message } of errors)
+      expect(message).toMatch(/never reached 10\.0\.0\.3:7401, which node-3 advertises .* forwards/)
+  },
+)
 
 it('a client bypasses a load balancer that routes each stream to a different node', async () => {
   let turn = 0

@@ -25,77 +25,80 @@ async function start(options: TestClusterOptions = {}) {
 describe.each(['crashes', 'hangs'])('while a node %s', (fault) => {
   const seeds = Array.from({ length: sized(1, 8) }, (_, i) => i + 1)
 
-  it.each(seeds)('commands keep their order, take effect once and return no error (seed %i)', async (seed) => {
-    const { cluster, proxy, ask } = await start({ seed })
-    const other = await simulatedProxy(cluster, 'other')
-    const draw = (count: number) => integerBetween(cluster.random, 0, count - 1)
-    const shared: Answer[][] = [[], [], []]
+  it.each(seeds)(
+    'commands keep their order, take effect once and return no error (seed %i)',
+    async (seed) => {
+      const { cluster, proxy, ask } = await start({ seed })
+      const other = await simulatedProxy(cluster, 'other')
+      const draw = (count: number) => integerBetween(cluster.random, 0, count - 1)
+      const shared: Answer[][] = [[], [], []]
 
-    /**
-     * Sends random commands without waiting for replies, so that every kind of command is pipelined after every other
-     * kind.
-     */
-    async function pipeline(redis: RespClient, name: string) {
-      const values = new Map<string, number>()
-      const [answers, expected]: [Promise<Answer>[], Answer[]] = [[], []]
-      const send = (answer: Answer, ...words: (string | number)[]) => {
-        expected.push(answer)
-        answers.push(redis.send(...words))
+      /**
+       * Sends random commands without waiting for replies, so that every kind of command is pipelined after every other
+       * kind.
+       */
+      async function pipeline(redis: RespClient, name: string) {
+        const values = new Map<string, number>()
+        const [answers, expected]: [Promise<Answer>[], Answer[]] = [[], []]
+        const send = (answer: Answer, ...words: (string | number)[]) => {
+          expected.push(answer)
+          answers.push(redis.send(...words))
+        }
+        for (let i = 0; i < 400; i++) {
+          const key = `${name}:${draw(6)}`
+          const old = values.get(key) ?? 0
+          values.set(key, old + 1)
+          const kind = old === 0 ? 0 : draw(5)
+          if (kind === 0) send('+OK', 'SET', key, old + 1)
+          else if (kind === 1) send(`$${old}`, 'GETSET', key, old + 1)
+          else if (kind === 2) send(`:${old + 1}`, 'EVAL', ADD, 1, key)
+          else send(`:${old + 1}`, 'INCR', key)
+          if (draw(2) === 0) send(`$${old + 1}`, 'GET', key)
+          if (draw(8) === 0) await sleep(cluster.time, draw(20))
+        }
+        expect(await Promise.all(answers)).toEqual(expected)
       }
-      for (let i = 0; i < 400; i++) {
-        const key = `${name}:${draw(6)}`
-        const old = values.get(key) ?? 0
-        values.set(key, old + 1)
-        const kind = old === 0 ? 0 : draw(5)
-        if (kind === 0) send('+OK', 'SET', key, old + 1)
-        else if (kind === 1) send(`$${old}`, 'GETSET', key, old + 1)
-        else if (kind === 2) send(`:${old + 1}`, 'EVAL', ADD, 1, key)
-        else send(`:${old + 1}`, 'INCR', key)
-        if (draw(2) === 0) send(`$${old + 1}`, 'GET', key)
-        if (draw(8) === 0) await sleep(cluster.time, draw(20))
-      }
-      expect(await Promise.all(answers)).toEqual(expected)
-    }
 
-    async function compete(redis: RespClient) {
-      for (let i = 0; i < 30; i++) {
-        const n = i % 3
-        shared[n]?.push(await redis.send('INCR', `n${n}`), await redis.send('EVAL', ADD, 1, `n${n}`))
-        expect(await redis.send('PUBLISH', `c${i}`, 'x')).toBe(':0')
-        const pair = await redis.all(
-          `MSET {${n}}a ${i} {${n}}b ${i}`,
-          'MULTI',
-          `GET {${n}}a`,
-          `GET {${n}}b`,
-          'EXEC',
-        )
-        expect(pair.at(-1)).toEqual(['*', expect.stringMatching(/^\$/), pair.at(-1)?.[1]])
-        for (let result: Answer | undefined = '*-1'; result === '*-1'; ) {
-          const [, value] = await redis.all(`WATCH w${n}`, `GET w${n}`)
-          const next = value === 'nil' ? 1 : Number(value?.slice(1)) + 1
-          result = (await redis.all('MULTI', 'INCR commits', `SET w${n} ${next}`, 'EXEC')).at(-1)
+      async function compete(redis: RespClient) {
+        for (let i = 0; i < 30; i++) {
+          const n = i % 3
+          shared[n]?.push(await redis.send('INCR', `n${n}`), await redis.send('EVAL', ADD, 1, `n${n}`))
+          expect(await redis.send('PUBLISH', `c${i}`, 'x')).toBe(':0')
+          const pair = await redis.all(
+            `MSET {${n}}a ${i} {${n}}b ${i}`,
+            'MULTI',
+            `GET {${n}}a`,
+            `GET {${n}}b`,
+            'EXEC',
+          )
+          expect(pair.at(-1)).toEqual(['*', expect.stringMatching(/^\$/), pair.at(-1)?.[1]])
+          for (let result: Answer | undefined = '*-1'; result === '*-1'; ) {
+            const [, value] = await redis.all(`WATCH w${n}`, `GET w${n}`)
+            const next = value === 'nil' ? 1 : Number(value?.slice(1)) + 1
+            result = (await redis.all('MULTI', 'INCR commits', `SET w${n} ${next}`, 'EXEC')).at(-1)
+          }
         }
       }
-    }
 
-    const victim = cluster.nodes[seed % 3] as TestNode
-    let hasStruck = false
-    cluster.time.after(50 + draw(200), () => {
-      hasStruck = true
-      if (fault === 'hangs') victim.host.pause()
-      else cluster.killNode(victim)
-    })
-    const work = [proxy, other].flatMap((one, i) => [
-      pipeline(one.connect(), `p${i}`),
-      compete(one.connect()),
-      compete(one.connect()),
-    ])
-    await cluster.run(Promise.all(work))
-    expect(hasStruck).toBe(true)
-    for (const sums of shared)
-      expect(sums.sort()).toEqual(Array.from({ length: 80 }, (_, i) => `:${i + 1}`).sort())
-    expect(await ask('MGET w0 w1 w2 commits')).toEqual([['*', '$40', '$40', '$40', '$120']])
-  })
+      const victim = cluster.nodes[seed % 3] as TestNode
+      let hasStruck = false
+      cluster.time.after(50 + draw(200), () => {
+        hasStruck = true
+        if (fault === 'hangs') victim.host.pause()
+        else cluster.killNode(victim)
+      })
+      const work = [proxy, other].flatMap((one, i) => [
+        pipeline(one.connect(), `p${i}`),
+        compete(one.connect()),
+        compete(one.connect()),
+      ])
+      await cluster.run(Promise.all(work))
+      expect(hasStruck).toBe(true)
+      for (const sums of shared)
+        expect(sums.sort()).toEqual(Array.from({ length: 80 }, (_, i) => `:${i + 1}`).sort())
+      expect(await ask('MGET w0 w1 w2 commits')).toEqual([['*', '$40', '$40', '$40', '$120']])
+    },
+  )
 })
 
 describe('increments mixed with other commands', () => {

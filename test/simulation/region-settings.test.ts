@@ -65,21 +65,27 @@ it.each<[NewRegion, object]>([
   [{ ttl: 0 }, { ttlMs: 0 }],
   [{ ttl: '1.1h' }, { ttlMs: 3_960_000 }],
   [{ write: 'behind' }, { ttlMs: 3_600_000, maxPendingBytes: 2 ** 26 }],
-])('%j gives the same settings in cluster.yaml, the admin API and an embedded node', async (options, settings) => {
-  const [first, ...others] = await verdictsOn(options)
-  expect(first).toMatchObject(settings)
-  expect(others).toEqual([first, first])
-})
+])(
+  '%j gives the same settings in cluster.yaml, the admin API and an embedded node',
+  async (options, settings) => {
+    const [first, ...others] = await verdictsOn(options)
+    expect(first).toMatchObject(settings)
+    expect(others).toEqual([first, first])
+  },
+)
 
-it.each(REGION_SETTINGS)('%s can be set in cluster.yaml, the admin API and an embedded node', async (name) => {
-  const { option, values } = SETTINGS[name]
-  const choices = values.kind === 'choice' ? values.choices : values.kind === 'flag' ? [true] : undefined
-  const amounts = 'max' in values ? [name === 'minInSync' ? 1 : values.max] : []
-  for (const value of choices ?? amounts) {
-    const options = { ...(name === 'maxPendingBytes' && { write: 'through' }), [option]: value }
-    expect(await verdictsOn(options)).toMatchObject(Array(3).fill({ [name]: value }))
-  }
-})
+it.each(REGION_SETTINGS)(
+  '%s can be set in cluster.yaml, the admin API and an embedded node',
+  async (name) => {
+    const { option, values } = SETTINGS[name]
+    const choices = values.kind === 'choice' ? values.choices : values.kind === 'flag' ? [true] : undefined
+    const amounts = 'max' in values ? [name === 'minInSync' ? 1 : values.max] : []
+    for (const value of choices ?? amounts) {
+      const options = { ...(name === 'maxPendingBytes' && { write: 'through' }), [option]: value }
+      expect(await verdictsOn(options)).toMatchObject(Array(3).fill({ [name]: value }))
+    }
+  },
+)
 
 it.each([
   { size: 'huge' },
@@ -106,9 +112,12 @@ it.each<[NewRegion, ...string[]]>([
   [{ write: 'behind', maxPendingBytes: 0 }, 'refused', 'refused', 'warned'],
   [{ write: 'behind', maxPendingBytes: '1kb' }, 'refused', 'warned', 'warned'],
   [{ write: 'behind', ttl: 'none' }, 'warned', 'refused', 'warned'],
-])('the invalid options %j are refused, or cause only a warning where an earlier release accepted them', async (options, ...verdicts) => {
-  expect(await verdictsOn(options)).toEqual(verdicts)
-})
+])(
+  'the invalid options %j are refused, or cause only a warning where an earlier release accepted them',
+  async (options, ...verdicts) => {
+    expect(await verdictsOn(options)).toEqual(verdicts)
+  },
+)
 
 it('a region name with a space is refused, except that an embedded node only warns', async () => {
   expect(await verdictsOn({}, 'my region/1')).toEqual(['refused', 'refused', 'warned'])

@@ -143,19 +143,22 @@ describe('when a node leaves', () => {
     AT.flatMap((stops) => (stops === damaged ? [] : [[damaged, stops] as const])),
   )
 
-  it.each(pairs)('the damaged replica %i is outvoted and repaired before replica %i stops gracefully', async (damaged, stops) => {
-    const replicas = await start()
-    // Wait for a periodic comparison, so that the next one is as far in the future as possible.
-    const compared = await cluster.holdNext(FrameType.compared)
-    compared.release()
-    await cluster.time.advance(50)
-    loseEntry(replicas[damaged])
-    await cluster.run(cluster.stopNode(replicas[stops]))
-    cluster.startNode(replicas[stops])
-    await cluster.time.advance(3000)
-    await cluster.healed()
-    expect(sizes()).toEqual([50, 50, 50])
-  })
+  it.each(pairs)(
+    'the damaged replica %i is outvoted and repaired before replica %i stops gracefully',
+    async (damaged, stops) => {
+      const replicas = await start()
+      // Wait for a periodic comparison, so that the next one is as far in the future as possible.
+      const compared = await cluster.holdNext(FrameType.compared)
+      compared.release()
+      await cluster.time.advance(50)
+      loseEntry(replicas[damaged])
+      await cluster.run(cluster.stopNode(replicas[stops]))
+      cluster.startNode(replicas[stops])
+      await cluster.time.advance(3000)
+      await cluster.healed()
+      expect(sizes()).toEqual([50, 50, 50])
+    },
+  )
 
   it.each([
     ['waits for a large value', 2_000_000, 1, FrameType.stage],
@@ -180,17 +183,20 @@ describe('when a node leaves', () => {
     ])
   })
 
-  it.each(['down', 'silent'])('the last comparison does not wait its full time limit for a replica that is %s', async (fault) => {
-    const [primary, follower, absent] = await start()
-    for (const kind of ['SilentRemoved', 'InSyncShrunk'] as const) cluster.withhold(kind)
-    const ends = [primary.nodeId, absent.nodeId]
-    if (fault === 'down') cluster.killNode(absent)
-    else cluster.network.hold(({ from, to }) => ends.includes(from) && ends.includes(to))
-    await cluster.fill(['big'], new Uint8Array(2_000_000))
-    const begunMs = cluster.time.monotonicMs()
-    await cluster.run((follower.core as NodeCore).lastComparison.run(2000))
-    expect(cluster.time.monotonicMs() - begunMs).toBeLessThan(1500)
-  })
+  it.each(['down', 'silent'])(
+    'the last comparison does not wait its full time limit for a replica that is %s',
+    async (fault) => {
+      const [primary, follower, absent] = await start()
+      for (const kind of ['SilentRemoved', 'InSyncShrunk'] as const) cluster.withhold(kind)
+      const ends = [primary.nodeId, absent.nodeId]
+      if (fault === 'down') cluster.killNode(absent)
+      else cluster.network.hold(({ from, to }) => ends.includes(from) && ends.includes(to))
+      await cluster.fill(['big'], new Uint8Array(2_000_000))
+      const begunMs = cluster.time.monotonicMs()
+      await cluster.run((follower.core as NodeCore).lastComparison.run(2000))
+      expect(cluster.time.monotonicMs() - begunMs).toBeLessThan(1500)
+    },
+  )
 
   it('the node stops even if the answers to its last comparison never arrive', async () => {
     const [primary, follower] = await start()
@@ -221,23 +227,26 @@ describe('cluster verify', () => {
     ['small', 100, FrameType.replicate],
     ['medium', 200_000, FrameType.recordValue],
     ['large', 1_200_000, FrameType.stage],
-  ])('reports one corrupt byte in a %s value until the affected node has been copied again', async (_, bytes, type) => {
-    const [, , odd] = await start()
-    await cluster.fill(keysOf(2500, 'more'), 1, { durability: 'all' })
-    const written = cluster.cache.set('value', 'v'.repeat(bytes), { durability: 'all' })
-    const frame = await cluster.holdNext(type, ({ to, body }) => to === odd.nodeId && body.length > 100)
-    frame.body[frame.body.length - 1] = 0x77
-    frame.release()
-    await cluster.run(written)
-    const differences = [{ partition: 0, nodeIds: [odd.nodeId] }]
-    expect(await verified()).toEqual({ partitions: 1, entries: 2551, single: 0, differences })
-    expect(await findings()).toMatchObject([{ code: 'replicas-differ', severity: 'warning', count: 1 }])
-    await cluster.run(cluster.stopNode(odd))
-    cluster.startNode(odd)
-    await cluster.healed()
-    expect((await verified()).differences).toEqual([])
-    expect(await findings()).toEqual([])
-  })
+  ])(
+    'reports one corrupt byte in a %s value until the affected node has been copied again',
+    async (_, bytes, type) => {
+      const [, , odd] = await start()
+      await cluster.fill(keysOf(2500, 'more'), 1, { durability: 'all' })
+      const written = cluster.cache.set('value', 'v'.repeat(bytes), { durability: 'all' })
+      const frame = await cluster.holdNext(type, ({ to, body }) => to === odd.nodeId && body.length > 100)
+      frame.body[frame.body.length - 1] = 0x77
+      frame.release()
+      await cluster.run(written)
+      const differences = [{ partition: 0, nodeIds: [odd.nodeId] }]
+      expect(await verified()).toEqual({ partitions: 1, entries: 2551, single: 0, differences })
+      expect(await findings()).toMatchObject([{ code: 'replicas-differ', severity: 'warning', count: 1 }])
+      await cluster.run(cluster.stopNode(odd))
+      cluster.startNode(odd)
+      await cluster.healed()
+      expect((await verified()).differences).toEqual([])
+      expect(await findings()).toEqual([])
+    },
+  )
 
   it('reports its progress and finds no difference during writes and a failover', async () => {
     await start({ partitionCount: 16 })

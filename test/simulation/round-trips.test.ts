@@ -67,24 +67,27 @@ async function open(roundTripMs = ROUND_TRIP_MS, more: TestClusterOptions = {}, 
 }
 
 describe('a call without concurrent traffic', () => {
-  it.each([10, 64 * KIB, 64 * KIB + 1, 300_000, MIB])('takes one round trip to read and two to write a value of %i bytes', async (length) => {
-    const { cache, alone, run } = await open()
-    const value = bytes(length, 7)
-    const reads: (() => Promise<unknown>)[] = [
-      () => cache.get('k'),
-      async () => (await cache.getEntry('k'))?.value,
-      async () => (await cache.mget(['k1', 'k', 'k2']))[1],
-      () => cache.get('k', { read: 'majority' }),
-      () => cache.getOrSet('k', () => 'loaded'),
-    ]
-    expect(await alone(() => cache.set('k', value))).toBe(2)
-    for (const read of reads) expect(await alone(async () => expect(await read()).toEqual(value))).toBe(1)
-    expect(await alone(() => cache.set('k', value, { durability: 'all' }))).toBe(2)
-    expect(
-      await alone(async () => expect(await cache.get('k', { read: 'linearizable' })).toEqual(value)),
-    ).toBe(2)
-    expect(await run(cache.get('k', { read: 'replica' }))).toEqual(value)
-  })
+  it.each([10, 64 * KIB, 64 * KIB + 1, 300_000, MIB])(
+    'takes one round trip to read and two to write a value of %i bytes',
+    async (length) => {
+      const { cache, alone, run } = await open()
+      const value = bytes(length, 7)
+      const reads: (() => Promise<unknown>)[] = [
+        () => cache.get('k'),
+        async () => (await cache.getEntry('k'))?.value,
+        async () => (await cache.mget(['k1', 'k', 'k2']))[1],
+        () => cache.get('k', { read: 'majority' }),
+        () => cache.getOrSet('k', () => 'loaded'),
+      ]
+      expect(await alone(() => cache.set('k', value))).toBe(2)
+      for (const read of reads) expect(await alone(async () => expect(await read()).toEqual(value))).toBe(1)
+      expect(await alone(() => cache.set('k', value, { durability: 'all' }))).toBe(2)
+      expect(
+        await alone(async () => expect(await cache.get('k', { read: 'linearizable' })).toEqual(value)),
+      ).toBe(2)
+      expect(await run(cache.get('k', { read: 'replica' }))).toEqual(value)
+    },
+  )
 
   it.each([
     [1000, KIB],

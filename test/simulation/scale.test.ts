@@ -19,16 +19,19 @@ const BOUNDS: Readonly<Record<Occasion, readonly [number, number, number, number
   hang: [90, 5000, 500, 1300],
 }
 
-test.runIf(isFull)('30 nodes send a bounded number of messages when idle and after an invalidation, crash, join or hang', async () => {
-  const seen: Occasion[] = []
-  for await (const [occasion, { messages, bytes, busiest, ms }] of measureTraffic(30)) {
-    seen.push(occasion)
-    for (const [at, figure] of [messages, bytes, busiest, ms].entries())
-      expect.soft(figure, `${occasion}, figure ${at}`).toBeLessThanOrEqual(BOUNDS[occasion][at] ?? 0)
-    expect(messages).toBeGreaterThan(0)
-  }
-  expect(seen).toEqual(Object.keys(BOUNDS))
-})
+test.runIf(isFull)(
+  '30 nodes send a bounded number of messages when idle and after an invalidation, crash, join or hang',
+  async () => {
+    const seen: Occasion[] = []
+    for await (const [occasion, { messages, bytes, busiest, ms }] of measureTraffic(30)) {
+      seen.push(occasion)
+      for (const [at, figure] of [messages, bytes, busiest, ms].entries())
+        expect.soft(figure, `${occasion}, figure ${at}`).toBeLessThanOrEqual(BOUNDS[occasion][at] ?? 0)
+      expect(messages).toBeGreaterThan(0)
+    }
+    expect(seen).toEqual(Object.keys(BOUNDS))
+  },
+)
 
 test('a test cluster accepts 1 to 100 nodes, as cluster.yaml does', () => {
   expect(new TestCluster({ nodes: 100 }).nodes).toHaveLength(100)

@@ -43,11 +43,14 @@ describe.each(Object.entries(DISTURBANCES))('when %s recurs', (_name, disturb) =
     }
   }
 
-  it.each([17_000, 41_000, 70_000])('every %i ms, a session expires neither early nor late', async (everyMs) => {
-    const sessionsAt = await start(everyMs)
-    expect(await sessionsAt(IDLE_MS - 1000)).toEqual([1, 1, 1])
-    expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([0, 0, 0])
-  })
+  it.each([17_000, 41_000, 70_000])(
+    'every %i ms, a session expires neither early nor late',
+    async (everyMs) => {
+      const sessionsAt = await start(everyMs)
+      expect(await sessionsAt(IDLE_MS - 1000)).toEqual([1, 1, 1])
+      expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([0, 0, 0])
+    },
+  )
 
   it('below feature level 9, sessions do not expire because nodes do not send their idle times', async () => {
     const sessionsAt = await start(17_000, 8)

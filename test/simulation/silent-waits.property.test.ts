@@ -200,13 +200,16 @@ const RUNS = Array.from({ length: FAULT_NAMES.length * (isFull ? 8 * WORK_NAMES.
   seed: at + 1,
 }))
 
-it.each(RUNS)('a $work that is blocked by $fault reports the cause (seed $seed)', async ({ work, fault, seed }) => {
-  const random = new SeededRandom(seed)
-  // A restart gets at least two copies, because `checkSafe` never finishes waiting with a single copy.
-  const factor = integerBetween(random, work === 'restart' ? 2 : 1, 3)
-  const scene = await sceneOf(random, integerBetween(random, 3, 6), factor)
-  await checkWait(scene, work, fault, 12_000 * integerBetween(random, 0, 1))
-})
+it.each(RUNS)(
+  'a $work that is blocked by $fault reports the cause (seed $seed)',
+  async ({ work, fault, seed }) => {
+    const random = new SeededRandom(seed)
+    // A restart gets at least two copies, because `checkSafe` never finishes waiting with a single copy.
+    const factor = integerBetween(random, work === 'restart' ? 2 : 1, 3)
+    const scene = await sceneOf(random, integerBetween(random, 3, 6), factor)
+    await checkWait(scene, work, fault, 12_000 * integerBetween(random, 0, 1))
+  },
+)
 
 it.each([
   ['decommission', 'a dead node', 3, 1],
@@ -215,6 +218,9 @@ it.each([
   ['restart', 'a cut link', 3, 3],
   ['restart', 'a cut link', 5, 3],
   ['drain', 'a node that keeps pausing', 4, 3],
-])('a %s that is blocked by %s reports the cause, with %i nodes and %i copies', async (work, fault, nodes, factor) => {
-  await checkWait(await sceneOf(new SeededRandom(1), nodes, factor), work, fault, 3000)
-})
+])(
+  'a %s that is blocked by %s reports the cause, with %i nodes and %i copies',
+  async (work, fault, nodes, factor) => {
+    await checkWait(await sceneOf(new SeededRandom(1), nodes, factor), work, fault, 3000)
+  },
+)

@@ -22,42 +22,51 @@ const errors = vi.spyOn(console, 'error').mockReturnValue()
 afterAll(() => rmSync(folder, { recursive: true }))
 
 describe('bench peers', () => {
-  it.skipIf(others.length === 0)('writes a JSON report with the documented measurements, ratios and versions', async () => {
-    const file = join(folder, 'report.json')
-    const size = ['--seconds', '0.1', '--keys', '1000', '--concurrency', '4', '--port-base', '24000']
-    const code = await run([
-      ...['--against', others.join(','), '--workload', 'B', '--workload', 'mget100'],
-      ...[...size, '--json', file],
-    ])
-    expect(code).toBe(0)
-    const report = JSON.parse(readFileSync(file, 'utf8')) as Report
-    const measured = available.filter(
-      (name) => name === 'ringcache' || others.some((other) => other === name),
-    )
-    expect(report.cells.map((cell) => [cell.workload, cell.concurrency, cell.peer])).toEqual(
-      ['B', 'mget100'].flatMap((workload) => measured.map((peer) => [workload, 4, peer])),
-    )
-    for (const cell of report.cells) {
-      expect(cell.passes).toHaveLength(2)
-      for (const figure of [cell.opsPerSecond, cell.p50Us, cell.p99Us, cell.p999Us, cell.clientCpuUsPerOp]) {
-        expect(figure).toBeGreaterThan(0)
+  it.skipIf(others.length === 0)(
+    'writes a JSON report with the documented measurements, ratios and versions',
+    async () => {
+      const file = join(folder, 'report.json')
+      const size = ['--seconds', '0.1', '--keys', '1000', '--concurrency', '4', '--port-base', '24000']
+      const code = await run([
+        ...['--against', others.join(','), '--workload', 'B', '--workload', 'mget100'],
+        ...[...size, '--json', file],
+      ])
+      expect(code).toBe(0)
+      const report = JSON.parse(readFileSync(file, 'utf8')) as Report
+      const measured = available.filter(
+        (name) => name === 'ringcache' || others.some((other) => other === name),
+      )
+      expect(report.cells.map((cell) => [cell.workload, cell.concurrency, cell.peer])).toEqual(
+        ['B', 'mget100'].flatMap((workload) => measured.map((peer) => [workload, 4, peer])),
+      )
+      for (const cell of report.cells) {
+        expect(cell.passes).toHaveLength(2)
+        for (const figure of [
+          cell.opsPerSecond,
+          cell.p50Us,
+          cell.p99Us,
+          cell.p999Us,
+          cell.clientCpuUsPerOp,
+        ]) {
+          expect(figure).toBeGreaterThan(0)
+        }
+        expect(cell.p50Us).toBeLessThanOrEqual(cell.p99Us)
+        expect(cell.p99Us).toBeLessThanOrEqual(cell.p999Us)
+        expect(cell.serverCpuUsPerOp).toBeGreaterThanOrEqual(0)
       }
-      expect(cell.p50Us).toBeLessThanOrEqual(cell.p99Us)
-      expect(cell.p99Us).toBeLessThanOrEqual(cell.p999Us)
-      expect(cell.serverCpuUsPerOp).toBeGreaterThanOrEqual(0)
-    }
-    const pairs = available.includes('ringcache') ? others.length * 2 : 0
-    expect(report.ratios).toHaveLength(pairs)
-    for (const ratio of report.ratios) {
-      expect(ratio.throughput).toBeGreaterThan(0)
-      expect(ratio.p50).toBeGreaterThan(0)
-    }
-    expect(report.versions['node']).toBe(process.version)
-    if (others.includes('ioredis-cluster')) {
-      expect(report.versions['ioredis']).toMatch(/^\d+\./)
-      expect(report.versions['redis-server']).toMatch(/^\d+\./)
-    }
-  })
+      const pairs = available.includes('ringcache') ? others.length * 2 : 0
+      expect(report.ratios).toHaveLength(pairs)
+      for (const ratio of report.ratios) {
+        expect(ratio.throughput).toBeGreaterThan(0)
+        expect(ratio.p50).toBeGreaterThan(0)
+      }
+      expect(report.versions['node']).toBe(process.version)
+      if (others.includes('ioredis-cluster')) {
+        expect(report.versions['ioredis']).toMatch(/^\d+\./)
+        expect(report.versions['redis-server']).toMatch(/^\d+\./)
+      }
+    },
+  )
 
   it.each([
     [['--workload', 'D'], /choose of A, B, C/],

@@ -22,20 +22,25 @@ const errors = vi.spyOn(console, 'error').mockReturnValue()
 
 afterAll(() => rmSync(folder, { recursive: true }))
 
-it.skipIf(!hasRedis)('bench network delays both client and replication traffic, for ringcache and for Redis', async () => {
-  const roundTrips: Record<string, number> = { mget: 1, 'get-300k-busy': 1, 'set-1k-arriving': 2, mset: 2 }
-  const rows = Object.keys(roundTrips)
-  expect(await runNetwork([...short, '--round-trip', `${ROUND_TRIP_MS}`, '--row', rows.join()])).toBe(0)
-  const { cells, roundTripsMs, geometricMeans } = JSON.parse(readFileSync(file, 'utf8')) as NetworkReport
-  expect(cells.map(({ row, subject }) => `${row} ${subject}`)).toEqual(
-    rows.flatMap((row) => [`${row} ringcache`, `${row} Redis`]),
-  )
-  expect(Math.min(...roundTripsMs)).toBeGreaterThan(0.95 * ROUND_TRIP_MS)
-  for (const { row, subject, medianMs } of cells)
-    expect(medianMs / ROUND_TRIP_MS, `${row} ${subject}`).toBeGreaterThan(0.95 * (roundTrips[row] as number))
-  const product = cells.reduce((all, { ratio }) => all * ratio, 1)
-  expect(geometricMeans).toEqual({ ringcache: expect.closeTo(product ** (1 / rows.length)) })
-})
+it.skipIf(!hasRedis)(
+  'bench network delays both client and replication traffic, for ringcache and for Redis',
+  async () => {
+    const roundTrips: Record<string, number> = { mget: 1, 'get-300k-busy': 1, 'set-1k-arriving': 2, mset: 2 }
+    const rows = Object.keys(roundTrips)
+    expect(await runNetwork([...short, '--round-trip', `${ROUND_TRIP_MS}`, '--row', rows.join()])).toBe(0)
+    const { cells, roundTripsMs, geometricMeans } = JSON.parse(readFileSync(file, 'utf8')) as NetworkReport
+    expect(cells.map(({ row, subject }) => `${row} ${subject}`)).toEqual(
+      rows.flatMap((row) => [`${row} ringcache`, `${row} Redis`]),
+    )
+    expect(Math.min(...roundTripsMs)).toBeGreaterThan(0.95 * ROUND_TRIP_MS)
+    for (const { row, subject, medianMs } of cells)
+      expect(medianMs / ROUND_TRIP_MS, `${row} ${subject}`).toBeGreaterThan(
+        0.95 * (roundTrips[row] as number),
+      )
+    const product = cells.reduce((all, { ratio }) => all * ratio, 1)
+    expect(geometricMeans).toEqual({ ringcache: expect.closeTo(product ** (1 / rows.length)) })
+  },
+)
 
 it.skipIf(!hasRedis).for([[], ['--tls']])(
   'bench like-for-like %j measures every workload on every system under test',

@@ -52,8 +52,13 @@ for (const kind of SERVER_KINDS) {
     })
 
     for (const name of peers) {
-      it.skipIf(!available.includes(name))(`${name} reads back the values that it stored`, () => roundTrip(name))
-      it.skipIf(!available.includes(name))(`${name} runs each of its workloads without reading a wrong value`, () => allWorkloads(name))
+      it.skipIf(!available.includes(name))(`${name} reads back the values that it stored`, () =>
+        roundTrip(name),
+      )
+      it.skipIf(!available.includes(name))(
+        `${name} runs each of its workloads without reading a wrong value`,
+        () => allWorkloads(name),
+      )
     }
 
     async function roundTrip(name: PeerName): Promise<void> {

@@ -69,9 +69,12 @@ it('the simulated customers report no fault when the cache works correctly', asy
   expect(await faultsOf(() => ({}))).toEqual([])
 })
 
-it.each(FAULTS)('the simulated customers report only the fault "%s" when the cache is broken in that way', async (fault) => {
-  expect(await faultsOf(BROKEN[fault])).toEqual([fault])
-})
+it.each(FAULTS)(
+  'the simulated customers report only the fault "%s" when the cache is broken in that way',
+  async (fault) => {
+    expect(await faultsOf(BROKEN[fault])).toEqual([fault])
+  },
+)
 
 it('the ideal LRU evicts the least recently viewed page, drops changed pages, and uses added capacity', () => {
   const ratioOf = (history: number[], from: number): number =>

@@ -16,7 +16,9 @@ const hasRedis = spawnSync('redis-server', ['--version']).error === undefined
 
 afterAll(() => rmSync(folder, { recursive: true }))
 
-it('shop customers see no fault while a node of a full cache is killed and restarted, and another joins', { timeout: TIMEOUT_MS }, async () => {
+it('shop customers see no fault while a node of a full cache is killed and restarted, and another joins', {
+  timeout: TIMEOUT_MS,
+}, async () => {
   const file = join(folder, 'results.json')
   const size = ['--minutes', '1', '--memory', '256', '--port-base', '24120']
   expect(await run([...size, '--json', file, ...(hasRedis ? ['--peer-copies', '3'] : ['--no-peer'])])).toBe(0)

@@ -1,11 +1,13 @@
-{{/* The name of the StatefulSet and its Service. Kubernetes appends up to 11 characters to this name for a label, which is limited to 63 characters. */}}
+{{/* The name of the StatefulSet and its Service. Kubernetes appends up to 11 characters to this name for a label, which
+is limited to 63 characters. */}}
 {{- define "ringcache.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-ringcache" .Release.Name) (contains "ringcache" .Release.Name) -}}
 {{- if gt (len $name) 52 }}{{ fail "the name of the release is too long: use at most 42 characters" }}{{ end -}}
 {{- $name -}}
 {{- end }}
 
-{{/* The number of nodes. `replicaCount`, as other charts call it, is ignored below the default of 3: an existing cluster may run three nodes despite a lower value, and removing pods would cost it its majority. */}}
+{{/* The number of nodes. `replicaCount`, as other charts call it, is ignored below the default of 3: an existing
+cluster may run three nodes despite a lower value, and removing pods would cost it its majority. */}}
 {{- define "ringcache.replicas" -}}
 {{- $count := int .Values.replicaCount -}}
 {{- $replicas := ternary $count 3 (and (gt $count 3) (le $count 100)) -}}
@@ -49,7 +51,8 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if or $account.create (and (not $account.name) (or .Values.zones.enabled $account.annotations)) }}true{{ end -}}
 {{- end }}
 
-{{/* The settings that all pods share. Defaults are repeated here, because `--reuse-values` omits defaults that are new in a chart. */}}
+{{/* The settings that all pods share. Defaults are repeated here, because `--reuse-values` omits defaults that are new
+in a chart. */}}
 {{- define "ringcache.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -76,7 +79,8 @@ securityContext:
   {{- omit (.Values.securityContext | default $usual) "enabled" "fsGroup" | toYaml | nindent 2 }}
 {{- end }}
 
-{{/* Renders cluster.yaml without the node list. A change of this text restarts the pods, which scaling must not do. */}}
+{{/* Renders cluster.yaml without the node list. A change of this text restarts the pods, which scaling must not do.
+*/}}
 {{- define "ringcache.settings" -}}
 {{- $config := deepCopy (.Values.config | default dict) -}}
 {{- range list "nodes" "tls" "insecure" -}}

@@ -1,4 +1,5 @@
-{{/* Converts a Kubernetes quantity to whole MiB. The arguments are the quantity and the unit, in bytes, of a number without a suffix. */}}
+{{/* Converts a Kubernetes quantity to whole MiB. The arguments are the quantity and the unit, in bytes, of a number
+without a suffix. */}}
 {{- define "ringcache.mebibytes" -}}
 {{- $text := index . 0 | toJson | trimAll "\"" -}}
 {{- $number := regexFind "^[0-9.]+" $text -}}
@@ -12,7 +13,8 @@
 {{- mulf (trimSuffix "m" $text) (ternary 1 1000 (hasSuffix "m" $text)) | int64 -}}
 {{- end }}
 
-{{/* Renders the required MiB if `resources.limits.memory` is too low. The node needs `memoryMiB`, or 256 MiB if that is unset, and probes and commands need another 128 MiB. */}}
+{{/* Renders the required MiB if `resources.limits.memory` is too low. The node needs `memoryMiB`, or 256 MiB if that is
+unset, and probes and commands need another 128 MiB. */}}
 {{- define "ringcache.unmetMiB" -}}
 {{- with ((.Values.resources | default dict).limits).memory -}}
   {{- $needed := add (include "ringcache.mebibytes" (list ($.Values.memoryMiB | default 256) 1048576)) 128 -}}

@@ -1,4 +1,5 @@
-{{/* Warns about values that have no effect. The schema accepts them, because they may be YAML anchors or belong to another tool. */}}
+{{/* Warns about values that have no effect. The schema accepts them, because they may be YAML anchors or belong to
+another tool. */}}
 {{- define "ringcache.warnings" -}}
 {{- $known := splitList " " "global enabled replicas replicaCount image memoryMiB cpu resources stopTimeoutSeconds storage config secrets zones serviceMonitor clusterDomain listenHost ports env extraVolumes extraVolumeMounts serviceAccount podSecurityContext securityContext priorityClassName podLabels podAnnotations jobSidecar nodeSelector tolerations affinity" -}}
 {{- $sections := dict "image" "repository tag pullPolicy pullSecrets" "resources" "requests limits" "storage" "size className" "secrets" "tls auth" "zones" "enabled label" "serviceMonitor" "enabled interval labels" "ports" "grpc http" "serviceAccount" "create name annotations" -}}

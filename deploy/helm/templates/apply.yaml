@@ -1,4 +1,6 @@
-{{- /* This job applies changed access rules and regions, which the cluster stores and a restart would not update. It compares the new values with the installed ConfigMap before the upgrade, so after a failure the next attempt sees the same changes. */ -}}
+{{- /* This job applies changed access rules and regions, which the cluster stores and a restart would not update. It
+compares the new values with the installed ConfigMap before the upgrade, so after a failure the next attempt sees the
+same changes. */ -}}
 {{- $name := include "ringcache.name" . -}}
 {{- $config := pick (include "ringcache.settings" . | fromYaml) "name" "tls" "replication" "memory" "limits" "groups" "regions" "access" -}}
 {{- $nodes := list -}}
@@ -58,7 +60,7 @@ spec:
               installed=../installed/cluster.yaml
               # Argo CD also runs the job before the first installation.
               [ -e $installed ] || exit 0
-              # Without edits, an image that lacks the command will do.
+              # If nothing was edited, the job succeeds even with an older image that lacks the command.
               stored() { awk '/^[a-z]/ { on = /^(access|groups|regions|replication):/ } on { print }' "$1"; }
               [ "$(stored $installed)" = "$(stored cluster.yaml)" ] || ringcache cluster apply --since $installed --timeout 30s
           workingDir: /etc/ringcache/apply

@@ -45,21 +45,27 @@ describe('a client in the same process as a cluster node', () => {
     expect(node.answered).toBe(1)
   })
 
-  it.each(['nearest', 'replica'] as const)('reads directly from the local replica in read mode %s', async (read) => {
-    const cache = await open({ read })
-    const keys = [0, 1, 2].map((at) => bench.keyOf(at))
-    await bench.run(cache.mset(Object.fromEntries(keys.map((key) => [key, key])), { durability: 'all' }))
-    expect(await cache.mget(keys)).toEqual(keys)
-    expect(node.answered).toBe(3)
-  })
+  it.each(['nearest', 'replica'] as const)(
+    'reads directly from the local replica in read mode %s',
+    async (read) => {
+      const cache = await open({ read })
+      const keys = [0, 1, 2].map((at) => bench.keyOf(at))
+      await bench.run(cache.mset(Object.fromEntries(keys.map((key) => [key, key])), { durability: 'all' }))
+      expect(await cache.mget(keys)).toEqual(keys)
+      expect(node.answered).toBe(3)
+    },
+  )
 
-  it.each(['majority', 'linearizable'] as const)('sends reads over the network in read mode %s, which needs other nodes', async (read) => {
-    const cache = await open({ read })
-    const key = bench.keyOf(1)
-    await bench.run(cache.set(key, 1))
-    expect(await bench.run(cache.get(key))).toBe(1)
-    expect(node.answered).toBe(0)
-  })
+  it.each(['majority', 'linearizable'] as const)(
+    'sends reads over the network in read mode %s, which needs other nodes',
+    async (read) => {
+      const cache = await open({ read })
+      const key = bench.keyOf(1)
+      await bench.run(cache.set(key, 1))
+      expect(await bench.run(cache.get(key))).toBe(1)
+      expect(node.answered).toBe(0)
+    },
+  )
 
   it('gets no direct answer if its partition epoch differs from the epoch of the local node', async () => {
     await open()

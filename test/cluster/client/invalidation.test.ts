@@ -188,19 +188,22 @@ describe('invalidate', () => {
     expect((await cluster.run(cache.keys())).toSorted()).toEqual(left.toSorted())
   })
 
-  it.each(['cascade', 'pattern', 'clear'])('by %s keeps a running load from being stored, even in a partition without entries', async (how) => {
-    const { cluster, cache } = await open(3)
-    const value = cache.getOrSet(
-      'user:1:cart',
-      () => new Promise((resolve) => cluster.time.after(500, () => resolve('old'))),
-    )
-    await cluster.time.advance(50)
-    await cluster.run<unknown>(
-      how === 'clear' ? cache.clear() : cache.invalidate(how, how === 'cascade' ? 'user:1' : 'user:*'),
-    )
-    expect(await cluster.run(value)).toBe('old')
-    expect(await cluster.run(cache.keys())).toEqual([])
-  })
+  it.each(['cascade', 'pattern', 'clear'])(
+    'by %s keeps a running load from being stored, even in a partition without entries',
+    async (how) => {
+      const { cluster, cache } = await open(3)
+      const value = cache.getOrSet(
+        'user:1:cart',
+        () => new Promise((resolve) => cluster.time.after(500, () => resolve('old'))),
+      )
+      await cluster.time.advance(50)
+      await cluster.run<unknown>(
+        how === 'clear' ? cache.clear() : cache.invalidate(how, how === 'cascade' ? 'user:1' : 'user:*'),
+      )
+      expect(await cluster.run(value)).toBe('old')
+      expect(await cluster.run(cache.keys())).toEqual([])
+    },
+  )
 
   it('succeeds without a retry on a newly connected client', async () => {
     const { cluster, cache } = await open(3)

@@ -92,15 +92,18 @@ describe('a codec frees', () => {
   it.for([
     [5, true],
     [24, false],
-  ] as const)('the buffer of msgpackr only if it has grown very large, tested with a value of %i MiB', async ([mib, isKept]) => {
-    const write = (): void => {
-      const range = { bytes: new Uint8Array(0), start: 0, end: 0 }
-      new MsgpackCodec().encode([Buffer.alloc(mib * MIB)], range)
-      garbage.watch(range.bytes.buffer)
-    }
-    write()
-    expect(await garbage.kept()).toEqual([isKept])
-  })
+  ] as const)(
+    'the buffer of msgpackr only if it has grown very large, tested with a value of %i MiB',
+    async ([mib, isKept]) => {
+      const write = (): void => {
+        const range = { bytes: new Uint8Array(0), start: 0, end: 0 }
+        new MsgpackCodec().encode([Buffer.alloc(mib * MIB)], range)
+        garbage.watch(range.bytes.buffer)
+      }
+      write()
+      expect(await garbage.kept()).toEqual([isKept])
+    },
+  )
 })
 
 describe('messages', () => {

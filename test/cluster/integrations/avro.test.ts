@@ -36,17 +36,22 @@ it('reads values written with an older or a newer schema, as in a rolling deploy
 it.for([
   ['unknown', avro(user(NAME)), 'add it to alsoReads'],
   ['unresolvable', avro(user(NAME, { name: 'id', type: 'int' }), { alsoReads: [OLD] }), 'User.id'],
-] as const)('treats a value with an %s schema as a miss, and counts a mismatch', async ([, serializer, reason]) => {
-  const { cache, run } = await open({ serializer })
-  const reasons: string[] = []
-  cache.on('mismatch', ({ error }) => reasons.push(error.message))
-  await run(cache.region('default', { serializer: avro(OLD) }).set('a', { name: 'Ada', age: 36 }))
-  expect(await run(cache.get('a'))).toBeUndefined()
-  expect((await run(cache.stats())).mismatches).toBe(1)
-  expect(reasons).toEqual([expect.stringContaining(reason)])
-  expect(await run(cache.getOrSet('a', () => ({ name: 'Loaded', id: 1 })))).toMatchObject({ name: 'Loaded' })
-  expect(await run(cache.get('a'))).toMatchObject({ name: 'Loaded' })
-})
+] as const)(
+  'treats a value with an %s schema as a miss, and counts a mismatch',
+  async ([, serializer, reason]) => {
+    const { cache, run } = await open({ serializer })
+    const reasons: string[] = []
+    cache.on('mismatch', ({ error }) => reasons.push(error.message))
+    await run(cache.region('default', { serializer: avro(OLD) }).set('a', { name: 'Ada', age: 36 }))
+    expect(await run(cache.get('a'))).toBeUndefined()
+    expect((await run(cache.stats())).mismatches).toBe(1)
+    expect(reasons).toEqual([expect.stringContaining(reason)])
+    expect(await run(cache.getOrSet('a', () => ({ name: 'Loaded', id: 1 })))).toMatchObject({
+      name: 'Loaded',
+    })
+    expect(await run(cache.get('a'))).toMatchObject({ name: 'Loaded' })
+  },
+)
 
 const color = (symbols: string[], more = {}) => ({ type: 'enum', name: 'Color', symbols, ...more })
 const list = (items: unknown) => ({ type: 'array', items })
@@ -67,12 +72,15 @@ it.for<[string, AvroSchema, AvroSchema, unknown, unknown]>([
     { n: 1, next: { n: 2, next: null } },
     { n: 1, next: { n: null, next: null } },
   ],
-])('fails to decode only the values that use a %s which the reader schema lacks', ([, writer, reader, hit, miss]) => {
-  const { encode } = avro(writer)
-  const { decode } = avro(reader, { alsoReads: [writer] })
-  expect(decode(encode(hit))).toStrictEqual(hit)
-  expect(() => decode(encode(miss))).toThrow(ValueMismatch)
-})
+])(
+  'fails to decode only the values that use a %s which the reader schema lacks',
+  ([, writer, reader, hit, miss]) => {
+    const { encode } = avro(writer)
+    const { decode } = avro(reader, { alsoReads: [writer] })
+    expect(decode(encode(hit))).toStrictEqual(hit)
+    expect(() => decode(encode(miss))).toThrow(ValueMismatch)
+  },
+)
 
 it('applies aliases, defaults and promotions between partly compatible schemas, and ignores namespaces', () => {
   const id = { name: 'id', type: { type: 'fixed', name: 'Id', size: 1 } }

@@ -164,14 +164,17 @@ describe('with the Next.js cache handlers on a cluster', () => {
       { tags: ['product'], isKept: false },
       { tags: ['_N_T_/list'], isKept: false },
       { tags: Array.from({ length: RECENT_MAX }, (_, i) => `other${i}`), isKept: false },
-    ])('are checked against invalidations by the same instance during an outage (first tag: $tags.0)', async ({ tags, isKept }) => {
-      await fetchData()
-      stopCluster()
-      await run(c.request().revalidateTag(tags))
-      expect((await run(c.request().get('data', DATA))) !== null).toBe(isKept)
-      await fetchData()
-      expect(await run(c.request().get('data', DATA))).not.toBeNull()
-    })
+    ])(
+      'are checked against invalidations by the same instance during an outage (first tag: $tags.0)',
+      async ({ tags, isKept }) => {
+        await fetchData()
+        stopCluster()
+        await run(c.request().revalidateTag(tags))
+        expect((await run(c.request().get('data', DATA))) !== null).toBe(isKept)
+        await fetchData()
+        expect(await run(c.request().get('data', DATA))).not.toBeNull()
+      },
+    )
 
     it('are dropped by an invalidation during their render, or after the expire time of revalidateTag', async () => {
       c.request()
@@ -348,24 +351,27 @@ describe('with the Next.js cache handlers on a cluster', () => {
     { tag: 'other', stored: ['page', 'call', 'elsewhere'] },
     { tag: '_N_T_/shop/layout', stored: ['elsewhere'] },
     { tag: 'ringcache:next', stored: [] },
-  ])("if $tag is invalidated during an untagged 'use cache' call, only the concurrent renders $stored are stored", async ({ tag, stored }) => {
-    const ofShop = ['_N_T_/layout', '_N_T_/shop/layout']
-    const endCall = await a.beginCall('k', ofShop)
-    await run(b.Handler.updateTags([tag]))
-    const endPage = await a.begin('/shop')
-    const endOuterCall = await a.beginCall('outer', ofShop)
-    const endElsewhere = await a.begin('/blog')
-    await endCall('old', [])
-    await endPage(page('page', ofShop))
-    await endOuterCall('call', [])
-    await endElsewhere(page('elsewhere', ['_N_T_/layout']))
-    const found = {
-      page: await b.get('/shop'),
-      call: await b.textOf('outer', ofShop),
-      elsewhere: await b.get('/blog'),
-    }
-    expect(Object.entries(found).flatMap(([name, result]) => (result ? [name] : []))).toEqual(stored)
-  })
+  ])(
+    "if $tag is invalidated during an untagged 'use cache' call, only the concurrent renders $stored are stored",
+    async ({ tag, stored }) => {
+      const ofShop = ['_N_T_/layout', '_N_T_/shop/layout']
+      const endCall = await a.beginCall('k', ofShop)
+      await run(b.Handler.updateTags([tag]))
+      const endPage = await a.begin('/shop')
+      const endOuterCall = await a.beginCall('outer', ofShop)
+      const endElsewhere = await a.begin('/blog')
+      await endCall('old', [])
+      await endPage(page('page', ofShop))
+      await endOuterCall('call', [])
+      await endElsewhere(page('elsewhere', ['_N_T_/layout']))
+      const found = {
+        page: await b.get('/shop'),
+        call: await b.textOf('outer', ofShop),
+        elsewhere: await b.get('/blog'),
+      }
+      expect(Object.entries(found).flatMap(([name, result]) => (result ? [name] : []))).toEqual(stored)
+    },
+  )
 
   it("a page that overlaps an outdated 'use cache' call is not stored, even if a refresh of that key has finished", async () => {
     await (await a.beginCall('k'))('one', ['t'])
@@ -468,15 +474,18 @@ describe('with the Next.js cache handlers on a cluster', () => {
       { tag: 'other', stored: 'made of it' },
       { tag: 't', stored: undefined },
       { tag: '_N_T_/1', stored: undefined },
-    ])("leaves $stored as the cached result of a 'use cache' call that uses it after $tag was invalidated", async ({ tag, stored }) => {
-      const handler = await fetched(a.request())
-      await run(b.cache.invalidateTags(tag))
-      const end = await a.beginCall('k')
-      await cluster.time.advance(1)
-      await run(handler.get('f', OF_PAGE))
-      await end('made of it', ['t'])
-      expect(await b.textOf('k')).toBe(stored)
-    })
+    ])(
+      "leaves $stored as the cached result of a 'use cache' call that uses it after $tag was invalidated",
+      async ({ tag, stored }) => {
+        const handler = await fetched(a.request())
+        await run(b.cache.invalidateTags(tag))
+        const end = await a.beginCall('k')
+        await cluster.time.advance(1)
+        await run(handler.get('f', OF_PAGE))
+        await end('made of it', ['t'])
+        expect(await b.textOf('k')).toBe(stored)
+      },
+    )
 
     it("keeps a 'use cache' result from being stored if the data was fetched without a start record", async () => {
       vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
@@ -551,11 +560,14 @@ describe('with the Next.js cache handlers on a cluster', () => {
       ],
       ['a server action of a form', { 'content-type': 'multipart/form-data' }, OF_PAGE],
       ['a server action of a script', { 'next-action': '7f' }, OF_PAGE],
-    ])('is read from the cluster again in %s, which may have invalidated the data', async (_, _requestHeaders, context) => {
-      const handler = await fetched(new a.Handler({ _requestHeaders }), context)
-      await run(a.cache.invalidateTags('t'))
-      expect(await run(handler.get('f', context))).toBeNull()
-    })
+    ])(
+      'is read from the cluster again in %s, which may have invalidated the data',
+      async (_, _requestHeaders, context) => {
+        const handler = await fetched(new a.Handler({ _requestHeaders }), context)
+        await run(a.cache.invalidateTags('t'))
+        expect(await run(handler.get('f', context))).toBeNull()
+      },
+    )
   })
 
   it("continuously overlapping 'use cache' calls are eventually stored again after an invalidation", async () => {
@@ -722,22 +734,25 @@ describe('with the Next.js cache handlers on a cluster', () => {
   it.each([
     { others: 0, unrelated: { value: { html: 'one' } } },
     { others: UNCONFIRMED_MAX, unrelated: null },
-  ])('a failed invalidation of one tag and $others further tags is retried', async ({ others, unrelated }) => {
-    await a.render('/', page('one', ['t']))
-    await a.render('/unrelated', page('one', ['u']))
-    const failure = vi.spyOn(a.cache, 'invalidateTags').mockRejectedValue(new Error('away'))
-    await run(a.Handler.updateTags(['t', ...Array.from({ length: others }, (_, i) => `other${i}`)]))
-    // This weaker invalidation, which only marks results as stale, must not replace the pending invalidation.
-    await run(a.Handler.updateTags(['t'], { expire: 60 }))
-    await cluster.time.advance(3000)
-    expect(a.warnings).toEqual(['RINGCACHE_NEXT_INVALIDATION_DELAYED'])
-    expect(await a.get('/')).toBeNull()
-    expect(await b.get('/')).not.toBeNull()
+  ])(
+    'a failed invalidation of one tag and $others further tags is retried',
+    async ({ others, unrelated }) => {
+      await a.render('/', page('one', ['t']))
+      await a.render('/unrelated', page('one', ['u']))
+      const failure = vi.spyOn(a.cache, 'invalidateTags').mockRejectedValue(new Error('away'))
+      await run(a.Handler.updateTags(['t', ...Array.from({ length: others }, (_, i) => `other${i}`)]))
+      // This weaker invalidation, which only marks results as stale, must not replace the pending invalidation.
+      await run(a.Handler.updateTags(['t'], { expire: 60 }))
+      await cluster.time.advance(3000)
+      expect(a.warnings).toEqual(['RINGCACHE_NEXT_INVALIDATION_DELAYED'])
+      expect(await a.get('/')).toBeNull()
+      expect(await b.get('/')).not.toBeNull()
 
-    failure.mockRestore()
-    await cluster.time.advance(1100)
-    expect([await b.get('/'), await b.get('/unrelated')]).toMatchObject([null, unrelated])
-  })
+      failure.mockRestore()
+      await cluster.time.advance(1100)
+      expect([await b.get('/'), await b.get('/unrelated')]).toMatchObject([null, unrelated])
+    },
+  )
 })
 
 describe('createCacheHandler', () => {

@@ -38,12 +38,15 @@ it.each([
   '*1\r\n*1\r\n',
   '*1\r\n$999999999\r\n',
   '*99999999\r\n',
-])('HTTP requests, nested arrays and excessive lengths end the connection before any command runs (%#)', async (bytes) => {
-  const stranger = open()
-  expect(await stranger.raw(`${bytes}SET k v\r\n`)).toMatch(/^-ERR Protocol error/)
-  await stranger.closed
-  expect(await redis.send('GET', 'k')).toBe('nil')
-})
+])(
+  'HTTP requests, nested arrays and excessive lengths end the connection before any command runs (%#)',
+  async (bytes) => {
+    const stranger = open()
+    expect(await stranger.raw(`${bytes}SET k v\r\n`)).toMatch(/^-ERR Protocol error/)
+    await stranger.closed
+    expect(await redis.send('GET', 'k')).toBe('nil')
+  },
+)
 
 it('a client that has half-closed its socket still gets its replies', async () => {
   const answers = redis.all('SET k v', 'KEYS *')
@@ -118,10 +121,13 @@ describe('a script', () => {
     ["redis.pcall('get', 'other')", /undeclared keys/],
     ["redis.pcall('sadd', KEYS[1], 'a')", /'sadd' in scripts/],
     ['pcall(function() return loadstring end)', /loadstring in scripts/],
-  ])('that sets a key and then runs %s fails without effect, and the next script runs normally', async (script, error) => {
-    expect(await redis.send('EVAL', `redis.call('set', KEYS[1], 1) ${script}`, 1, 'k')).toMatch(error)
-    expect(await redis.send('EVAL', "return redis.call('exists', KEYS[1])", 1, 'k')).toBe(':0')
-  })
+  ])(
+    'that sets a key and then runs %s fails without effect, and the next script runs normally',
+    async (script, error) => {
+      expect(await redis.send('EVAL', `redis.call('set', KEYS[1], 1) ${script}`, 1, 'k')).toMatch(error)
+      expect(await redis.send('EVAL', "return redis.call('exists', KEYS[1])", 1, 'k')).toBe(':0')
+    },
+  )
 
   it('runs again after being interrupted by a process pause, and takes effect only once', async () => {
     const { run } = Interpreter.prototype

@@ -102,14 +102,17 @@ describe('subscribers', () => {
   const burst = (count: number) =>
     Array<string>(count).fill(`PUBLISH news ${randomBytes(3000).toString('base64')}`)
 
-  it.each(['SUBSCRIBE', 'PSUBSCRIBE'])('are disconnected if they send %s during an outage', async (command) => {
-    const { cluster, proxy, ask } = await start()
-    await ask(`${command} news`)
-    for (const node of cluster.nodes.slice(1)) cluster.killNode(node)
-    await cluster.time.advance(8000)
-    for (let attempt = 0; attempt < 3; attempt++)
-      expect(await cluster.run(proxy.connect().send(command, 'news'))).toBe('closed')
-  })
+  it.each(['SUBSCRIBE', 'PSUBSCRIBE'])(
+    'are disconnected if they send %s during an outage',
+    async (command) => {
+      const { cluster, proxy, ask } = await start()
+      await ask(`${command} news`)
+      for (const node of cluster.nodes.slice(1)) cluster.killNode(node)
+      await cluster.time.advance(8000)
+      for (let attempt = 0; attempt < 3; attempt++)
+        expect(await cluster.run(proxy.connect().send(command, 'news'))).toBe('closed')
+    },
+  )
 
   it('each receive a whole burst of messages, without causing a listener leak warning', async () => {
     using warning = vi.spyOn(process, 'emitWarning')
@@ -139,16 +142,19 @@ describe('subscribers', () => {
     expect(first?.messages).toEqual([])
   })
 
-  it.each([1, 3])('are counted once and get each message once when %i nodes are too old for weighted subscriptions', async (olderNodes) => {
-    const { cluster, subscribers, ask } = await start(olderNodes)
-    const [first, ...rest] = await subscribers(4, 'PSUBSCRIBE c*')
-    await cluster.run(Promise.resolve(first?.send('PUNSUBSCRIBE')))
-    const names = Array.from({ length: 20 }, (_, i) => `c${i}`)
-    expect(await ask(...names.map((name) => `PUBLISH ${name} m`))).toEqual(Array(20).fill(':3'))
-    await cluster.time.advance(1000)
-    expect(rest.map(({ messages }) => messages.length)).toEqual([20, 20, 20])
-    expect(await ask(`PUBSUB NUMSUB ${names.join(' ')}`)).toEqual([matching(/upgrade it/)])
-  })
+  it.each([1, 3])(
+    'are counted once and get each message once when %i nodes are too old for weighted subscriptions',
+    async (olderNodes) => {
+      const { cluster, subscribers, ask } = await start(olderNodes)
+      const [first, ...rest] = await subscribers(4, 'PSUBSCRIBE c*')
+      await cluster.run(Promise.resolve(first?.send('PUNSUBSCRIBE')))
+      const names = Array.from({ length: 20 }, (_, i) => `c${i}`)
+      expect(await ask(...names.map((name) => `PUBLISH ${name} m`))).toEqual(Array(20).fill(':3'))
+      await cluster.time.advance(1000)
+      expect(rest.map(({ messages }) => messages.length)).toEqual([20, 20, 20])
+      expect(await ask(`PUBSUB NUMSUB ${names.join(' ')}`)).toEqual([matching(/upgrade it/)])
+    },
+  )
 
   it('are disconnected when a node has dropped messages', async () => {
     const { cluster, other, subscribers, ask } = await start(3)
@@ -262,13 +268,16 @@ it('watched keys, subscriptions and unfinished replies count as buffered bytes u
 it.each([
   ['SELECT 1', ['SET k v'], /database 1/],
   ['WATCH k', ['MULTI', 'SET k v', 'EXEC'], /WATCH has failed/],
-])('writes are refused after %s has failed because the proxy had not yet reached the cluster', async (guard, writes, refusal) => {
-  const { cluster, proxy, ask } = await start()
-  const connect = vi
-    .fn(proxy.openClient)
-    .mockRejectedValueOnce(new CacheError('UNAVAILABLE', 'no node answers'))
-  const redis = (await simulatedProxy(cluster, 'lazy', { isLazy: true, connect })).connect()
-  expect(await cluster.run(redis.all(guard))).toEqual([matching(/no node answers/)])
-  expect((await cluster.run(redis.all(...writes))).at(-1)).toEqual(matching(refusal))
-  expect(await ask('EXISTS k')).toEqual([':0'])
-})
+])(
+  'writes are refused after %s has failed because the proxy had not yet reached the cluster',
+  async (guard, writes, refusal) => {
+    const { cluster, proxy, ask } = await start()
+    const connect = vi
+      .fn(proxy.openClient)
+      .mockRejectedValueOnce(new CacheError('UNAVAILABLE', 'no node answers'))
+    const redis = (await simulatedProxy(cluster, 'lazy', { isLazy: true, connect })).connect()
+    expect(await cluster.run(redis.all(guard))).toEqual([matching(/no node answers/)])
+    expect((await cluster.run(redis.all(...writes))).at(-1)).toEqual(matching(refusal))
+    expect(await ask('EXISTS k')).toEqual([':0'])
+  },
+)

@@ -201,26 +201,29 @@ describe('a read', () => {
   it.each<[Rule | undefined, boolean]>([
     [undefined, true],
     ['takeover-waits-for-leases', false],
-  ])("is not served by a new primary until the unreachable old primary's lease expires (rule broken: %s)", async (rule, waits) => {
-    await start({ ...(rule === undefined ? {} : { brokenRules: new Set([rule]) }) })
-    const client = await cluster.client(0)
-    await cluster.run(client.set('k', text('v'), { durability: 3 }))
-    await cluster.time.advance(600)
-    cluster.cut(0, 1)
-    cluster.cut(0, 2)
-    const fromMs = cluster.time.monotonicMs()
-    cluster.fail(cluster.node(0))
-    const next = cluster.primaryOf()
-    let overlap = false
-    while (cluster.replica(next)?.role !== 'primary') {
-      await cluster.time.advance(5)
-      overlap ||= cluster.replica(next)?.role === 'primary' && hasLease(0)
-    }
-    const waitedMs = cluster.time.monotonicMs() - fromMs
-    expect(waitedMs > 700).toBe(waits)
-    expect(waitedMs).toBeLessThan(1100)
-    expect(overlap).toBe(!waits)
-  })
+  ])(
+    "is not served by a new primary until the unreachable old primary's lease expires (rule broken: %s)",
+    async (rule, waits) => {
+      await start({ ...(rule === undefined ? {} : { brokenRules: new Set([rule]) }) })
+      const client = await cluster.client(0)
+      await cluster.run(client.set('k', text('v'), { durability: 3 }))
+      await cluster.time.advance(600)
+      cluster.cut(0, 1)
+      cluster.cut(0, 2)
+      const fromMs = cluster.time.monotonicMs()
+      cluster.fail(cluster.node(0))
+      const next = cluster.primaryOf()
+      let overlap = false
+      while (cluster.replica(next)?.role !== 'primary') {
+        await cluster.time.advance(5)
+        overlap ||= cluster.replica(next)?.role === 'primary' && hasLease(0)
+      }
+      const waitedMs = cluster.time.monotonicMs() - fromMs
+      expect(waitedMs > 700).toBe(waits)
+      expect(waitedMs).toBeLessThan(1100)
+      expect(overlap).toBe(!waits)
+    },
+  )
 
   it('can be served by a new primary without delay if the old primary is proven dead', async () => {
     await start()

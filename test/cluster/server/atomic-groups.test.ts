@@ -102,14 +102,17 @@ describe('an atomic group', () => {
     ['value', { kind: 'value', codec: 0, value: new Uint8Array(3) }, a],
     ['codec', { kind: 'value', codec: 1, value: text('one') }, a],
     ['value of nothing', { kind: 'value', codec: 0, value: text('one') }, b],
-  ] as const)('changes nothing if the check "%s" fails, and reports the index of that check', async (_, what, key) => {
-    await bench.run(client.set(a, text('one')))
-    const result = await group(check(a, { kind: 'present' }), check(key, what), set(a, 'two'), remove(b))
-    expect(failed(result)).toBe(1)
-    await bench.cluster.time.advance(200)
-    expect(await bench.copies(a)).toEqual(['one', 'one', 'one'])
-    expect(bench.replica(at, a).lastSequence).toBe(1)
-  })
+  ] as const)(
+    'changes nothing if the check "%s" fails, and reports the index of that check',
+    async (_, what, key) => {
+      await bench.run(client.set(a, text('one')))
+      const result = await group(check(a, { kind: 'present' }), check(key, what), set(a, 'two'), remove(b))
+      expect(failed(result)).toBe(1)
+      await bench.cluster.time.advance(200)
+      expect(await bench.copies(a)).toEqual(['one', 'one', 'one'])
+      expect(bench.replica(at, a).lastSequence).toBe(1)
+    },
+  )
 
   it('lets each mutation see the earlier mutations, and returns a result for each', async () => {
     const result = await group(

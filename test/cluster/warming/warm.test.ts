@@ -50,16 +50,19 @@ describe('rows given to warm', () => {
     expect(result.failures).toMatchObject([{ key: 'k2', error: { code: 'SERIALIZATION' } }])
   })
 
-  it.for([{ ttl: '1h' }, {}])('get jittered expiry times and their tags, with the options %o', async (options) => {
-    const on = await open()
-    const region = on.cache.region('ttl' in options ? 'default' : 'hourly')
-    await on.run(warmerOf(on, region).warm(ids(100), { key, tags: (id) => `t${id}`, ...options }))
-    const left = (await on.run(Promise.all(ids(100).map((id) => region.ttl(key(id)))))).map(Number)
-    expect(new Set(left).size).toBeGreaterThan(80)
-    expect(left.every((ms) => ms > 3_230_000 && ms <= 3_600_000)).toBe(true)
-    await on.run(region.invalidateTags('t7'))
-    expect(await on.run(region.mget(['k7', 'k8']))).toEqual([undefined, 8])
-  })
+  it.for([{ ttl: '1h' }, {}])(
+    'get jittered expiry times and their tags, with the options %o',
+    async (options) => {
+      const on = await open()
+      const region = on.cache.region('ttl' in options ? 'default' : 'hourly')
+      await on.run(warmerOf(on, region).warm(ids(100), { key, tags: (id) => `t${id}`, ...options }))
+      const left = (await on.run(Promise.all(ids(100).map((id) => region.ttl(key(id)))))).map(Number)
+      expect(new Set(left).size).toBeGreaterThan(80)
+      expect(left.every((ms) => ms > 3_230_000 && ms <= 3_600_000)).toBe(true)
+      await on.run(region.invalidateTags('t7'))
+      expect(await on.run(region.mget(['k7', 'k8']))).toEqual([undefined, 8])
+    },
+  )
 
   it('of a slow source do not wait for a full batch', async () => {
     const on = await open()
@@ -129,25 +132,28 @@ describe('keys given to warm', () => {
 })
 
 describe('bad rows', () => {
-  it.for(['rows', 'loader', 'store'] as const)('are counted as failed without stopping the run (values from %s)', async (way) => {
-    const on = await open()
-    on.cache.on('loaderError', () => {})
-    const values = new Map<string, unknown>(ids(20).map((id) => [key(id), { name: 'good' }]))
-    const long = 'k'.repeat(70_000)
-    values.set('k1', { name: null }).set('k7', { name: 'good', more: Symbol() }).set('', {}).set(long, {})
-    const load = async () => values
-    const schema = z.looseObject({ name: z.string() })
-    const region = on.cache.region('hourly', { schema, ...(way === 'store' && { store: { load } }) })
-    const options = {
-      rows: { key: String, value: (one: string) => values.get(one) },
-      loader: { load },
-      store: {},
-    }
-    const result = await on.run(warmerOf(on, region).warm(values.keys(), { batchSize: 5, ...options[way] }))
-    expect(result).toMatchObject({ stored: 18, skipped: 0, failed: 4, complete: true })
-    expect(result.failures.map((one) => one.key).sort()).toEqual(['', 'k1', 'k7', long])
-    expect(await on.run(region.keys())).toHaveLength(18)
-  })
+  it.for(['rows', 'loader', 'store'] as const)(
+    'are counted as failed without stopping the run (values from %s)',
+    async (way) => {
+      const on = await open()
+      on.cache.on('loaderError', () => {})
+      const values = new Map<string, unknown>(ids(20).map((id) => [key(id), { name: 'good' }]))
+      const long = 'k'.repeat(70_000)
+      values.set('k1', { name: null }).set('k7', { name: 'good', more: Symbol() }).set('', {}).set(long, {})
+      const load = async () => values
+      const schema = z.looseObject({ name: z.string() })
+      const region = on.cache.region('hourly', { schema, ...(way === 'store' && { store: { load } }) })
+      const options = {
+        rows: { key: String, value: (one: string) => values.get(one) },
+        loader: { load },
+        store: {},
+      }
+      const result = await on.run(warmerOf(on, region).warm(values.keys(), { batchSize: 5, ...options[way] }))
+      expect(result).toMatchObject({ stored: 18, skipped: 0, failed: 4, complete: true })
+      expect(result.failures.map((one) => one.key).sort()).toEqual(['', 'k1', 'k7', long])
+      expect(await on.run(region.keys())).toHaveLength(18)
+    },
+  )
 
   it('are counted as failed if their tags are invalid', async () => {
     const on = await open()
@@ -175,15 +181,18 @@ describe('keys of a region with a store', () => {
     [{}, {}, 0.1],
     [{ ttlJitter: 0.3 }, {}, 0.3],
     [{ ttlJitter: 0.3 }, { ttlJitter: 0.5 }, 0.5],
-  ] as const)('get jittered expiry times, with the region options %o and the call options %o', async ([ofRegion, ofCall, share]) => {
-    const on = await open()
-    const keys = ids(100).map(key)
-    const store = memoryStore(Object.fromEntries(keys.map((one) => [one, 1])))
-    const region = on.cache.region('hourly', { store, ...ofRegion })
-    await on.run(warmerOf(on, region).warm(keys, ofCall))
-    const left = (await on.run(Promise.all(keys.map((one) => region.ttl(one))))).map(Number)
-    expect(1 - Math.min(...left) / 3_600_000).toBeCloseTo(share, 1)
-  })
+  ] as const)(
+    'get jittered expiry times, with the region options %o and the call options %o',
+    async ([ofRegion, ofCall, share]) => {
+      const on = await open()
+      const keys = ids(100).map(key)
+      const store = memoryStore(Object.fromEntries(keys.map((one) => [one, 1])))
+      const region = on.cache.region('hourly', { store, ...ofRegion })
+      await on.run(warmerOf(on, region).warm(keys, ofCall))
+      const left = (await on.run(Promise.all(keys.map((one) => region.ttl(one))))).map(Number)
+      expect(1 - Math.min(...left) / 3_600_000).toBeCloseTo(share, 1)
+    },
+  )
 
   it('are loaded again with refresh, except those with a pending write', async () => {
     const on = await open()
@@ -285,22 +294,25 @@ describe('a warming run', () => {
       expect(await on.failure(warmerOf(on).warm(['k'], options))).toMatchObject({ code: 'UNAVAILABLE' })
   })
 
-  it.for(['signal', 'warmer', 'cache'] as const)('is aborted through its %s, even if the source hangs', async (by) => {
-    const on = await open()
-    const warmer = warmerOf(on)
-    const controller = new AbortController()
-    const source = vi.fn((_: { signal: AbortSignal }) => new Promise<string[]>(() => {}))
-    const ends = {
-      signal: () => controller.abort(),
-      warmer: () => warmer.close(),
-      cache: () => on.cache.close(),
-    }
-    on.time.after(10, ends[by])
-    expect(await on.failure(warmer.warm(source, { signal: controller.signal }))).toMatchObject({
-      code: 'ABORTED',
-    })
-    expect(source.mock.calls[0]?.[0].signal.aborted).toBe(true)
-  })
+  it.for(['signal', 'warmer', 'cache'] as const)(
+    'is aborted through its %s, even if the source hangs',
+    async (by) => {
+      const on = await open()
+      const warmer = warmerOf(on)
+      const controller = new AbortController()
+      const source = vi.fn((_: { signal: AbortSignal }) => new Promise<string[]>(() => {}))
+      const ends = {
+        signal: () => controller.abort(),
+        warmer: () => warmer.close(),
+        cache: () => on.cache.close(),
+      }
+      on.time.after(10, ends[by])
+      expect(await on.failure(warmer.warm(source, { signal: controller.signal }))).toMatchObject({
+        code: 'ABORTED',
+      })
+      expect(source.mock.calls[0]?.[0].signal.aborted).toBe(true)
+    },
+  )
 
   it.for<[unknown, WarmOptions<never> | object, string]>([
     ['keys', {}, 'a source is'],

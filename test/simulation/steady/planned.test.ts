@@ -22,8 +22,9 @@ async function expectUnnoticed(operation: OperationName, methods: readonly Drawn
 }
 
 describe('a cluster with slow disks', () => {
-  it.each(OPERATIONS)('completes reads and writes within their latency bound during the operation %s', (operation) =>
-    expectUnnoticed(operation, ['get', 'set']),
+  it.each(OPERATIONS)(
+    'completes reads and writes within their latency bound during the operation %s',
+    (operation) => expectUnnoticed(operation, ['get', 'set']),
   )
 
   it('returns statistics without waiting for a node that has left', () =>

@@ -20,11 +20,14 @@ const INTERNAL_MEMBERS = ['constructor', 'handle', 'core', 'metrics', 'locks', '
 const seedsUpTo = (last: number): number[] => Array.from({ length: last }, (_, i) => i + 1)
 
 describe('a healthy cluster under steady traffic', () => {
-  it.each(seedsUpTo(sized(6, 60)))('completes every call within its latency bound, with seed %i', async (seed) => {
-    const { violations, errors } = await simulateSteady(seed)
-    expect(violations).toEqual([])
-    expect(errors.get('calls')).toBeGreaterThan(10)
-  })
+  it.each(seedsUpTo(sized(6, 60)))(
+    'completes every call within its latency bound, with seed %i',
+    async (seed) => {
+      const { violations, errors } = await simulateSteady(seed)
+      expect(violations).toEqual([])
+      expect(errors.get('calls')).toBeGreaterThan(10)
+    },
+  )
 
   it.each(['getAndDelete', 'getAndTouch'] as const)(
     'names the busy key in the error when %s of a large value times out in any of its steps',

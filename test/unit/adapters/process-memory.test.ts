@@ -78,13 +78,16 @@ it("unreachable buffers are garbage-collected long before V8's own threshold of 
   expect(peakMib).toBeLessThan(20)
 })
 
-it.runIf(/^v2[024]\./.test(process.version))("V8's young generation stays small on a node with little memory", () => {
-  const youngMib = run(`
+it.runIf(/^v2[024]\./.test(process.version))(
+  "V8's young generation stays small on a node with little memory",
+  () => {
+    const youngMib = run(`
     const kept = []
     for (let i = 0; i < 2e6; i++) {
       kept[i % 100_000] = { i }
       if (i % 10_000 === 0) await nextTurn()
     }
     return getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size / MIB`)
-  expect(youngMib).toBeLessThan(9)
-})
+    expect(youngMib).toBeLessThan(9)
+  },
+)

@@ -46,11 +46,14 @@ it('stops accepting tasks early in a burst of reads, and resumes at one read per
   expect(await acceptedIn(100, 1)).toBe(100)
 })
 
-it.each([2, 3, 4, 5, 8, 16, 17])('refuses tasks while each event-loop turn has %i socket reads', async (reads) => {
-  for (let offset = 0; offset < 16; offset++) {
-    const { acceptedIn } = await afterQuietTurns()
-    await acceptedIn(offset, 1)
-    await acceptedIn(200, reads)
-    expect(await acceptedIn(100, reads)).toBe(0)
-  }
-})
+it.each([2, 3, 4, 5, 8, 16, 17])(
+  'refuses tasks while each event-loop turn has %i socket reads',
+  async (reads) => {
+    for (let offset = 0; offset < 16; offset++) {
+      const { acceptedIn } = await afterQuietTurns()
+      await acceptedIn(offset, 1)
+      await acceptedIn(200, reads)
+      expect(await acceptedIn(100, reads)).toBe(0)
+    }
+  },
+)

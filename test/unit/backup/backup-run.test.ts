@@ -26,19 +26,22 @@ function keepChanging(world: BackupWorld, changes = 300): void {
 }
 
 describe('a backup of a cluster', () => {
-  it.each(SEEDS)('contains each partition as it was at the end of its scan, despite concurrent writes (seed %i)', async (seed) => {
-    const world = new BackupWorld(seed)
-    keepChanging(world)
-    const manifest = await world.create()
-    world.time.afterEvent = undefined
-    const found = await world.read()
-    expect([...found.keys()].sort()).toEqual([0, 1, 2, 3, 4, 5, 6])
-    for (const [partition, content] of found) expect(content).toEqual(world.snapshots.sealed.get(partition))
-    expect(manifest.nodes).toEqual(['a', 'b', 'c'])
-    const { isGood, entries } = await world.verify()
-    expect([isGood, entries]).toEqual([true, manifest.entries])
-    expect(await states(world)).toEqual({ one: 'complete' })
-  })
+  it.each(SEEDS)(
+    'contains each partition as it was at the end of its scan, despite concurrent writes (seed %i)',
+    async (seed) => {
+      const world = new BackupWorld(seed)
+      keepChanging(world)
+      const manifest = await world.create()
+      world.time.afterEvent = undefined
+      const found = await world.read()
+      expect([...found.keys()].sort()).toEqual([0, 1, 2, 3, 4, 5, 6])
+      for (const [partition, content] of found) expect(content).toEqual(world.snapshots.sealed.get(partition))
+      expect(manifest.nodes).toEqual(['a', 'b', 'c'])
+      const { isGood, entries } = await world.verify()
+      expect([isGood, entries]).toEqual([true, manifest.entries])
+      expect(await states(world)).toEqual({ one: 'complete' })
+    },
+  )
 
   it('reports its progress', async () => {
     const world = new BackupWorld(3)

@@ -29,9 +29,12 @@ describe('a duration', () => {
     expect(timeToLive(text)).toBe(0)
   })
 
-  it.each(['0', '0s', '0.0h'])("%s is refused as an entry's time to live instead of meaning no expiry", (text) => {
-    expect(() => entryTimeToLive(text)).toThrow('Write never')
-  })
+  it.each(['0', '0s', '0.0h'])(
+    "%s is refused as an entry's time to live instead of meaning no expiry",
+    (text) => {
+      expect(() => entryTimeToLive(text)).toThrow('Write never')
+    },
+  )
 
   it('"never" is accepted as an entry\'s time to live and means no expiry', () => {
     expect(entryTimeToLive('never')).toBe(0)

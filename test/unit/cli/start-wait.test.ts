@@ -61,12 +61,15 @@ it('a node that answers slowly gets more time for each probe', async () => {
 it.each([
   ['waiting', 2],
   ['joining', 15],
-] as const)('the wait for a node that stays %s without progress fails after %i minutes', async (state, minutes) => {
-  expect(await waitFor(() => state)).toMatchObject({
-    end: expect.stringMatching(/^Gave up waiting for node1 to .*\nnode1: node1.log$/),
-    minutes,
-  })
-})
+] as const)(
+  'the wait for a node that stays %s without progress fails after %i minutes',
+  async (state, minutes) => {
+    expect(await waitFor(() => state)).toMatchObject({
+      end: expect.stringMatching(/^Gave up waiting for node1 to .*\nnode1: node1.log$/),
+      minutes,
+    })
+  },
+)
 
 it('the progress message and the final error include the cause that the node reports', async () => {
   const cause = expect.stringContaining('node1: no connection to node2')

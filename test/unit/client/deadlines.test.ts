@@ -168,19 +168,22 @@ describe('every call', () => {
     expect(time.monotonicMs() - before).toBeLessThan(150)
   })
 
-  it.each(all)('$name fails when its signal aborts, and is cancelled on the nodes', async ({ make, isWrite }) => {
-    const { cache, failure, cluster, time } = await openBench({ compression: false })
-    for (const node of cluster.nodes) node.behave = () => 'hold'
-    const controller = new AbortController()
-    const ended = failure(make(cache, { signal: controller.signal }))
-    time.after(20, () => controller.abort())
-    const before = time.monotonicMs()
-    expect(await ended).toMatchObject({ code: isWrite ? 'OUTCOME_UNKNOWN' : 'ABORTED' })
-    expect(time.monotonicMs() - before).toBeLessThanOrEqual(21)
-    await time.advance(1)
-    for (const node of cluster.nodes)
-      expect([...node.cancelled].sort()).toEqual(node.received.map((op) => op.requestId).sort())
-  })
+  it.each(all)(
+    '$name fails when its signal aborts, and is cancelled on the nodes',
+    async ({ make, isWrite }) => {
+      const { cache, failure, cluster, time } = await openBench({ compression: false })
+      for (const node of cluster.nodes) node.behave = () => 'hold'
+      const controller = new AbortController()
+      const ended = failure(make(cache, { signal: controller.signal }))
+      time.after(20, () => controller.abort())
+      const before = time.monotonicMs()
+      expect(await ended).toMatchObject({ code: isWrite ? 'OUTCOME_UNKNOWN' : 'ABORTED' })
+      expect(time.monotonicMs() - before).toBeLessThanOrEqual(21)
+      await time.advance(1)
+      for (const node of cluster.nodes)
+        expect([...node.cancelled].sort()).toEqual(node.received.map((op) => op.requestId).sort())
+    },
+  )
 
   it.each(all)('$name fails with CLOSED on a closed client', async ({ make }) => {
     const { cache, run, failure } = await openBench()

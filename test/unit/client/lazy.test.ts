@@ -71,20 +71,23 @@ describe('a client that connects in the background', () => {
     expect(cache.status).toBe('connected')
   })
 
-  it.each(CALLS)('fails %s with the connection errors after its timeout, and fails later calls at once', async (_what, call) => {
-    const { cache, cluster, time, failure, startCluster, run } = openLazyBench()
-    const error = await failure(call(cache))
-    expect(error).toMatchObject({ code: 'UNAVAILABLE', retryable: true, outcome: 'none' })
-    for (const address of cluster.addresses) expect((error as Error).message).toContain(address)
-    expect(time.monotonicMs()).toBeGreaterThan(1_800)
-    await time.advance(2_000)
-    const startedMs = time.monotonicMs()
-    expect(await failure(call(cache))).toMatchObject({ code: 'UNAVAILABLE' })
-    expect(time.monotonicMs()).toBe(startedMs)
-    startCluster()
-    await time.advance(3_000)
-    await run(call(cache))
-  })
+  it.each(CALLS)(
+    'fails %s with the connection errors after its timeout, and fails later calls at once',
+    async (_what, call) => {
+      const { cache, cluster, time, failure, startCluster, run } = openLazyBench()
+      const error = await failure(call(cache))
+      expect(error).toMatchObject({ code: 'UNAVAILABLE', retryable: true, outcome: 'none' })
+      for (const address of cluster.addresses) expect((error as Error).message).toContain(address)
+      expect(time.monotonicMs()).toBeGreaterThan(1_800)
+      await time.advance(2_000)
+      const startedMs = time.monotonicMs()
+      expect(await failure(call(cache))).toMatchObject({ code: 'UNAVAILABLE' })
+      expect(time.monotonicMs()).toBe(startedMs)
+      startCluster()
+      await time.advance(3_000)
+      await run(call(cache))
+    },
+  )
 
   it('reports each change of its connection once, in order', async () => {
     const { cache, cluster, events, time, startCluster } = openLazyBench()

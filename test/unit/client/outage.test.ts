@@ -38,46 +38,49 @@ describe('once no node has answered for a whole timeout', () => {
   ]
 
   describe.each(ways)('%s', (_way, stop, start) => {
-    it.each([1, 3])('calls to %i nodes fail at once, and succeed again when the nodes are back', async (nodes) => {
-      const bench = await openBench({}, { nodes })
-      const { cache, cluster, time } = bench
-      await bench.run(cache.set('k', 1))
-      stop(bench)
-      const first = await timed(bench, () => cache.get('k'))
-      expect(first.ended).toMatchObject({ code: expect.stringMatching(/^(TIMEOUT|UNAVAILABLE)$/) })
-      expect(first.ms).toBeGreaterThan(1_850)
-      expect(first.ms).toBeLessThan(2_050)
-      // The first call contacted only the key's primary. A second call gives the client time to probe the other nodes.
-      await timed(bench, () => cache.get('k'))
-      expect(time.monotonicMs()).toBeLessThan(3_000)
-      for (const make of [
-        () => cache.get('k'),
-        () => cache.set('k', 2),
-        () => cache.mget(KEYS),
-        () => cache.mdelete(KEYS),
-        () => cache.increment('n'),
-        () => cache.keys(),
-        () => cache.clear(),
-        () => cache.stats(),
-        () => cache.set('large', Buffer.alloc(100_000)),
-        () => cache.atomic().set('k', 1).execute(),
-      ]) {
-        const { ms, ended } = await timed(bench, make)
-        expect(ended).toMatchObject({ code: 'UNAVAILABLE', retryable: true, outcome: 'none' })
-        expect(ms).toBe(0)
-      }
-      expect(await bench.run(cache.get('k', { fallback: 7 }))).toBe(7)
-      const error = (await bench.failure(cache.get('k'))) as CacheError
-      expect(error.message).toMatch(/^no node has answered since 2024-01-01T00:00:0\d/)
-      for (const address of cluster.addresses) expect(error.message).toContain(address)
-      expect(error.message).toContain('check that the nodes run')
+    it.each([1, 3])(
+      'calls to %i nodes fail at once, and succeed again when the nodes are back',
+      async (nodes) => {
+        const bench = await openBench({}, { nodes })
+        const { cache, cluster, time } = bench
+        await bench.run(cache.set('k', 1))
+        stop(bench)
+        const first = await timed(bench, () => cache.get('k'))
+        expect(first.ended).toMatchObject({ code: expect.stringMatching(/^(TIMEOUT|UNAVAILABLE)$/) })
+        expect(first.ms).toBeGreaterThan(1_850)
+        expect(first.ms).toBeLessThan(2_050)
+        // The first call contacted only the key's primary. A second call gives the client time to probe the other nodes.
+        await timed(bench, () => cache.get('k'))
+        expect(time.monotonicMs()).toBeLessThan(3_000)
+        for (const make of [
+          () => cache.get('k'),
+          () => cache.set('k', 2),
+          () => cache.mget(KEYS),
+          () => cache.mdelete(KEYS),
+          () => cache.increment('n'),
+          () => cache.keys(),
+          () => cache.clear(),
+          () => cache.stats(),
+          () => cache.set('large', Buffer.alloc(100_000)),
+          () => cache.atomic().set('k', 1).execute(),
+        ]) {
+          const { ms, ended } = await timed(bench, make)
+          expect(ended).toMatchObject({ code: 'UNAVAILABLE', retryable: true, outcome: 'none' })
+          expect(ms).toBe(0)
+        }
+        expect(await bench.run(cache.get('k', { fallback: 7 }))).toBe(7)
+        const error = (await bench.failure(cache.get('k'))) as CacheError
+        expect(error.message).toMatch(/^no node has answered since 2024-01-01T00:00:0\d/)
+        for (const address of cluster.addresses) expect(error.message).toContain(address)
+        expect(error.message).toContain('check that the nodes run')
 
-      start(bench)
-      await time.advance(3_500)
-      expect(await bench.run(cache.get('k'))).toBe(1)
-      expect(await bench.run(cache.mget(KEYS))).toHaveLength(KEYS.length)
-      expect(cache.status).toBe('connected')
-    })
+        start(bench)
+        await time.advance(3_500)
+        expect(await bench.run(cache.get('k'))).toBe(1)
+        expect(await bench.run(cache.mget(KEYS))).toHaveLength(KEYS.length)
+        expect(cache.status).toBe('connected')
+      },
+    )
   })
 
   it('calls trigger attempts to reconnect, at most every half second', async () => {

@@ -36,13 +36,16 @@ it.each([
   { queryMs: 0.5, runningMax: 1 },
   { queryMs: 10, runningMax: 5 },
   { queryMs: 100, runningMax: 15 },
-])('a steady stream of requests needs at most $runningMax concurrent queries of $queryMs ms', async (expected) => {
-  const { time, counts, request } = databaseThatTakes(expected.queryMs)
-  const waits: Promise<number>[] = []
-  for (let i = 0; i < 2000; i++) {
-    waits.push(request(`key ${i}`))
-    await time.advance(0.125)
-  }
-  expect(Math.max(...(await time.until(Promise.all(waits))))).toBeLessThanOrEqual(10)
-  expect(counts.runningMax).toBeLessThanOrEqual(expected.runningMax)
-})
+])(
+  'a steady stream of requests needs at most $runningMax concurrent queries of $queryMs ms',
+  async (expected) => {
+    const { time, counts, request } = databaseThatTakes(expected.queryMs)
+    const waits: Promise<number>[] = []
+    for (let i = 0; i < 2000; i++) {
+      waits.push(request(`key ${i}`))
+      await time.advance(0.125)
+    }
+    expect(Math.max(...(await time.until(Promise.all(waits))))).toBeLessThanOrEqual(10)
+    expect(counts.runningMax).toBeLessThanOrEqual(expected.runningMax)
+  },
+)

@@ -183,10 +183,13 @@ describe('a valid value that is probably a mistake', () => {
     ])
   })
 
-  it.each(['0.0.0.0', '[::]'])('is refused if it is the address %s and other nodes must reach the node', (host) => {
-    const text = `insecure: true\n${NODES.replace('127.0.0.1:7401', `${host}:7401`)}`
-    expect(() => parse(text)).toThrow(
-      /^c\.yaml:3:23: nodes\[0\]\.address is ".*:7401", but clients and other nodes cannot connect to a wildcard address/,
-    )
-  })
+  it.each(['0.0.0.0', '[::]'])(
+    'is refused if it is the address %s and other nodes must reach the node',
+    (host) => {
+      const text = `insecure: true\n${NODES.replace('127.0.0.1:7401', `${host}:7401`)}`
+      expect(() => parse(text)).toThrow(
+        /^c\.yaml:3:23: nodes\[0\]\.address is ".*:7401", but clients and other nodes cannot connect to a wildcard address/,
+      )
+    },
+  )
 })

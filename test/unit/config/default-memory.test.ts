@@ -33,16 +33,13 @@ describe('the default of memory.limit', () => {
   it.each([
     [100, 1, 256],
     [400, 3, 512],
-  ])(
-    'is 128 MB with a warning if %i MB are too little for %i nodes',
-    (memoryMib, nodeCount, neededMib) => {
-      expect(read('', memoryMib, nodeCount)).toMatchObject({
-        memory: { limitBytes: 128 * MIB },
-        memoryChoice: { level: 'warn', message: expect.stringContaining(`provide at least ${neededMib}mb`) },
-        warnings: [],
-      })
-    },
-  )
+  ])('is 128 MB with a warning if %i MB are too little for %i nodes', (memoryMib, nodeCount, neededMib) => {
+    expect(read('', memoryMib, nodeCount)).toMatchObject({
+      memory: { limitBytes: 128 * MIB },
+      memoryChoice: { level: 'warn', message: expect.stringContaining(`provide at least ${neededMib}mb`) },
+      warnings: [],
+    })
+  })
 
   it('stays 1 GB for commands and embedded nodes', () => {
     expect(read('', 512).memory.limitBytes).toBe(1024 * MIB)

@@ -115,17 +115,20 @@ describe('FailureReports', () => {
       }
     })
 
-    it.each<LivenessVerdict>(['alive', 'suspect'])('reports a new "dead" verdict after the process was %s in between', (between) => {
-      const { watch, liveness, nowMs } = takenBack()
-      watch.reports(topology, 0, nowMs)
-      liveness.verdicts.set('n1', between)
-      watch.reports(topology, 0, nowMs + 100)
-      expect(watch.approves(change)).toBe(false)
-      liveness.verdicts.set('n1', 'dead')
-      expect(watch.reports(topology, 0, nowMs + 200)).toEqual([])
-      expect(watch.approves(change)).toBe(true)
-      expect(failed(watch.reports(topology, 0, nowMs + 800))).toEqual(['n1'])
-    })
+    it.each<LivenessVerdict>(['alive', 'suspect'])(
+      'reports a new "dead" verdict after the process was %s in between',
+      (between) => {
+        const { watch, liveness, nowMs } = takenBack()
+        watch.reports(topology, 0, nowMs)
+        liveness.verdicts.set('n1', between)
+        watch.reports(topology, 0, nowMs + 100)
+        expect(watch.approves(change)).toBe(false)
+        liveness.verdicts.set('n1', 'dead')
+        expect(watch.reports(topology, 0, nowMs + 200)).toEqual([])
+        expect(watch.approves(change)).toBe(true)
+        expect(failed(watch.reports(topology, 0, nowMs + 800))).toEqual(['n1'])
+      },
+    )
 
     it('reports a proven death at once', () => {
       const { watch, liveness, nowMs } = takenBack()

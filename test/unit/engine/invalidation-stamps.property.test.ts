@@ -27,43 +27,46 @@ function freshness(table: InvalidationStamps, hash: number, stamp: number, nowMs
 describe('tables of invalidation stamps that exchange their changes', () => {
   const seeds = Array.from({ length: sized(2, 200) }, (_, i) => i + 1)
 
-  it.each(seeds)('lose no invalidation, and report no false invalidation unless a bucket overflows (seed %i)', (seed) => {
-    const random = new SeededRandom(seed)
-    const pick = <T>(list: readonly T[]): T => list[integerBetween(random, 0, list.length - 1)] as T
-    // With an even seed, all tag hashes fall into one bucket.
-    const isCrowded = seed % 2 === 0
-    const hashes = Array.from({ length: 40 }, () => random.uint32() >>> (isCrowded ? 14 : 0))
-    const nodes = [0, 1, 2].map(() => ({
-      table: newTable(),
-      sent: [0, 0, 0],
-      known: new Set<{ hash: number; mark: number; endMs: number }>(),
-    }))
-    for (let nowMs = 0; nowMs < sized(200, 400); nowMs++) {
-      const node = pick(nodes)
-      if (integerBetween(random, 0, 2) > 0) {
-        const [hash, staleMs] = [pick(hashes), pick([0, 0, 20, 10_000])]
-        node.table.stampTags([hash], staleMs, nowMs)
-        node.known.add({ hash, mark: node.table.highest, endMs: nowMs + staleMs })
-      } else {
-        const to = pick(nodes.filter((other) => other !== node))
-        const at = nodes.indexOf(to)
-        copy(node.table, to.table, pick([node.sent[at] ?? 0, WHOLE_TABLE]), nowMs)
-        node.sent[at] = node.table.changes
-        for (const one of node.known) to.known.add(one)
+  it.each(seeds)(
+    'lose no invalidation, and report no false invalidation unless a bucket overflows (seed %i)',
+    (seed) => {
+      const random = new SeededRandom(seed)
+      const pick = <T>(list: readonly T[]): T => list[integerBetween(random, 0, list.length - 1)] as T
+      // With an even seed, all tag hashes fall into one bucket.
+      const isCrowded = seed % 2 === 0
+      const hashes = Array.from({ length: 40 }, () => random.uint32() >>> (isCrowded ? 14 : 0))
+      const nodes = [0, 1, 2].map(() => ({
+        table: newTable(),
+        sent: [0, 0, 0],
+        known: new Set<{ hash: number; mark: number; endMs: number }>(),
+      }))
+      for (let nowMs = 0; nowMs < sized(200, 400); nowMs++) {
+        const node = pick(nodes)
+        if (integerBetween(random, 0, 2) > 0) {
+          const [hash, staleMs] = [pick(hashes), pick([0, 0, 20, 10_000])]
+          node.table.stampTags([hash], staleMs, nowMs)
+          node.known.add({ hash, mark: node.table.highest, endMs: nowMs + staleMs })
+        } else {
+          const to = pick(nodes.filter((other) => other !== node))
+          const at = nodes.indexOf(to)
+          copy(node.table, to.table, pick([node.sent[at] ?? 0, WHOLE_TABLE]), nowMs)
+          node.sent[at] = node.table.changes
+          for (const one of node.known) to.known.add(one)
+        }
+        for (const { table, known } of nodes) {
+          const [hash, stamp] = [pick(hashes), integerBetween(random, 0, table.highest)]
+          const later = [...known].filter((one) => one.hash === hash && one.mark > stamp)
+          const least = Math.max(
+            0,
+            ...later.map(({ endMs }) => (endMs <= nowMs ? Freshness.gone : Freshness.stale)),
+          )
+          const found = freshness(table, hash, stamp, nowMs)
+          expect(found).toBeGreaterThanOrEqual(least)
+          if (!isCrowded && least === Freshness.fresh) expect(found).toBe(Freshness.fresh)
+        }
       }
-      for (const { table, known } of nodes) {
-        const [hash, stamp] = [pick(hashes), integerBetween(random, 0, table.highest)]
-        const later = [...known].filter((one) => one.hash === hash && one.mark > stamp)
-        const least = Math.max(
-          0,
-          ...later.map(({ endMs }) => (endMs <= nowMs ? Freshness.gone : Freshness.stale)),
-        )
-        const found = freshness(table, hash, stamp, nowMs)
-        expect(found).toBeGreaterThanOrEqual(least)
-        if (!isCrowded && least === Freshness.fresh) expect(found).toBe(Freshness.fresh)
-      }
-    }
-  })
+    },
+  )
 })
 
 it('a table with 140,000 invalidated tags stays within 7.2 MiB and has under 1 % false positives', () => {

@@ -19,12 +19,15 @@ describe('the clock of a partition', () => {
     expect(clock.reachedMs).toBe(7000)
   })
 
-  it.each(['follow', 'observeTime', 'reach'] as const)('discards a guess that was ahead when it learns the real time through %s', (how) => {
-    const clock = new PartitionClock()
-    clock.guess(2 * HOUR_MS, 100)
-    clock[how](HOUR_MS, 200)
-    expect(clock.nowMs(200)).toBe(HOUR_MS)
-  })
+  it.each(['follow', 'observeTime', 'reach'] as const)(
+    'discards a guess that was ahead when it learns the real time through %s',
+    (how) => {
+      const clock = new PartitionClock()
+      clock.guess(2 * HOUR_MS, 100)
+      clock[how](HOUR_MS, 200)
+      expect(clock.nowMs(200)).toBe(HOUR_MS)
+    },
+  )
 
   it('moves back towards an earlier observed time by at most the possible clock drift', () => {
     const clock = new PartitionClock()

@@ -49,19 +49,24 @@ it('limits concurrent requests across calls, and counts the requests of aborted 
   expect(warn).not.toHaveBeenCalled()
 })
 
-it.for([MIB / 2, 5 * MIB])('limits the bytes in flight across calls, with values of %i bytes', async (size) => {
-  let [bytes, bytesMax] = [0, 0]
-  const store = storeOn(async () => {
-    bytes += size
-    bytesMax = Math.max(bytesMax, bytes)
-    await setImmediate()
-    bytes -= size
-    return {}
-  })
-  const value = 'a'.repeat(size)
-  await Promise.all(keys((40 * MIB) / size).map((key) => store.write([{ key, value, stamp: 1n }], signal())))
-  expect(bytesMax).toBeLessThanOrEqual(16 * MIB)
-})
+it.for([MIB / 2, 5 * MIB])(
+  'limits the bytes in flight across calls, with values of %i bytes',
+  async (size) => {
+    let [bytes, bytesMax] = [0, 0]
+    const store = storeOn(async () => {
+      bytes += size
+      bytesMax = Math.max(bytesMax, bytes)
+      await setImmediate()
+      bytes -= size
+      return {}
+    })
+    const value = 'a'.repeat(size)
+    await Promise.all(
+      keys((40 * MIB) / size).map((key) => store.write([{ key, value, stamp: 1n }], signal())),
+    )
+    expect(bytesMax).toBeLessThanOrEqual(16 * MIB)
+  },
+)
 
 it.for<[cassandra.DseClientOptions, Partial<CassandraStoreOptions>, number]>([
   [{}, {}, quorum],
@@ -69,25 +74,28 @@ it.for<[cassandra.DseClientOptions, Partial<CassandraStoreOptions>, number]>([
   [{ queryOptions: { consistency: localQuorum, serialConsistency: localSerial } }, {}, localQuorum],
   [{ profiles: [new cassandra.ExecutionProfile('default', { consistency: all })] }, {}, all],
   [{ queryOptions: { consistency: all } }, { consistency: 'LOCAL_QUORUM' }, localQuorum],
-])('takes the consistency level from its option, or from the client if that level is strong enough (case %#)', async ([ofClient, options, level]) => {
-  const used: unknown[] = []
-  const rows: object[] = []
-  const answer = async (query: string, params: unknown[], given: cassandra.QueryOptions) => {
-    used.push(given.consistency)
-    if (query.endsWith('if not exists')) {
-      expect(given.serialConsistency).toBe(serial)
-      rows.push({ generation: params[0], owner: params[1] })
+])(
+  'takes the consistency level from its option, or from the client if that level is strong enough (case %#)',
+  async ([ofClient, options, level]) => {
+    const used: unknown[] = []
+    const rows: object[] = []
+    const answer = async (query: string, params: unknown[], given: cassandra.QueryOptions) => {
+      used.push(given.consistency)
+      if (query.endsWith('if not exists')) {
+        expect(given.serialConsistency).toBe(serial)
+        rows.push({ generation: params[0], owner: params[1] })
+      }
+      return { rows }
     }
-    return { rows }
-  }
-  const store = storeOn(answer, ofClient, options)
-  await store.generation('owner', signal())
-  expect(used.splice(0)).toContain(serial)
-  await store.generation('owner', signal())
-  await store.write([{ key: 'k', value: 1, stamp: 1n }], signal())
-  await store.load(['k'], signal())
-  expect(used).toEqual([level, level, level])
-})
+    const store = storeOn(answer, ofClient, options)
+    await store.generation('owner', signal())
+    expect(used.splice(0)).toContain(serial)
+    await store.generation('owner', signal())
+    await store.write([{ key: 'k', value: 1, stamp: 1n }], signal())
+    await store.load(['k'], signal())
+    expect(used).toEqual([level, level, level])
+  },
+)
 
 it('refuses a consistency level at which a load can miss a write', () => {
   expect(() => storeOn(async () => ({}), {}, { consistency: 'ONE' as never })).toThrow('can miss a write')

@@ -64,10 +64,13 @@ describe('merging two states of a member', () => {
     ['alive', 2, 'dead', 1, 'alive'],
     ['left', 1, 'alive', 9, 'left'],
     ['left', 1, 'dead', 9, 'left'],
-  ] as const)('merges %s at counter %i and %s at counter %i into %s', (status, counter, other, otherCounter, expected) => {
-    const a = { status, counter, proven: false }
-    expect(joinStates(a, { status: other, counter: otherCounter, proven: false }).status).toBe(expected)
-  })
+  ] as const)(
+    'merges %s at counter %i and %s at counter %i into %s',
+    (status, counter, other, otherCounter, expected) => {
+      const a = { status, counter, proven: false }
+      expect(joinStates(a, { status: other, counter: otherCounter, proven: false }).status).toBe(expected)
+    },
+  )
 })
 
 const nodeArbitrary = fc.integer({ min: 0, max: 4 }).map((i) => `n${i}`)

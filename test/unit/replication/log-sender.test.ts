@@ -229,21 +229,24 @@ describe('LogSender', () => {
   it.each([
     ['far', 2, [[2], [3]]],
     ['near', 0.2, []],
-  ])('holds records back while many are unacknowledged, but only if the peer is near (%s peer)', (_, roundTripMs, sent) => {
-    bench.start()
-    bench.append(0)
-    bench.log.flushUnlessBusy()
-    bench.nowMs += roundTripMs
-    bench.ack({ frameNumber: bench.frames()[0]?.number ?? 0, rejected: [] })
-    bench.append(1, 8)
-    bench.log.flushUnlessBusy()
-    bench.frames()
-    for (let i = 0; i < 2; i++) {
+  ])(
+    'holds records back while many are unacknowledged, but only if the peer is near (%s peer)',
+    (_, roundTripMs, sent) => {
+      bench.start()
       bench.append(0)
       bench.log.flushUnlessBusy()
-    }
-    expect(bench.frames().map(({ records }) => records.map((one) => one.sequence))).toEqual(sent)
-  })
+      bench.nowMs += roundTripMs
+      bench.ack({ frameNumber: bench.frames()[0]?.number ?? 0, rejected: [] })
+      bench.append(1, 8)
+      bench.log.flushUnlessBusy()
+      bench.frames()
+      for (let i = 0; i < 2; i++) {
+        bench.append(0)
+        bench.log.flushUnlessBusy()
+      }
+      expect(bench.frames().map(({ records }) => records.map((one) => one.sequence))).toEqual(sent)
+    },
+  )
 
   it('collects records in one frame while an acknowledgement is overdue', () => {
     bench.start()

@@ -10,66 +10,69 @@ import { codeOf } from '../../support/failures.ts'
 import { sized } from '../../support/test-size.ts'
 
 describe('the stored write results of a session', () => {
-  it.each(sized([1], [1, 2, 3, 4, 5, 6]))('match a model that keeps all results at or above the watermark (seed %i)', (seed) => {
-    const random = new SeededRandom(seed)
-    const windowMax = [64, 100, 1000, 4096, 10_000, 131_072][seed - 1] as number
-    const table = new OperationTable({ windowMax })
-    const outcomes = table.session(1, 2)
-    outcomes.lastWriteMs = 0
-    const model = new Map<
-      number,
-      { partition: number; sequence: number; number: number; payload: Uint8Array | undefined }
-    >()
-    let watermark = 0
-    let next = 0
-    let applied = 0
-    for (let i = 0; i < 20_000; i++) {
-      const dice = uniform(random)
-      if (i % 16 === 0) table.sweep(0)
-      if (dice < 0.1) {
-        watermark = Math.max(watermark, integerBetween(random, watermark, Math.max(watermark, next)))
-        if (uniform(random) < 0.05) watermark += integerBetween(random, 0, 3 * windowMax)
-        next = Math.max(next, watermark)
-        outcomes.advance(watermark)
-        for (const counter of [...model.keys()]) if (counter < watermark) model.delete(counter)
-        continue
+  it.each(sized([1], [1, 2, 3, 4, 5, 6]))(
+    'match a model that keeps all results at or above the watermark (seed %i)',
+    (seed) => {
+      const random = new SeededRandom(seed)
+      const windowMax = [64, 100, 1000, 4096, 10_000, 131_072][seed - 1] as number
+      const table = new OperationTable({ windowMax })
+      const outcomes = table.session(1, 2)
+      outcomes.lastWriteMs = 0
+      const model = new Map<
+        number,
+        { partition: number; sequence: number; number: number; payload: Uint8Array | undefined }
+      >()
+      let watermark = 0
+      let next = 0
+      let applied = 0
+      for (let i = 0; i < 20_000; i++) {
+        const dice = uniform(random)
+        if (i % 16 === 0) table.sweep(0)
+        if (dice < 0.1) {
+          watermark = Math.max(watermark, integerBetween(random, watermark, Math.max(watermark, next)))
+          if (uniform(random) < 0.05) watermark += integerBetween(random, 0, 3 * windowMax)
+          next = Math.max(next, watermark)
+          outcomes.advance(watermark)
+          for (const counter of [...model.keys()]) if (counter < watermark) model.delete(counter)
+          continue
+        }
+        // Usually uses the next counter, but sometimes retries an earlier counter or jumps far ahead.
+        let counter = next
+        if (dice < 0.5) counter = integerBetween(random, Math.max(0, watermark - 20), next + 5)
+        else if (dice < 0.52) counter = next + integerBetween(random, 0, 2 * windowMax)
+        const known = model.get(counter)
+        assert.equal(outcomes.find(counter), known !== undefined)
+        if (known !== undefined) {
+          expect([
+            outcomes.foundPartition,
+            outcomes.foundSequence,
+            outcomes.foundNumber,
+            outcomes.foundPayload,
+          ]).toEqual([known.partition, known.sequence, known.number, known.payload])
+          continue
+        }
+        const admitted = codeOf(() => outcomes.admit(counter))
+        const expected =
+          counter < watermark ? 'STALE_OPERATION' : counter - watermark + 1 > windowMax ? 'OVERLOADED' : 'ok'
+        assert.equal(admitted, expected)
+        if (admitted !== 'ok') continue
+        const outcome = {
+          partition: counter % 7,
+          sequence: ++applied,
+          number: counter * 2,
+          payload: uniform(random) < 0.1 ? new Uint8Array(3).fill(counter) : undefined,
+        }
+        outcomes.record(counter, outcome.partition, 1, outcome.sequence, outcome.number, outcome.payload)
+        model.set(counter, outcome)
+        next = Math.max(next, counter + 1)
       }
-      // Usually uses the next counter, but sometimes retries an earlier counter or jumps far ahead.
-      let counter = next
-      if (dice < 0.5) counter = integerBetween(random, Math.max(0, watermark - 20), next + 5)
-      else if (dice < 0.52) counter = next + integerBetween(random, 0, 2 * windowMax)
-      const known = model.get(counter)
-      assert.equal(outcomes.find(counter), known !== undefined)
-      if (known !== undefined) {
-        expect([
-          outcomes.foundPartition,
-          outcomes.foundSequence,
-          outcomes.foundNumber,
-          outcomes.foundPayload,
-        ]).toEqual([known.partition, known.sequence, known.number, known.payload])
-        continue
-      }
-      const admitted = codeOf(() => outcomes.admit(counter))
-      const expected =
-        counter < watermark ? 'STALE_OPERATION' : counter - watermark + 1 > windowMax ? 'OVERLOADED' : 'ok'
-      assert.equal(admitted, expected)
-      if (admitted !== 'ok') continue
-      const outcome = {
-        partition: counter % 7,
-        sequence: ++applied,
-        number: counter * 2,
-        payload: uniform(random) < 0.1 ? new Uint8Array(3).fill(counter) : undefined,
-      }
-      outcomes.record(counter, outcome.partition, 1, outcome.sequence, outcome.number, outcome.payload)
-      model.set(counter, outcome)
-      next = Math.max(next, counter + 1)
-    }
-    expect(applied).toBeGreaterThan(1000)
-    expect(outcomes.slots).toBeLessThanOrEqual(2 * windowMax)
-    // Advancing the watermark frees the payloads.
-    outcomes.advance(watermark + 10 * windowMax)
-    expect(table.heldBytes).toBe(outcomes.slots * SLOT_BYTES)
-  })
+      expect(applied).toBeGreaterThan(1000)
+      expect(outcomes.slots).toBeLessThanOrEqual(2 * windowMax)
+      // Advancing the watermark frees the payloads.
+      outcomes.advance(watermark + 10 * windowMax)
+      expect(table.heldBytes).toBe(outcomes.slots * SLOT_BYTES)
+    },
+  )
 
   it('can start at any logged counter while no watermark is known, but still have a limited window', () => {
     const outcomes = new OperationTable({ windowMax: 1000 }).session(1, 1)

@@ -20,22 +20,25 @@ it.each([
   ['an idle session with the watermark 0', true, 300, 0, '8000ac0200', 300],
   ['a session without writes', true, Number.POSITIVE_INFINITY, 0, '8000808080801000', 2 ** 32],
   ['an idle session below feature level 9', false, 300, 128, '8001', 0],
-])('encodes and decodes the watermark of %s', (_name, isSupported, idleMs, watermark, hex, receivedIdleMs) => {
-  const sender = nodeAt(5000, isSupported)
-  const w = new ByteWriter()
-  writeWatermark(
-    sender,
-    w,
-    Object.assign(sender.operations.session(1, 2), { lastWriteMs: 5000 - idleMs, watermark }),
-  )
-  expect(Buffer.from(w.bytes.subarray(0, w.length)).toString('hex')).toBe(ID + hex)
-  expect(merge(nodeAt(50), hex)).toMatchObject({
-    low: 1,
-    high: 2,
-    watermark,
-    lastWriteMs: 50 - receivedIdleMs,
-  })
-})
+])(
+  'encodes and decodes the watermark of %s',
+  (_name, isSupported, idleMs, watermark, hex, receivedIdleMs) => {
+    const sender = nodeAt(5000, isSupported)
+    const w = new ByteWriter()
+    writeWatermark(
+      sender,
+      w,
+      Object.assign(sender.operations.session(1, 2), { lastWriteMs: 5000 - idleMs, watermark }),
+    )
+    expect(Buffer.from(w.bytes.subarray(0, w.length)).toString('hex')).toBe(ID + hex)
+    expect(merge(nodeAt(50), hex)).toMatchObject({
+      low: 1,
+      high: 2,
+      watermark,
+      lastWriteMs: 50 - receivedIdleMs,
+    })
+  },
+)
 
 it('ignores a watermark from a peer that knows only an older write', () => {
   const node = nodeAt(5000)

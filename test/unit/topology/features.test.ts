@@ -65,9 +65,12 @@ describe('at feature level 1', () => {
 })
 
 describe('at feature level 2', () => {
-  it.each([SECOND, { ...SECOND, jobs: NO_JOBS }])('the topology for nodes round-trips unchanged', (topology) => {
-    expect(decodeTopology(encodeTopology(topology, 'node'))).toEqual(topology)
-  })
+  it.each([SECOND, { ...SECOND, jobs: NO_JOBS }])(
+    'the topology for nodes round-trips unchanged',
+    (topology) => {
+      expect(decodeTopology(encodeTopology(topology, 'node'))).toEqual(topology)
+    },
+  )
 
   it('clients get the same bytes as at level 1', () => {
     expect(encodeTopology(SECOND, 'client')).toEqual(encodeTopology(FIRST, 'client'))

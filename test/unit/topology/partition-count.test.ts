@@ -63,8 +63,11 @@ it.each([
   'docker/cluster',
   'docker/one-node',
   ...['catalogue', 'shop', 'sites/eu', 'sites/us'].map((name) => `examples/${name}/cluster`),
-])('%s.yaml has the partition count of a new cluster, and states how many nodes that count can balance', (name) => {
-  const text = readFileSync(new URL(`../../../${name}.yaml`, import.meta.url), 'utf8')
-  expect(text).toContain(`partitions: ${partitionCountFor(3)}`)
-  expect(text).toContain(`up to ${balancedNodesMax(partitionCountFor(3))} nodes`)
-})
+])(
+  '%s.yaml has the partition count of a new cluster, and states how many nodes that count can balance',
+  (name) => {
+    const text = readFileSync(new URL(`../../../${name}.yaml`, import.meta.url), 'utf8')
+    expect(text).toContain(`partitions: ${partitionCountFor(3)}`)
+    expect(text).toContain(`up to ${balancedNodesMax(partitionCountFor(3))} nodes`)
+  },
+)

@@ -133,27 +133,33 @@ describe('the placement of a new cluster', () => {
 })
 
 describe('a change of the ring', () => {
-  it.each([3, 4, 5, 6, 7, 8, 9])("that adds a node to %i nodes moves little more than the new node's share", (count) => {
-    const before = placeOnRing(nodes(count), [group(3)])
-    const after = placeOnRing(nodes(count + 1), [group(3)], { nodes: nodes(count), placement: before })
-    const share = (3 * 1024) / (count + 1)
-    expect(moved(before, after)).toBeLessThanOrEqual(1.1 * share)
-    const { all, primaries } = loads(after, count + 1)
-    expect(imbalance(all)).toBeLessThanOrEqual(1.06)
-    expect(imbalance(primaries)).toBeLessThanOrEqual(1.06)
-    expect(Math.min(...all)).toBeGreaterThanOrEqual(0.94 * share)
-  })
+  it.each([3, 4, 5, 6, 7, 8, 9])(
+    "that adds a node to %i nodes moves little more than the new node's share",
+    (count) => {
+      const before = placeOnRing(nodes(count), [group(3)])
+      const after = placeOnRing(nodes(count + 1), [group(3)], { nodes: nodes(count), placement: before })
+      const share = (3 * 1024) / (count + 1)
+      expect(moved(before, after)).toBeLessThanOrEqual(1.1 * share)
+      const { all, primaries } = loads(after, count + 1)
+      expect(imbalance(all)).toBeLessThanOrEqual(1.06)
+      expect(imbalance(primaries)).toBeLessThanOrEqual(1.06)
+      expect(Math.min(...all)).toBeGreaterThanOrEqual(0.94 * share)
+    },
+  )
 
-  it.each([4, 5, 6, 10])('that removes one of %i nodes moves little more than the replicas of that node', (count) => {
-    const before = placeOnRing(nodes(count), [group(3)])
-    const gone = loads(before, count).all[2] as number
-    const fewer = nodes(count).filter((_, i) => i !== 2)
-    const after = placeOnRing(fewer, [group(3)], { nodes: nodes(count), placement: before })
-    const named = after.map((places) => places.map((place) => (place < 2 ? place : place + 1)))
-    expect(moved(before, named)).toBeLessThanOrEqual(1.1 * gone)
-    expect(imbalance(loads(after, count - 1).all)).toBeLessThanOrEqual(1.06)
-    expect(imbalance(loads(after, count - 1).primaries)).toBeLessThanOrEqual(1.06)
-  })
+  it.each([4, 5, 6, 10])(
+    'that removes one of %i nodes moves little more than the replicas of that node',
+    (count) => {
+      const before = placeOnRing(nodes(count), [group(3)])
+      const gone = loads(before, count).all[2] as number
+      const fewer = nodes(count).filter((_, i) => i !== 2)
+      const after = placeOnRing(fewer, [group(3)], { nodes: nodes(count), placement: before })
+      const named = after.map((places) => places.map((place) => (place < 2 ? place : place + 1)))
+      expect(moved(before, named)).toBeLessThanOrEqual(1.1 * gone)
+      expect(imbalance(loads(after, count - 1).all)).toBeLessThanOrEqual(1.06)
+      expect(imbalance(loads(after, count - 1).primaries)).toBeLessThanOrEqual(1.06)
+    },
+  )
 
   it('that is undone restores exactly the previous placement', () => {
     const ring = firstRing(nodes(4), [group(3, 64)])

@@ -151,19 +151,22 @@ describe('hostile bytes', () => {
     ['HELLO', encodeHello(HELLO), decodeHello],
     ['WELCOME', encodeWelcome(WELCOME), decodeWelcome],
     ['ERROR', encodeError('OVERLOADED', 'the queue is full'), decodeError],
-  ] as const)('in place of a %s are decoded, or refused with PROTOCOL_ERROR or VERSION_MISMATCH', (_, message, decode) => {
-    const random = new SeededRandom(2)
-    const valid = openFrame(message)
-    for (let i = 0; i < sized(600, 30_000); i++) {
-      // Two of every three inputs keep a valid header (magic number and versions), so that the decoder reaches the
-      // later fields.
-      const bytes = i % 3 === 0 ? noise(random, 80) : mutated(random, valid, 7)
-      try {
-        decode(new ByteReader(bytes, Math.min(1, bytes.length)))
-      } catch (error) {
-        expect(error).toBeInstanceOf(CacheError)
-        expect(['PROTOCOL_ERROR', 'VERSION_MISMATCH']).toContain((error as CacheError).code)
+  ] as const)(
+    'in place of a %s are decoded, or refused with PROTOCOL_ERROR or VERSION_MISMATCH',
+    (_, message, decode) => {
+      const random = new SeededRandom(2)
+      const valid = openFrame(message)
+      for (let i = 0; i < sized(600, 30_000); i++) {
+        // Two of every three inputs keep a valid header (magic number and versions), so that the decoder reaches the
+        // later fields.
+        const bytes = i % 3 === 0 ? noise(random, 80) : mutated(random, valid, 7)
+        try {
+          decode(new ByteReader(bytes, Math.min(1, bytes.length)))
+        } catch (error) {
+          expect(error).toBeInstanceOf(CacheError)
+          expect(['PROTOCOL_ERROR', 'VERSION_MISMATCH']).toContain((error as CacheError).code)
+        }
       }
-    }
-  })
+    },
+  )
 })

@@ -29,18 +29,25 @@ describe('a write', () => {
   it.for([
     ['Zod', User],
     ['Valibot', v.object({ name: v.string(), roles: v.array(v.string()) })],
-  ] as const)('that does not match a %s schema is rejected with the path of the invalid field', async ([, schema]) => {
-    const { cache, run, failure } = await open()
-    const users = cache.region<unknown>('default', { schema })
-    const wrong = { name: 'Ada', roles: ['admin', 7] }
-    const refusal = { code: 'SERIALIZATION', key: 'a', message: expect.stringContaining('value.roles[1]: ') }
-    expect(await failure(users.set('a', wrong))).toMatchObject(refusal)
-    expect(await failure(users.getOrSet('a', () => wrong))).toMatchObject({ message: refusal.message })
-    expect(await failure(users.set('a', undefined))).toMatchObject({ code: 'SERIALIZATION' })
-    expect(() => users.atomic().set('a', wrong)).toThrow('value.roles[1]')
-    expect((await run(users.mset({ a: wrong, b: ADA }))).get('a')).toMatchObject(refusal)
-    expect(await run(cache.keys())).toEqual(['b'])
-  })
+  ] as const)(
+    'that does not match a %s schema is rejected with the path of the invalid field',
+    async ([, schema]) => {
+      const { cache, run, failure } = await open()
+      const users = cache.region<unknown>('default', { schema })
+      const wrong = { name: 'Ada', roles: ['admin', 7] }
+      const refusal = {
+        code: 'SERIALIZATION',
+        key: 'a',
+        message: expect.stringContaining('value.roles[1]: '),
+      }
+      expect(await failure(users.set('a', wrong))).toMatchObject(refusal)
+      expect(await failure(users.getOrSet('a', () => wrong))).toMatchObject({ message: refusal.message })
+      expect(await failure(users.set('a', undefined))).toMatchObject({ code: 'SERIALIZATION' })
+      expect(() => users.atomic().set('a', wrong)).toThrow('value.roles[1]')
+      expect((await run(users.mset({ a: wrong, b: ADA }))).get('a')).toMatchObject(refusal)
+      expect(await run(cache.keys())).toEqual(['b'])
+    },
+  )
 
   it('with a failed condition rejects with SERIALIZATION if the existing entry does not match the schema', async () => {
     const { cache, run, failure } = await open()
@@ -64,38 +71,41 @@ describe.for(CLIENTS)('with %s', ([, options]) => {
     ['small', ''],
     ['compressed', 'a'.repeat(5000)],
     ['large', randomBytes(70_000)],
-  ] as const)('a %s value that does not match the schema is a miss for every read method, and counts as a mismatch', async ([, padding]) => {
-    const { cache, run, time } = await open(options)
-    const users = cache.region('default', { schema: User })
-    const mismatches: Mismatch[] = []
-    cache.on('mismatch', (what) => mismatches.push(what))
-    const reads = [
-      () => users.get('a'),
-      () => users.getEntry('a'),
-      async () => (await users.mget(['a']))[0],
-      async () => ((await users.batch().get('a').execute())[0] as { value: unknown }).value,
-      () => users.getAndTouch('a'),
-      () => users.getAndDelete('a'),
-    ]
-    await run(cache.set('a', { name: 7, padding }))
-    for (const read of reads) {
-      // This read without a schema puts the unvalidated value into the near cache.
-      expect(await run(cache.get('a'))).toMatchObject({ name: 7 })
-      if (options.nearCache) expect(users.peek('a')).toBeUndefined()
-      expect(await run<unknown>(read())).toBeUndefined()
-    }
-    expect(await run(cache.has('a'))).toBe(false)
-    expect((await run(users.stats())).mismatches).toBe(reads.length)
-    expect(mismatches).toHaveLength(reads.length)
-    expect(mismatches[0]).toMatchObject({ region: 'default', key: 'a', error: { code: 'SERIALIZATION' } })
+  ] as const)(
+    'a %s value that does not match the schema is a miss for every read method, and counts as a mismatch',
+    async ([, padding]) => {
+      const { cache, run, time } = await open(options)
+      const users = cache.region('default', { schema: User })
+      const mismatches: Mismatch[] = []
+      cache.on('mismatch', (what) => mismatches.push(what))
+      const reads = [
+        () => users.get('a'),
+        () => users.getEntry('a'),
+        async () => (await users.mget(['a']))[0],
+        async () => ((await users.batch().get('a').execute())[0] as { value: unknown }).value,
+        () => users.getAndTouch('a'),
+        () => users.getAndDelete('a'),
+      ]
+      await run(cache.set('a', { name: 7, padding }))
+      for (const read of reads) {
+        // This read without a schema puts the unvalidated value into the near cache.
+        expect(await run(cache.get('a'))).toMatchObject({ name: 7 })
+        if (options.nearCache) expect(users.peek('a')).toBeUndefined()
+        expect(await run<unknown>(read())).toBeUndefined()
+      }
+      expect(await run(cache.has('a'))).toBe(false)
+      expect((await run(users.stats())).mismatches).toBe(reads.length)
+      expect(mismatches).toHaveLength(reads.length)
+      expect(mismatches[0]).toMatchObject({ region: 'default', key: 'a', error: { code: 'SERIALIZATION' } })
 
-    await run(cache.set('a', { name: 7, padding }))
-    const load = vi.fn(() => new Promise<typeof ADA>((resolve) => void time.after(100, () => resolve(ADA))))
-    const callers = Array.from({ length: 10 }, () => users.getOrSet('a', load))
-    expect(await run(Promise.all(callers))).toEqual(Array(10).fill(ADA))
-    expect(load).toHaveBeenCalledTimes(1)
-    expect(await run(cache.get('a'))).toEqual(ADA)
-  })
+      await run(cache.set('a', { name: 7, padding }))
+      const load = vi.fn(() => new Promise<typeof ADA>((resolve) => void time.after(100, () => resolve(ADA))))
+      const callers = Array.from({ length: 10 }, () => users.getOrSet('a', load))
+      expect(await run(Promise.all(callers))).toEqual(Array(10).fill(ADA))
+      expect(load).toHaveBeenCalledTimes(1)
+      expect(await run(cache.get('a'))).toEqual(ADA)
+    },
+  )
 
   it('a schema transformation is applied exactly once, on both loads and hits', async () => {
     const { cache, run } = await open(options)

@@ -121,22 +121,25 @@ it('removeOldVersions also migrates or deletes stale entries, without making the
 it.for([
   ['fresh', '1h'],
   ['stale', '1s'],
-] as const)('removeOldVersions rereads a %s entry that is replaced while it is being migrated', async ([, ttl]) => {
-  const { cache, run, time } = await open()
-  const old = cache.region('default', V1)
-  await run(old.set('a', 1, { ttl, grace: '1h' }))
-  await time.advance(2000)
-  const writes: Promise<unknown>[] = []
-  const v1 = (n: number): unknown => {
-    if (n === 2) return { n }
-    writes.push(old.set('a', 2))
-    return undefined
-  }
-  const sweep = cache.region('default', { version: 'v2', migrate: { v1 } }).removeOldVersions()
-  expect(await run(sweep)).toEqual({ migrated: 1, deleted: 0 })
-  await run(Promise.all(writes))
-  expect(await run(cache.region('default', { version: 'v2' }).get('a'))).toEqual({ n: 2 })
-})
+] as const)(
+  'removeOldVersions rereads a %s entry that is replaced while it is being migrated',
+  async ([, ttl]) => {
+    const { cache, run, time } = await open()
+    const old = cache.region('default', V1)
+    await run(old.set('a', 1, { ttl, grace: '1h' }))
+    await time.advance(2000)
+    const writes: Promise<unknown>[] = []
+    const v1 = (n: number): unknown => {
+      if (n === 2) return { n }
+      writes.push(old.set('a', 2))
+      return undefined
+    }
+    const sweep = cache.region('default', { version: 'v2', migrate: { v1 } }).removeOldVersions()
+    expect(await run(sweep)).toEqual({ migrated: 1, deleted: 0 })
+    await run(Promise.all(writes))
+    expect(await run(cache.region('default', { version: 'v2' }).get('a'))).toEqual({ n: 2 })
+  },
+)
 
 it('migrate.v0 converts entries without a version, but skips rate limits', async () => {
   const { cache, run } = await open()

@@ -117,16 +117,19 @@ describe('a write that the table rolls back because of a lock', () => {
   it.each([
     [undefined, 70],
     ['table', 10],
-  ] as const)('causes a bounded number of store calls if 500 rows are locked and the reported cause is %s', async (of, callsMax) => {
-    const { users, table, run, time, records } = await openTable('behind', { options })
-    const rows = rowsOf('k', 500)
-    for (const [key] of rows) table.locked.add(key)
-    table.blames = () => of
-    await run(users.mset(rows))
-    await time.advance(1500)
-    expect(table.writes.length).toBeLessThan(callsMax)
-    expect(await records('pending')).toHaveLength(500)
-  })
+  ] as const)(
+    'causes a bounded number of store calls if 500 rows are locked and the reported cause is %s',
+    async (of, callsMax) => {
+      const { users, table, run, time, records } = await openTable('behind', { options })
+      const rows = rowsOf('k', 500)
+      for (const [key] of rows) table.locked.add(key)
+      table.blames = () => of
+      await run(users.mset(rows))
+      await time.advance(1500)
+      expect(table.writes.length).toBeLessThan(callsMax)
+      expect(await records('pending')).toHaveLength(500)
+    },
+  )
 
   it('is retried by flush, which fails with the key of the row if the lock persists', async () => {
     const { users, table, run, time, failure } = await openTable('behind', {

@@ -280,34 +280,37 @@ describe('a pending write to a table', () => {
     await expectRow(own, { ...ADA, name: 'Eve' })
   })
 
-  it.each(['after', 'during'])('is replaced, not merged, by a write %s a restart of all nodes from snapshots', async (when) => {
-    const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
-    const node = { snapshots, onMajorityLoss: 'serve', partitionCount: 1 } as const
-    const own = await openTable('behind', { options: { flushInterval: '1h' }, cluster: { nodes: 3, node } })
-    const { users, cluster, run, time } = own
-    await run(users.set('a', { name: 'in the snapshot' }))
-    await time.advance(4000)
-    const write = () => users.set('a', { city: 'Rome' }, { timeout: '30s' })
-    // Suspend the writer after it has found the pending record, so that it reads the record only after all nodes have
-    // restarted.
-    const read = vi.spyOn(PendingRecords.prototype, 'read')
-    onTestFinished(() => read.mockRestore())
-    let resume = () => {}
-    read.mockImplementationOnce(async function (this: PendingRecords, ...all) {
-      await new Promise<void>((resolve) => {
-        resume = resolve
+  it.each(['after', 'during'])(
+    'is replaced, not merged, by a write %s a restart of all nodes from snapshots',
+    async (when) => {
+      const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
+      const node = { snapshots, onMajorityLoss: 'serve', partitionCount: 1 } as const
+      const own = await openTable('behind', { options: { flushInterval: '1h' }, cluster: { nodes: 3, node } })
+      const { users, cluster, run, time } = own
+      await run(users.set('a', { name: 'in the snapshot' }))
+      await time.advance(4000)
+      const write = () => users.set('a', { city: 'Rome' }, { timeout: '30s' })
+      // Suspend the writer after it has found the pending record, so that it reads the record only after all nodes have
+      // restarted.
+      const read = vi.spyOn(PendingRecords.prototype, 'read')
+      onTestFinished(() => read.mockRestore())
+      let resume = () => {}
+      read.mockImplementationOnce(async function (this: PendingRecords, ...all) {
+        await new Promise<void>((resolve) => {
+          resume = resolve
+        })
+        return this.read(...all)
       })
-      return this.read(...all)
-    })
-    const begun = when === 'during' ? write() : undefined
-    await time.advance(10)
-    for (const one of cluster.nodes) cluster.killNode(one)
-    for (const one of cluster.nodes) cluster.startNode(one)
-    await cluster.waitFor(() => cluster.isServing(), 60_000)
-    await time.advance(2000)
-    expect(await own.records('pending')).toHaveLength(1)
-    resume()
-    await run(begun ?? write())
-    await expectRow(own, { ...ADA, city: 'Rome' })
-  })
+      const begun = when === 'during' ? write() : undefined
+      await time.advance(10)
+      for (const one of cluster.nodes) cluster.killNode(one)
+      for (const one of cluster.nodes) cluster.startNode(one)
+      await cluster.waitFor(() => cluster.isServing(), 60_000)
+      await time.advance(2000)
+      expect(await own.records('pending')).toHaveLength(1)
+      resume()
+      await run(begun ?? write())
+      await expectRow(own, { ...ADA, city: 'Rome' })
+    },
+  )
 })

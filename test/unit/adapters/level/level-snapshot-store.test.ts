@@ -26,27 +26,24 @@ describe('LevelSnapshotStore', () => {
     await store.close()
   })
 
-  it.runIf(isFull)(
-    'does not write a timed-out batch after the writes before it were cleared',
-    async () => {
-      const hanging = vi.spyOn(Level.prototype, 'compactRange')
-      let goOn = (): void => {}
-      hanging.mockImplementationOnce(() => new Promise((resolve) => (goOn = resolve)))
-      try {
-        const store = await LevelSnapshotStore.open(folder, { timeoutMs: 1000, reservedBytes: 0 })
-        await store.write([{ key: 'a/1', value }], { sync: false })
-        const late = store.write([{ key: 'a/~', value }], { sync: true })
-        await expect(late).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
-        await store.clear('a/', 'a0')
-        goOn()
-        await store.write([{ key: 'b', value }], { sync: true })
-        expect(await store.firstKey('a/', 'a0')).toBeUndefined()
-        await store.close()
-      } finally {
-        hanging.mockRestore()
-      }
-    },
-  )
+  it.runIf(isFull)('does not write a timed-out batch after the writes before it were cleared', async () => {
+    const hanging = vi.spyOn(Level.prototype, 'compactRange')
+    let goOn = (): void => {}
+    hanging.mockImplementationOnce(() => new Promise((resolve) => (goOn = resolve)))
+    try {
+      const store = await LevelSnapshotStore.open(folder, { timeoutMs: 1000, reservedBytes: 0 })
+      await store.write([{ key: 'a/1', value }], { sync: false })
+      const late = store.write([{ key: 'a/~', value }], { sync: true })
+      await expect(late).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
+      await store.clear('a/', 'a0')
+      goOn()
+      await store.write([{ key: 'b', value }], { sync: true })
+      expect(await store.firstKey('a/', 'a0')).toBeUndefined()
+      await store.close()
+    } finally {
+      hanging.mockRestore()
+    }
+  })
 
   it('reports that the path is a file instead of a folder', async () => {
     writeFileSync(join(folder, 'file'), '')
@@ -99,27 +96,24 @@ describe('LevelSnapshotStore', () => {
     })
   })
 
-  it.runIf(isFull)(
-    'reports low disk space before the disk is full',
-    async ({ skip }) => {
-      const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=20m', 'tmpfs', folder])
-      if (mount.status !== 0) skip('only root may mount a small disk')
-      try {
-        const store = await LevelSnapshotStore.open(join(folder, 'snapshots'))
-        await store.checkRoom()
-        writeFileSync(join(folder, 'other'), new Uint8Array(18.5 * 1024 * 1024))
-        await expect(store.checkRoom()).rejects.toMatchObject({
-          code: 'STORAGE_FAILED',
-          message: expect.stringMatching(
-            /has only 1 MiB left, and snapshots must leave 8 MiB free: free some space/,
-          ),
-        })
-        await store.close()
-      } finally {
-        spawnSync('umount', [folder])
-      }
-    },
-  )
+  it.runIf(isFull)('reports low disk space before the disk is full', async ({ skip }) => {
+    const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=20m', 'tmpfs', folder])
+    if (mount.status !== 0) skip('only root may mount a small disk')
+    try {
+      const store = await LevelSnapshotStore.open(join(folder, 'snapshots'))
+      await store.checkRoom()
+      writeFileSync(join(folder, 'other'), new Uint8Array(18.5 * 1024 * 1024))
+      await expect(store.checkRoom()).rejects.toMatchObject({
+        code: 'STORAGE_FAILED',
+        message: expect.stringMatching(
+          /has only 1 MiB left, and snapshots must leave 8 MiB free: free some space/,
+        ),
+      })
+      await store.close()
+    } finally {
+      spawnSync('umount', [folder])
+    }
+  })
 
   it('flushes earlier unsynced writes to a table file when a synced batch is written', async () => {
     const store = await LevelSnapshotStore.open(folder)

@@ -79,15 +79,18 @@ describe('encrypted values', () => {
     },
   )
 
-  it.each([1, 1000])('of %i words round-trip even if the key provider encodes a value with the same client', async (words) => {
-    let codec: ValueCodec | undefined
-    const keys = await ringOf(() => {
-      codec?.encode('inner '.repeat(words))
-      return [keyNamed('k1')]
-    })
-    codec = await codecWith([], { keys, nowMs: () => 60_000 })
-    expect(decrypt(codec, encrypt(codec, 'outer '.repeat(words)))).toBe('outer '.repeat(words))
-  })
+  it.each([1, 1000])(
+    'of %i words round-trip even if the key provider encodes a value with the same client',
+    async (words) => {
+      let codec: ValueCodec | undefined
+      const keys = await ringOf(() => {
+        codec?.encode('inner '.repeat(words))
+        return [keyNamed('k1')]
+      })
+      codec = await codecWith([], { keys, nowMs: () => 60_000 })
+      expect(decrypt(codec, encrypt(codec, 'outer '.repeat(words)))).toBe('outer '.repeat(words))
+    },
+  )
 
   it('round-trip through a custom serializer', async () => {
     const serializer = {
