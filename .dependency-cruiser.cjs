@@ -187,16 +187,16 @@ module.exports = {
     },
     {
       name: 'bench-apart-from-test',
-      comment: 'What benchmarks and tests share belongs in scripts/harness, which imports from neither.',
+      comment: 'What benchmarks and tests share belongs in test/harness, which imports from neither.',
       severity: 'error',
-      from: { path: '^(bench|scripts/harness)/' },
-      to: { path: '^test/' },
+      from: { path: '^(bench|test/harness)/' },
+      to: { path: '^test/', pathNot: '^test/harness/' },
     },
     {
       name: 'test-apart-from-bench',
-      comment: 'The tests of a benchmark belong in bench/test, and shared code in scripts/harness.',
+      comment: 'The tests of a benchmark belong in bench/test, and shared code in test/harness.',
       severity: 'error',
-      from: { path: '^(test|scripts/harness)/' },
+      from: { path: '^test/' },
       to: { path: '^bench/' },
     },
     {

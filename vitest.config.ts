@@ -1,5 +1,5 @@
 /**
- * One project per kind of test. `npm test` runs a part of them (test/support/test-size.ts), and never `services`, which needs
+ * One project per kind of test. `npm test` runs a part of them (test/support/runner/test-size.ts), and never `services`, which needs
  * servers of other makes. The tests of the benchmarks are in bench/test, in folders of the same names.
  *
  * Tests that only compute (unit, cluster, simulation) run first. Those that need the machine to answer in real time follow (contract,
@@ -9,8 +9,8 @@
 import { availableParallelism } from 'node:os'
 import { posix } from 'node:path'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
-import { WAIT_MS_MAX } from './test/support/patience.ts'
-import { SummaryReporter } from './test/support/summary-reporter.ts'
+import { WAIT_MS_MAX } from './test/support/runner/patience.ts'
+import { SummaryReporter } from './test/support/runner/summary-reporter.ts'
 import {
   FAST_FILES,
   FULL_ONLY_FILES,
@@ -18,7 +18,7 @@ import {
   QUICK_FILES,
   SLOW_FILES,
   selection,
-} from './test/support/test-size.ts'
+} from './test/support/runner/test-size.ts'
 
 interface Kind {
   readonly name: string
@@ -78,7 +78,7 @@ const config: ViteUserConfig = defineConfig({
         environment: 'node',
         // Also between tests, when a look-up of the AWS SDK may still be running.
         env: { AWS_EC2_METADATA_DISABLED: 'true' },
-        setupFiles: SETUP.map((name) => `test/support/${name}.ts`),
+        setupFiles: SETUP.map((name) => `test/support/runner/${name}.ts`),
         pool: 'forks',
         // Node.js loads the modules itself, which takes less time than Vite. `vi.mock` is not available.
         execArgv: [
@@ -86,7 +86,7 @@ const config: ViteUserConfig = defineConfig({
           ...(selection === 'fast' ? ['--disable-warning=CacheWarning'] : []),
           ...(groupOrder === 0 ? THRIFTY_GC : []),
           '--import',
-          new URL('test/support/typescript.mjs', import.meta.url).href,
+          new URL('test/support/runner/typescript.mjs', import.meta.url).href,
         ],
         experimental: { viteModuleRunner: false, nodeLoader: false },
         testTimeout: TEST_MS_MAX,

@@ -4,10 +4,10 @@
  */
 
 import { join } from 'node:path'
-import { CommandLine } from '../scripts/harness/command-line.ts'
-import { table } from '../scripts/harness/table.ts'
 import { roundedSize } from '../src/kernel/unit-text.ts'
 import { SIZE_FACTORS } from '../src/wire/admin-curves.ts'
+import { CommandLine } from '../test/harness/command-line.ts'
+import { table } from '../test/harness/table.ts'
 import { kvcacheTrace } from './advise/kvcache.ts'
 import { replay, type Trace } from './advise/replay.ts'
 import { readTrace } from './trace.ts'

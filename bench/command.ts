@@ -1,6 +1,6 @@
 /** The common part of the benchmark commands: usage errors, `--help` and signals. */
 
-import { CommandLine, UsageError } from '../scripts/harness/command-line.ts'
+import { CommandLine, UsageError } from '../test/harness/command-line.ts'
 
 export interface BenchCommand<Options> {
   readonly usage: string

@@ -8,10 +8,6 @@
 
 import { createCipheriv, createDecipheriv, createSecretKey, randomBytes } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
-import type { CommandLine } from '../scripts/harness/command-line.ts'
-import { nowMs } from '../scripts/harness/monotonic.ts'
-import { median } from '../scripts/harness/statistics.ts'
-import { table } from '../scripts/harness/table.ts'
 import { systemClock } from '../src/adapters/system/clock.ts'
 import { systemRandom } from '../src/adapters/system/random.ts'
 import { systemScheduler } from '../src/adapters/system/scheduler.ts'
@@ -19,6 +15,10 @@ import { RegionHandle } from '../src/client/calls/target.ts'
 import { EncryptingCodec } from '../src/client/codecs/encrypting-codec.ts'
 import { ValueCodec } from '../src/client/codecs/value-codec.ts'
 import { KeyRing } from '../src/security/key-ring.ts'
+import type { CommandLine } from '../test/harness/command-line.ts'
+import { nowMs } from '../test/harness/monotonic.ts'
+import { median } from '../test/harness/statistics.ts'
+import { table } from '../test/harness/table.ts'
 import { runCommand } from './command.ts'
 
 const USAGE = `npm run bench -- encryption [--seconds N] [--bytes N] [--json FILE]

@@ -6,7 +6,7 @@
  *
  * The report has these columns:
  * - *window* is the longest period, without a gap of 200 ms, in which calls on any key failed or exceeded the stall
- *   threshold (scripts/harness/outage-windows.ts).
+ *   threshold (test/harness/outage-windows.ts).
  * - *no success* is the time from the fault to the first answer for a key of the affected primary.
  * - *others* is the duration of the slowest call on the other keys.
  */
@@ -16,13 +16,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { nowMs } from '../scripts/harness/monotonic.ts'
-import { DirectNetwork } from '../scripts/harness/network/direct-network.ts'
-import { NamespaceNetwork } from '../scripts/harness/network/namespace-network.ts'
-import type { End, Network } from '../scripts/harness/network/network.ts'
-import { RemoteProcess } from '../scripts/harness/remote-process.ts'
-import { table } from '../scripts/harness/table.ts'
 import { integerBetween, SeededRandom } from '../src/kernel/random.ts'
+import { nowMs } from '../test/harness/monotonic.ts'
+import { DirectNetwork } from '../test/harness/network/direct-network.ts'
+import { NamespaceNetwork } from '../test/harness/network/namespace-network.ts'
+import type { End, Network } from '../test/harness/network/network.ts'
+import { RemoteProcess } from '../test/harness/remote-process.ts'
+import { table } from '../test/harness/table.ts'
 import { runCommand } from './command.ts'
 import { analyse, type FailoverFigures, type Injection } from './failover/analysis.ts'
 import type { DriverMethods } from './failover/messages.ts'

@@ -5,8 +5,8 @@
  * an ideal single LRU cache.
  */
 
-import { type CommandLine, UsageError } from '../scripts/harness/command-line.ts'
 import { parseBytes } from '../src/kernel/units.ts'
+import { type CommandLine, UsageError } from '../test/harness/command-line.ts'
 import { runCommand } from './command.ts'
 import { compare } from './full/compare.ts'
 import { type FullOptions, measure } from './full/measure.ts'

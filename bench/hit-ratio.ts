@@ -9,8 +9,8 @@
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { CommandLine } from '../scripts/harness/command-line.ts'
 import { isEarlyPolicy, POLICIES } from '../src/topology/region-settings.ts'
+import { CommandLine } from '../test/harness/command-line.ts'
 import { lastQuarterStart, type Replay, replayOnCluster, replayOnEngine } from './hit-ratio/replays.ts'
 import { readTrace } from './trace.ts'
 

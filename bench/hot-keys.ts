@@ -1,6 +1,6 @@
 /** Counts how well nodes find hot keys, and how many reads `nearCache: 'hot'` takes off a primary. */
 
-import { mitigate, topKeysFound } from '../scripts/harness/hot-keys.ts'
+import { mitigate, topKeysFound } from '../test/harness/hot-keys.ts'
 
 export async function run(args: readonly string[]): Promise<number> {
   if (args.length > 0) {

@@ -9,14 +9,14 @@
  */
 
 import pg from 'pg'
-import type { CommandLine } from '../scripts/harness/command-line.ts'
-import { startPostgres } from '../scripts/harness/databases/postgres-server.ts'
-import { startNodeProcesses } from '../scripts/harness/node-processes.ts'
-import { OpenLoop } from '../scripts/harness/open-loop.ts'
-import { median, quantile } from '../scripts/harness/statistics.ts'
 import type { Cache } from '../src/client/cache.ts'
 import { connect } from '../src/client/connect.ts'
 import { invalidatorSql, postgresInvalidator } from '../src/integrations/postgres.ts'
+import type { CommandLine } from '../test/harness/command-line.ts'
+import { startPostgres } from '../test/harness/databases/postgres-server.ts'
+import { startNodeProcesses } from '../test/harness/node-processes.ts'
+import { OpenLoop } from '../test/harness/open-loop.ts'
+import { median, quantile } from '../test/harness/statistics.ts'
 import { runCommand } from './command.ts'
 
 const PORT = 8790

@@ -11,7 +11,7 @@
  */
 
 import { writeFileSync } from 'node:fs'
-import type { CommandLine } from '../scripts/harness/command-line.ts'
+import type { CommandLine } from '../test/harness/command-line.ts'
 import { runCommand } from './command.ts'
 import type { Layout } from './deployment/application-process.ts'
 import { type OwnSettings, parseShared, type SharedOptions, sharedUsage } from './deployment/options.ts'

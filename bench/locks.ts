@@ -5,8 +5,8 @@
  */
 
 import { parseArgs } from 'node:util'
-import { connectOf } from '../scripts/harness/dist.ts'
-import { median } from '../scripts/harness/statistics.ts'
+import { connectOf } from '../test/harness/dist.ts'
+import { median } from '../test/harness/statistics.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { missingRingcache, startRingcache } from './peers/servers/ringcache.ts'
 

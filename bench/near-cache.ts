@@ -5,9 +5,9 @@
  * All caches hold the same records. They are read alternately over several rounds, and the median is reported.
  */
 
-import type { CommandLine } from '../scripts/harness/command-line.ts'
-import { connectOf } from '../scripts/harness/dist.ts'
-import { median, quantile } from '../scripts/harness/statistics.ts'
+import type { CommandLine } from '../test/harness/command-line.ts'
+import { connectOf } from '../test/harness/dist.ts'
+import { median, quantile } from '../test/harness/statistics.ts'
 import { runCommand } from './command.ts'
 import { type Reader, SUBJECTS } from './near-cache/subjects.ts'
 import { THIS_BUILD } from './peers/build.ts'

@@ -16,10 +16,10 @@
  */
 
 import { writeFileSync } from 'node:fs'
-import type { CommandLine } from '../scripts/harness/command-line.ts'
-import { FineTimer } from '../scripts/harness/network/delay-timer.ts'
-import { ProxyNetwork } from '../scripts/harness/network/proxy-network.ts'
-import { mean, median } from '../scripts/harness/statistics.ts'
+import type { CommandLine } from '../test/harness/command-line.ts'
+import { FineTimer } from '../test/harness/network/delay-timer.ts'
+import { ProxyNetwork } from '../test/harness/network/proxy-network.ts'
+import { mean, median } from '../test/harness/statistics.ts'
 import { runCommand } from './command.ts'
 import { type OwnSettings, parseShared, type SharedOptions, sharedUsage } from './deployment/options.ts'
 import { Subjects } from './deployment/subjects.ts'

@@ -7,8 +7,8 @@
 
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
-import { type CommandLine, UsageError } from '../scripts/harness/command-line.ts'
-import { mean, median } from '../scripts/harness/statistics.ts'
+import { type CommandLine, UsageError } from '../test/harness/command-line.ts'
+import { mean, median } from '../test/harness/statistics.ts'
 import { runCommand } from './command.ts'
 import type { Ask, Turn } from './overhead/client-process.ts'
 import { THIS_BUILD } from './peers/build.ts'

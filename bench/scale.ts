@@ -4,9 +4,9 @@
  */
 
 import { writeFileSync } from 'node:fs'
-import { measureTraffic, type Occasion, type Traffic } from '../scripts/harness/cluster-traffic.ts'
-import { type CommandLine, wholeNumberOf } from '../scripts/harness/command-line.ts'
 import { NODES_MAX } from '../src/kernel/ids.ts'
+import { measureTraffic, type Occasion, type Traffic } from '../test/harness/cluster-traffic.ts'
+import { type CommandLine, wholeNumberOf } from '../test/harness/command-line.ts'
 import { runCommand } from './command.ts'
 
 const usage = `npm run bench -- scale [options]

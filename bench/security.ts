@@ -3,7 +3,7 @@
  * cluster without it. The exit code is 1 if a cost exceeds its limit.
  */
 
-import type { CommandLine } from '../scripts/harness/command-line.ts'
+import type { CommandLine } from '../test/harness/command-line.ts'
 import { runCommand } from './command.ts'
 import { missingRingcache } from './peers/servers/ringcache.ts'
 import type { Load } from './security/clusters.ts'

@@ -5,7 +5,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { type CommandLine, UsageError } from '../scripts/harness/command-line.ts'
+import { type CommandLine, UsageError } from '../test/harness/command-line.ts'
 import { runCommand } from './command.ts'
 import { directFaults, kafkaFaults } from './sites/faults.ts'
 import { lag } from './sites/lag.ts'

@@ -3,11 +3,11 @@
  * queries of concurrent misses, and checks the table after faults. bench/README.md describes the method.
  */
 
-import { startCassandra } from '../scripts/harness/databases/cassandra-server.ts'
-import { type PostgresServer, startPostgres } from '../scripts/harness/databases/postgres-server.ts'
-import { type NodeProcesses, startNodeProcesses } from '../scripts/harness/node-processes.ts'
-import { runBehind, runThrough } from '../scripts/harness/stores/fault-runs.ts'
 import { SeededRandom } from '../src/kernel/random.ts'
+import { startCassandra } from '../test/harness/databases/cassandra-server.ts'
+import { type PostgresServer, startPostgres } from '../test/harness/databases/postgres-server.ts'
+import { type NodeProcesses, startNodeProcesses } from '../test/harness/node-processes.ts'
+import { runBehind, runThrough } from '../test/harness/stores/fault-runs.ts'
 import { runCommand } from './command.ts'
 import { warnIfBusy } from './peers/process-usage.ts'
 import { requireFreePorts } from './peers/servers/process.ts'

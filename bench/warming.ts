@@ -2,8 +2,8 @@
  * `npm run bench -- warming` measures how fast a large set of keys is warmed, and the benefit of predictive warming.
  */
 
-import type { CommandLine } from '../scripts/harness/command-line.ts'
-import { table } from '../scripts/harness/table.ts'
+import type { CommandLine } from '../test/harness/command-line.ts'
+import { table } from '../test/harness/table.ts'
 import { runCommand } from './command.ts'
 import { measureBulk } from './warming/bulk.ts'
 import { measurePrediction } from './warming/prediction.ts'

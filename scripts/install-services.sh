@@ -51,7 +51,7 @@ install_collector() {
   [ ! -x "$services/bin/otelcol" ] || return 0
   has go || fail "missing the OpenTelemetry Collector; it is built with Go, which is not installed"
   mkdir -p "$folder"
-  cp "$root"/scripts/harness/collector/{go.mod,main.go} "$folder"
+  cp "$root"/test/harness/collector/{go.mod,main.go} "$folder"
   # Optimisation is switched off, so that the collector compiles faster.
   timeout 900 go build -C "$folder" -mod=mod -trimpath -gcflags=all='-N -l' -ldflags='-s -w' -o ../bin/otelcol . \
     >"$folder/install.log" 2>&1 || fail "Go could not build the collector; see $folder/install.log"
@@ -69,7 +69,7 @@ install_kubernetes() {
 }
 
 install_python() {
-  local folder=$services/python pins=$root/scripts/harness/python/requirements.txt
+  local folder=$services/python pins=$root/test/harness/python/requirements.txt
   ! cmp -s "$pins" "$folder/requirements.txt" || return 0
   has python3 || fail "missing grpcio-tools; it needs Python 3, which is not installed"
   mkdir -p "$services"
@@ -101,7 +101,7 @@ fetch_jars() {
   [ ! -d "$folder/lib" ] || return 0
   has mvn || fail "missing $2; it is fetched with Maven, which is not installed"
   mkdir -p "$folder"
-  cp "$root/scripts/harness/$3/pom.xml" "$folder"
+  cp "$root/test/harness/$3/pom.xml" "$folder"
   # Download into `partial`, and rename that folder to `lib` only when the download is complete.
   MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" timeout 900 mvn --batch-mode --file "$folder/pom.xml" \
     org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -Dmaven.artifact.threads=16 \

@@ -5,8 +5,8 @@
 
 import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { startBrowser } from './harness/dashboard/browser.ts'
-import { startBusyShop } from './harness/dashboard/busy-shop.ts'
+import { startBrowser } from '../test/harness/dashboard/browser.ts'
+import { startBusyShop } from '../test/harness/dashboard/busy-shop.ts'
 
 const FILE = new URL('../docs/dashboard.webp', import.meta.url)
 const FIRST_PORT = 21_670

@@ -1,6 +1,6 @@
 /**
  * `npm run test:full` runs the tests of `npm test` at full size, plus the tests that `npm test` skips
- * (test/support/test-size.ts). Both commands take the same arguments.
+ * (test/support/runner/test-size.ts). Both commands take the same arguments.
  */
 
 import { runScript } from './prepare.mjs'

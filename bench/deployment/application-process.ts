@@ -5,8 +5,8 @@
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { serveMethods } from '../../scripts/harness/remote-process.ts'
-import { median } from '../../scripts/harness/statistics.ts'
+import { serveMethods } from '../../test/harness/remote-process.ts'
+import { median } from '../../test/harness/statistics.ts'
 import { type Client, redisClient, ringcacheClient, shardedClient } from './clients.ts'
 import { connectToEmptyServer } from './empty-server.ts'
 import { type Caller, type Row, runCalls, Workload } from './workload.ts'

@@ -2,8 +2,8 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { Redis } from 'ioredis'
-import { connectOf } from '../../scripts/harness/dist.ts'
 import { slotOf } from '../../src/kernel/key-table.ts'
+import { connectOf } from '../../test/harness/dist.ts'
 import { type RedisCommand, ReplicatedWrites } from '../peers/clients/replicated-writes.ts'
 
 type Writes = Pick<ReplicatedWrites, 'write'>

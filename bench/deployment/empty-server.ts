@@ -4,7 +4,7 @@
  */
 
 import { connect } from 'node:net'
-import { accepts } from '../../scripts/harness/processes.ts'
+import { accepts } from '../../test/harness/processes.ts'
 import type { Servers } from '../peers/peer.ts'
 import { ServerProcess } from '../peers/servers/process.ts'
 

@@ -1,6 +1,6 @@
 /** The options that `bench network` and `bench like-for-like` share. */
 
-import type { CommandLine } from '../../scripts/harness/command-line.ts'
+import type { CommandLine } from '../../test/harness/command-line.ts'
 import type { Row } from './workload.ts'
 
 export interface SharedOptions {

@@ -7,9 +7,9 @@
 
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
-import type { ProxyNetwork } from '../../scripts/harness/network/proxy-network.ts'
-import { RemoteProcess } from '../../scripts/harness/remote-process.ts'
+import { DirectNetwork } from '../../test/harness/network/direct-network.ts'
+import type { ProxyNetwork } from '../../test/harness/network/proxy-network.ts'
+import { RemoteProcess } from '../../test/harness/remote-process.ts'
 import { THIS_BUILD } from '../peers/build.ts'
 import type { Servers } from '../peers/peer.ts'
 import { cpuUsOf, writesOf } from '../peers/process-usage.ts'

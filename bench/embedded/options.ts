@@ -1,6 +1,6 @@
 /** The command line of `npm run bench -- embedded`. */
 
-import type { CommandLine } from '../../scripts/harness/command-line.ts'
+import type { CommandLine } from '../../test/harness/command-line.ts'
 
 export interface EmbeddedBenchOptions {
   /** How long each kind of value is measured on each cache. */

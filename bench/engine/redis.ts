@@ -11,7 +11,7 @@ import { createConnection, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { Launched } from '../../scripts/harness/processes.ts'
+import { Launched } from '../../test/harness/processes.ts'
 import type { JobResult } from './jobs.ts'
 import { keyText, noise } from './subjects.ts'
 

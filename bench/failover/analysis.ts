@@ -1,8 +1,8 @@
 /** Evaluates the driver's samples of each fault, and summarizes all faults of a kind. */
 
-import type { Samples } from '../../scripts/harness/open-loop.ts'
-import { type Episode, type Span, windowIn } from '../../scripts/harness/outage-windows.ts'
-import { median, sum } from '../../scripts/harness/statistics.ts'
+import type { Samples } from '../../test/harness/open-loop.ts'
+import { type Episode, type Span, windowIn } from '../../test/harness/outage-windows.ts'
+import { median, sum } from '../../test/harness/statistics.ts'
 
 /** One injected fault. Times are in milliseconds on the monotonic clock. */
 export interface Injection {

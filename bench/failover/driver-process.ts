@@ -4,16 +4,11 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { codeOf, connectOf } from '../../scripts/harness/dist.ts'
-import {
-  type CallOutcome,
-  OpenLoop,
-  type OpenLoopCall,
-  type Samples,
-} from '../../scripts/harness/open-loop.ts'
-import { serveMethods } from '../../scripts/harness/remote-process.ts'
-import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import type { SetOptions } from '../../src/client/options/client-options.ts'
+import { codeOf, connectOf } from '../../test/harness/dist.ts'
+import { type CallOutcome, OpenLoop, type OpenLoopCall, type Samples } from '../../test/harness/open-loop.ts'
+import { serveMethods } from '../../test/harness/remote-process.ts'
+import { TopologyWatch } from '../../test/harness/topology-watch.ts'
 import { type IoredisConnection, type IoredisLibrary, ready, splitAddress } from '../peers/clients/ioredis.ts'
 import { loadLibrary } from '../peers/library.ts'
 import type { DriverMethods, DriverSettings, TopologyView } from './messages.ts'

@@ -1,6 +1,6 @@
 /** Messages between the benchmark and its driver process. */
 
-import type { Samples } from '../../scripts/harness/open-loop.ts'
+import type { Samples } from '../../test/harness/open-loop.ts'
 
 export type DriverKind = 'ringcache' | 'redis-cluster'
 

@@ -1,7 +1,7 @@
 /** The command line of `npm run bench -- failover`. */
 
 import { resolve } from 'node:path'
-import type { CommandLine } from '../../scripts/harness/command-line.ts'
+import type { CommandLine } from '../../test/harness/command-line.ts'
 
 export type TargetName = 'ringcache' | 'redis' | 'redis-2s'
 export type FaultKind = 'kill' | 'stop' | 'cut' | 'restart'

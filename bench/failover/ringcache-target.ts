@@ -1,8 +1,8 @@
 /** Three ringcache nodes that run from `dist`. */
 
-import type { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
-import { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
-import type { End, Network } from '../../scripts/harness/network/network.ts'
+import type { ClusterNode } from '../../test/harness/cluster/cluster-node.ts'
+import { ProcessCluster } from '../../test/harness/cluster/process-cluster.ts'
+import type { End, Network } from '../../test/harness/network/network.ts'
 import { initialPartitions } from '../peers/partitions.ts'
 import type { TopologyView } from './messages.ts'
 import type { FailoverOptions } from './options.ts'

@@ -1,6 +1,6 @@
 /** A cluster whose nodes are killed, paused or disconnected while a driver sends calls to it. */
 
-import type { End, Network } from '../../scripts/harness/network/network.ts'
+import type { End, Network } from '../../test/harness/network/network.ts'
 import type { DriverKind } from './messages.ts'
 
 export const CLIENT: End = 'client1'

@@ -4,7 +4,7 @@
  */
 
 import { randomBytes, randomInt } from 'node:crypto'
-import { connectOf } from '../../scripts/harness/dist.ts'
+import { connectOf } from '../../test/harness/dist.ts'
 import { THIS_BUILD } from '../peers/build.ts'
 import type { FullOptions } from './measure.ts'
 import { type Nodes, startNodes } from './nodes.ts'

@@ -1,10 +1,10 @@
 /** One of the application's processes: calls `getOrSet` of one cache, and counts how often its loader runs. */
 
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import type { CallOutcome } from '../../scripts/harness/open-loop.ts'
-import { OpenLoop } from '../../scripts/harness/open-loop.ts'
-import { serveMethods } from '../../scripts/harness/remote-process.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
+import type { CallOutcome } from '../../test/harness/open-loop.ts'
+import { OpenLoop } from '../../test/harness/open-loop.ts'
+import { serveMethods } from '../../test/harness/remote-process.ts'
 import { LatencyHistogram } from '../peers/latency-histogram.ts'
 import { type DataSet, makeDataSet, sameRecord } from '../peers/records.ts'
 import type { ApplicationMethods, ApplicationSettings, HitSamples, MissSamples } from './messages.ts'

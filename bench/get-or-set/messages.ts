@@ -1,6 +1,6 @@
 /** Messages between the benchmark and its application processes. */
 
-import type { Samples } from '../../scripts/harness/open-loop.ts'
+import type { Samples } from '../../test/harness/open-loop.ts'
 import type { SparseHistogram } from '../peers/latency-histogram.ts'
 
 export const SUBJECT_NAMES = ['ringcache', 'bentocache', 'cacheable'] as const

@@ -1,6 +1,6 @@
 /** The command line of `npm run bench -- get-or-set`. */
 
-import type { CommandLine } from '../../scripts/harness/command-line.ts'
+import type { CommandLine } from '../../test/harness/command-line.ts'
 import { SUBJECT_NAMES, type SubjectName } from './messages.ts'
 
 export interface GetOrSetBenchOptions {

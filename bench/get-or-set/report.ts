@@ -1,8 +1,8 @@
 /** Computes the results of the `get-or-set` benchmark, and formats them as tables. */
 
-import type { Samples } from '../../scripts/harness/open-loop.ts'
-import { quantile } from '../../scripts/harness/statistics.ts'
-import { table } from '../../scripts/harness/table.ts'
+import type { Samples } from '../../test/harness/open-loop.ts'
+import { quantile } from '../../test/harness/statistics.ts'
+import { table } from '../../test/harness/table.ts'
 import { LatencyHistogram } from '../peers/latency-histogram.ts'
 import type { HitSamples, SubjectName } from './messages.ts'
 

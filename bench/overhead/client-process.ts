@@ -3,8 +3,8 @@
  * that build alone.
  */
 
-import { nowMs } from '../../scripts/harness/monotonic.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
 import { connectRingcache } from '../peers/clients/ringcache.ts'
 import { makeDataSet, type UserRecord } from '../peers/records.ts'
 import { zipf } from '../peers/workload.ts'

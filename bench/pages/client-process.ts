@@ -5,8 +5,8 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { Redis } from 'ioredis'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import { serveMethods } from '../../scripts/harness/remote-process.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
+import { serveMethods } from '../../test/harness/remote-process.ts'
 import { connectRingcache } from '../peers/clients/ringcache.ts'
 import { startProfile } from '../peers/profile.ts'
 import { VALUES, type Value, type ValueName } from './values.ts'

@@ -2,7 +2,7 @@
  * Locates the checkouts whose `dist` is measured: this checkout, and optionally a second checkout given by `--build`.
  */
 
-export { THIS_BUILD } from '../../scripts/harness/launch.ts'
+export { THIS_BUILD } from '../../test/harness/launch.ts'
 
 /**
  * The environment variable that holds the folder given by `--build`, so that the measuring child processes inherit it.

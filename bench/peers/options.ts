@@ -1,6 +1,6 @@
 /** The command line of `npm run bench -- peers`. Lists are given as `--x a,b` or as `--x a --x b`. */
 
-import { type CommandLine, UsageError, wholeNumberOf } from '../../scripts/harness/command-line.ts'
+import { type CommandLine, UsageError, wholeNumberOf } from '../../test/harness/command-line.ts'
 import {
   DURABILITIES,
   type Durability,

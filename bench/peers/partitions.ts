@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { mainOf } from '../../scripts/harness/launch.ts'
+import { mainOf } from '../../test/harness/launch.ts'
 
 const OMITTED_PARTITIONS = 1024
 

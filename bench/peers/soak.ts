@@ -7,8 +7,8 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { mean } from '../../scripts/harness/statistics.ts'
 import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
+import { mean } from '../../test/harness/statistics.ts'
 import type { Entry, PeerClient } from './peer.ts'
 import { rssBytesOf } from './process-usage.ts'
 import type { DataSet, UserRecord } from './records.ts'

@@ -5,11 +5,11 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { codeOf, connectOf } from '../../scripts/harness/dist.ts'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import { serveMethods } from '../../scripts/harness/remote-process.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { SeededRandom, uniform } from '../../src/kernel/random.ts'
+import { codeOf, connectOf } from '../../test/harness/dist.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
+import { serveMethods } from '../../test/harness/remote-process.ts'
 import { zipf } from '../peers/workload.ts'
 import { type DriverMethods, type DriverSettings, keyOf, type LoadSamples, NOT_FOUND } from './messages.ts'
 import { SteadyLoad, type TimedCall } from './steady-load.ts'

@@ -1,7 +1,7 @@
 /** The command line of `npm run bench -- rebalance`. */
 
 import { resolve } from 'node:path'
-import type { CommandLine } from '../../scripts/harness/command-line.ts'
+import type { CommandLine } from '../../test/harness/command-line.ts'
 
 /**
  * The scenario to measure. In `cycle`, the cluster grows from 3 nodes to 5 and shrinks back to 3. In `join` and `bulk`,

@@ -6,7 +6,7 @@
  * their replicas copied elsewhere.
  */
 
-import { table } from '../../scripts/harness/table.ts'
+import { table } from '../../test/harness/table.ts'
 import { LatencyHistogram, type SparseHistogram } from '../peers/latency-histogram.ts'
 import type { Moved, NodeLoad } from './holdings.ts'
 import type { LoadSamples, PhaseSamples, SecondSample } from './messages.ts'

@@ -5,7 +5,7 @@
  * dominate on a machine with few cores.
  */
 
-import { nowMs } from '../../scripts/harness/monotonic.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
 import { LatencyHistogram } from '../peers/latency-histogram.ts'
 import { type LoadSamples, NOT_FOUND, type PhaseSamples, type SecondSample } from './messages.ts'
 

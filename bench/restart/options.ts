@@ -1,7 +1,7 @@
 /** The command line of `npm run bench -- restart`. */
 
 import { resolve } from 'node:path'
-import type { CommandLine } from '../../scripts/harness/command-line.ts'
+import type { CommandLine } from '../../test/harness/command-line.ts'
 
 export interface RestartBenchOptions {
   /** Whether to measure only the startup times, and skip the comparison of restarts with and without snapshots. */

@@ -13,15 +13,15 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
-import { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
-import { fromDist } from '../../scripts/harness/dist.ts'
-import { nowMs, pollUntil } from '../../scripts/harness/monotonic.ts'
-import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
-import { median } from '../../scripts/harness/statistics.ts'
-import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
+import type { ClusterNode } from '../../test/harness/cluster/cluster-node.ts'
+import { ProcessCluster } from '../../test/harness/cluster/process-cluster.ts'
+import { fromDist } from '../../test/harness/dist.ts'
+import { nowMs, pollUntil } from '../../test/harness/monotonic.ts'
+import { DirectNetwork } from '../../test/harness/network/direct-network.ts'
+import { median } from '../../test/harness/statistics.ts'
+import { TopologyWatch } from '../../test/harness/topology-watch.ts'
 
 export interface StartsOptions {
   readonly startEntries: number

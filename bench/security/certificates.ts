@@ -2,7 +2,7 @@
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
+import { CertificateFolder, TestAuthority } from '../../test/harness/certificates.ts'
 
 export async function createCertificates(): Promise<CertificateFolder> {
   const folder = new CertificateFolder()

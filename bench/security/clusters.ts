@@ -4,9 +4,9 @@
  * difference. Each pass starts new nodes, since V8 does not optimize the same code equally well each time.
  */
 
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import { median } from '../../scripts/harness/statistics.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
+import { median } from '../../test/harness/statistics.ts'
 import { connectRingcache, type RingcacheClient } from '../peers/clients/ringcache.ts'
 import { type DataSet, makeDataSet, type UserRecord } from '../peers/records.ts'
 import { type RingcacheSettings, startRingcache } from '../peers/servers/ringcache.ts'

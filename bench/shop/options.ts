@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { type CommandLine, UsageError } from '../../scripts/harness/command-line.ts'
+import { type CommandLine, UsageError } from '../../test/harness/command-line.ts'
 
 const PEER_COPIES = [1, 3] as const
 export type PeerCopies = (typeof PEER_COPIES)[number]

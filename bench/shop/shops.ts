@@ -4,7 +4,7 @@ import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { SqliteDatabase } from '../../examples/shop/sqlite-database.ts'
-import { accepts } from '../../scripts/harness/processes.ts'
+import { accepts } from '../../test/harness/processes.ts'
 import { THIS_BUILD } from '../peers/build.ts'
 import { ServerProcess } from '../peers/servers/process.ts'
 

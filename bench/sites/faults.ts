@@ -4,10 +4,10 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { missingKafka, startKafka } from '../../scripts/harness/kafka/kafka-server.ts'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import { Churn } from '../../scripts/harness/sites/churn.ts'
-import { SITE_NAMES, type TwoSites } from '../../scripts/harness/sites/two-sites.ts'
+import { missingKafka, startKafka } from '../../test/harness/kafka/kafka-server.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
+import { Churn } from '../../test/harness/sites/churn.ts'
+import { SITE_NAMES, type TwoSites } from '../../test/harness/sites/two-sites.ts'
 import { measureLag } from './lag.ts'
 import { type Run, spread, whole } from './run.ts'
 

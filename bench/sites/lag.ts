@@ -1,10 +1,10 @@
 /** Measures the lag from a `set` call in one site until a `get` in the other site returns the value. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import { OpenLoop } from '../../scripts/harness/open-loop.ts'
-import { otherSite, SITE_NAMES, type SiteName, type TwoSites } from '../../scripts/harness/sites/two-sites.ts'
-import { quantile } from '../../scripts/harness/statistics.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
+import { OpenLoop } from '../../test/harness/open-loop.ts'
+import { otherSite, SITE_NAMES, type SiteName, type TwoSites } from '../../test/harness/sites/two-sites.ts'
+import { quantile } from '../../test/harness/statistics.ts'
 import { LAG_MARGIN_MS, type Run, spread, throughput, VALUE, whole } from './run.ts'
 
 export interface Lags {

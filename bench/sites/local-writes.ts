@@ -3,11 +3,11 @@
  * linked.
  */
 
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
-import { median, quantile } from '../../scripts/harness/statistics.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
+import { startNodeProcesses } from '../../test/harness/node-processes.ts'
+import { median, quantile } from '../../test/harness/statistics.ts'
 import { CONFIG, type Run, spread, throughput, VALUE, whole } from './run.ts'
 
 const WRITE_MS = 2_000

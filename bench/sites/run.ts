@@ -1,11 +1,11 @@
 /** The state shared by all parts of `bench sites`: the options, the cluster setup, and the count of missed targets. */
 
 import { randomBytes } from 'node:crypto'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import { TwoSites, type TwoSitesOptions } from '../../scripts/harness/sites/two-sites.ts'
-import { quantile } from '../../scripts/harness/statistics.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { partitionCountFor } from '../../src/topology/placement/partition-count.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
+import { TwoSites, type TwoSitesOptions } from '../../test/harness/sites/two-sites.ts'
+import { quantile } from '../../test/harness/statistics.ts'
 
 export interface SitesOptions {
   readonly parts: readonly string[]

@@ -1,10 +1,10 @@
 /** Measures how long the shop in one site keeps showing the old price after a change in the other site. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import { startTwoShops, type TwoShops } from '../../scripts/harness/sites/two-shops.ts'
-import { otherSite } from '../../scripts/harness/sites/two-sites.ts'
-import { quantile } from '../../scripts/harness/statistics.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
+import { startTwoShops, type TwoShops } from '../../test/harness/sites/two-shops.ts'
+import { otherSite } from '../../test/harness/sites/two-sites.ts'
+import { quantile } from '../../test/harness/statistics.ts'
 import { LAG_MARGIN_MS, type Run, spread } from './run.ts'
 
 const WARM_UP_CHANGES = 4

@@ -2,7 +2,7 @@
  * Counts the database queries that result from concurrent `get` calls for different keys, all of which miss the cache.
  */
 
-import { keyOf, openClient, openTable, type Row, rowOf } from '../../scripts/harness/stores/table.ts'
+import { keyOf, openClient, openTable, type Row, rowOf } from '../../test/harness/stores/table.ts'
 
 export interface Misses {
   /** The number of concurrent calls. */

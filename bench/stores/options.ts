@@ -1,6 +1,6 @@
 /** The command line of `npm run bench -- stores`. */
 
-import type { CommandLine } from '../../scripts/harness/command-line.ts'
+import type { CommandLine } from '../../test/harness/command-line.ts'
 
 const PARTS = ['rates', 'misses', 'through', 'behind', 'cassandra'] as const
 export type Part = (typeof PARTS)[number]

@@ -4,8 +4,8 @@
  */
 
 import pg from 'pg'
-import { quantile } from '../../scripts/harness/statistics.ts'
-import { keyOf, openClient, openTable, type Row, rowOf } from '../../scripts/harness/stores/table.ts'
+import { quantile } from '../../test/harness/statistics.ts'
+import { keyOf, openClient, openTable, type Row, rowOf } from '../../test/harness/stores/table.ts'
 import { cpuUsOf } from '../peers/process-usage.ts'
 
 export interface RatePlan {

@@ -1,9 +1,9 @@
 /** Formats the results of each part of the `stores` benchmark, and checks them against the goals. */
 
-import type { BehindResult } from '../../scripts/harness/stores/fault-runs.ts'
-import { keyOf } from '../../scripts/harness/stores/table.ts'
-import type { Comparison } from '../../scripts/harness/stores/writers.ts'
-import { table } from '../../scripts/harness/table.ts'
+import type { BehindResult } from '../../test/harness/stores/fault-runs.ts'
+import { keyOf } from '../../test/harness/stores/table.ts'
+import type { Comparison } from '../../test/harness/stores/writers.ts'
+import { table } from '../../test/harness/table.ts'
 import type { Misses } from './misses.ts'
 import type { Rate, Rates } from './rates.ts'
 

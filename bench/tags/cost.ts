@@ -3,8 +3,8 @@
  * `set`. Invalidations and sets alternate in short time slices, so that noise affects both equally.
  */
 
-import { nowMs } from '../../scripts/harness/monotonic.ts'
 import type { Cache } from '../../src/client/cache.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
 
 export interface Cost {
   readonly what: string

@@ -1,6 +1,6 @@
 /** The command line of `npm run bench -- tags`. */
 
-import type { CommandLine } from '../../scripts/harness/command-line.ts'
+import type { CommandLine } from '../../test/harness/command-line.ts'
 
 export interface TagsBenchOptions {
   /** The number of entries that carry the invalidated tag. */

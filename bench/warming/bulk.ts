@@ -5,11 +5,11 @@
 
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
-import { median } from '../../scripts/harness/statistics.ts'
 import { type Cache, connect } from '../../src/index.ts'
 import { Warmer } from '../../src/warming/index.ts'
+import { nowMs } from '../../test/harness/monotonic.ts'
+import { startNodeProcesses } from '../../test/harness/node-processes.ts'
+import { median } from '../../test/harness/statistics.ts'
 
 interface Row {
   readonly id: number

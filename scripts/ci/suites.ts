@@ -48,14 +48,9 @@ export const CORE: Suite = {
   name: 'core',
   minutes: 19,
   files: [
-    ...below('test', 'contract/ acceptance/ unit/adapters/ unit/house/ cluster/house/'),
-    ...testsIn('test/simulation', 'broken-rules'),
-    ...testsIn(
-      'test/integration',
-      `access addresses admin coherent-close credentials doors embedded-member gateway hostile http-port kill member-memory
-       node-modules outage probes process-life readme rolling-restart start-modules stored-backup tls unary when-serving
-       young-values`,
-    ),
+    ...below('test', 'contract/ acceptance/ unit/adapters/ unit/repository/ cluster/repository/'),
+    ...below('test/simulation', 'rules/broken-rules.test.ts'),
+    ...below('test/integration', 'security/ network/ client/ nodes/'),
   ],
   packages: words('application:tarball import require types size'),
 }
@@ -64,27 +59,17 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'faults',
     minutes: 6,
-    files: testsIn(
-      'test/integration',
-      'chaos flood get-or-set gossip hang jobs locks rate-limit tenth-of-a-core',
-    ),
+    files: below('test/integration', 'faults/'),
     covers: [
       ...below('src', 'adapters/grpc/ client/connection/ client/loading/ client/locks/ jobs/'),
       ...below('src', 'consensus/ control/ membership/ replication/ server/'),
-      ...words('scripts/harness/cluster/ scripts/harness/network/ test/chaos/'),
+      ...words('test/harness/cluster/ test/harness/network/ test/chaos/'),
     ],
   },
   {
     name: 'disks',
     minutes: 3,
-    files: [
-      ...testsIn(
-        'test/integration',
-        `backup-kills cluster-backup export full-disk-voter key-rotation log-faults single-node-restart snapshot-faults
-         snapshot-full-disk snapshot-kills storage-encryption warm-restart`,
-      ),
-      'bench/test/integration/',
-    ],
+    files: [...below('test/integration', 'disks/'), 'bench/test/integration/'],
     covers: below(
       'src',
       'adapters/backup/ adapters/files/ adapters/keys/ adapters/level/ adapters/lz4/ backup/ node/backup/ node/snapshots/ snapshot/',
@@ -93,7 +78,7 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'memory',
     minutes: 8,
-    files: testsIn('test/integration', 'memory-cgroups'),
+    files: below('test/integration', 'containers/memory-cgroups.test.ts'),
     servers: ['s3'],
     covers: [
       'test/memory/',
@@ -103,11 +88,7 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'commands',
     minutes: 5,
-    files: testsIn(
-      'test/integration',
-      `alerts audit commands configured-commands events full-node-commands inspection-commands key-commands launcher
-       local-cluster lock-commands message-commands secure-setup signals site-commands start-obstacles stores`,
-    ),
+    files: below('test/integration', 'commands/'),
     covers: below(
       'src',
       'adapters/audit/ admin/ cli/ config/ node/admin/ node/alerts/ node/events/ node/process/ observability/',
@@ -116,7 +97,7 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'reports',
     minutes: 3,
-    files: testsIn('test/integration', 'finding-commands limit-refusals node-reports operator-signals'),
+    files: below('test/integration', 'reports/'),
     covers: below(
       'src',
       'cli/ kernel/refusal-log.ts node/conditions/ node/dashboard/ node/readiness.ts observability/',
@@ -125,10 +106,7 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'releases',
     minutes: 6,
-    files: [
-      ...testsIn('test/integration', 'change-over drill-upgrade order-releases site-releases upgrade'),
-      ...testsIn('test/services', 'postgres-releases'),
-    ],
+    files: [...below('test/integration', 'releases/'), ...testsIn('test/services', 'postgres-releases')],
     servers: ['postgres'],
     needsReleases: true,
     covers: [
@@ -139,7 +117,7 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'drills',
     minutes: 3,
-    files: ['test/integration/drill-', ...testsIn('test/integration', 'examples shop sites-link')],
+    files: below('test/integration', 'drills/ examples/'),
     covers: ['docs/guide/', 'examples/', ...below('src', 'cli/launcher/ control/ sites/')],
   },
   {
@@ -153,7 +131,7 @@ export const SUITES: readonly Suite[] = [
     covers: [
       ...below('src', 'adapters/postgres/ client/stores/ replication/primary/pending-'),
       ...below('src/integrations', 'cassandra postgres stores/'),
-      'scripts/harness/databases/',
+      'test/harness/databases/',
     ],
   },
   {
@@ -175,9 +153,8 @@ export const SUITES: readonly Suite[] = [
     minutes: 3,
     files: [
       ...below('test', 'unit/proxy/ cluster/proxy/'),
-      'test/integration/proxy-memory.test.ts',
       'test/services/redis-replays.test.ts',
-      ...below('test', 'simulation/redis-proxy integration/redis-proxy services/redis-proxy'),
+      ...below('test', 'simulation/proxy/ integration/proxy/ services/redis-proxy'),
     ],
     packages: ['redis-clients'],
     servers: ['redis'],
@@ -194,7 +171,7 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'installs',
     minutes: 6,
-    files: testsIn('test/integration', 'docker'),
+    files: below('test/integration', 'containers/docker.test.ts'),
     packages: words(
       'application:git application:folder application:readme empty-folder first-value jest vitest esbuild tsx ts-node',
     ),

@@ -1,7 +1,7 @@
 import { type Cache, prometheusText } from 'ringcache'
 import type { Admin } from 'ringcache/admin'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { atLeast } from '../support/patience.ts'
+import { atLeast } from '../support/runner/patience.ts'
 import { entriesOf, numbered, RealCluster } from './clusters.ts'
 
 const NODES = ['node1', 'node2', 'node3']

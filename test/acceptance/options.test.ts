@@ -30,7 +30,7 @@ import {
 import { unstorageDriver } from 'ringcache/unstorage'
 import { Warmer } from 'ringcache/warming'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
-import { PATIENT } from '../support/patience.ts'
+import { PATIENT } from '../support/runner/patience.ts'
 import { RealCluster } from './clusters.ts'
 
 /** A test case, which makes an API call with the properties of `more` added to one of its options objects. */

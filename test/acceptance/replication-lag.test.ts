@@ -1,5 +1,5 @@
 import { expect, it, onTestFinished } from 'vitest'
-import { PairProxy } from '../../scripts/harness/network/pair-proxy.ts'
+import { PairProxy } from '../harness/network/pair-proxy.ts'
 import { RealCluster } from './clusters.ts'
 
 const PORT = 25780

@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import type { Cache } from 'ringcache'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { runCommand } from '../support/commands.ts'
+import { runCommand } from '../support/processes/commands.ts'
 import { RealCluster, virtual } from './clusters.ts'
 
 const TOKENS = { web: randomBytes(32).toString('hex'), billing: randomBytes(32).toString('hex') }

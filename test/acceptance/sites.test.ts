@@ -7,7 +7,7 @@ import { addSite, type Site } from 'ringcache/admin'
 import { type Synchronizer, synchronizer } from 'ringcache/sites'
 import { Warmer } from 'ringcache/warming'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { until } from '../support/patience.ts'
+import { until } from '../support/runner/patience.ts'
 import { entriesOf, RealCluster } from './clusters.ts'
 
 const clusters: RealCluster[] = []

@@ -1,7 +1,7 @@
 /** `npm run chaos`: real nodes and clients under faults; see docs/internals/chaos.md. */
 
 import { join, resolve } from 'node:path'
-import { CommandLine, UsageError } from '../../scripts/harness/command-line.ts'
+import { CommandLine, UsageError } from '../harness/command-line.ts'
 import { KILLS_USAGE, parseKillOptions } from './kills/kill-options.ts'
 import { runKills } from './kills/kill-run.ts'
 import { parseOptions, USAGE } from './options.ts'

@@ -1,8 +1,8 @@
 /** The command line of `npm run chaos`. */
 
 import { resolve } from 'node:path'
-import type { CommandLine } from '../../scripts/harness/command-line.ts'
-import type { NetworkKind } from '../../scripts/harness/network/network.ts'
+import type { CommandLine } from '../harness/command-line.ts'
+import type { NetworkKind } from '../harness/network/network.ts'
 import { FAULT_NAMES, FAULTS, type FaultName } from './faults/catalogue.ts'
 
 export interface ChaosOptions {

@@ -4,10 +4,10 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { CommandLine } from '../../scripts/harness/cluster/command-line.ts'
-import type { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
-import { nowMs } from '../../scripts/harness/monotonic.ts'
-import type { RemoteProcess } from '../../scripts/harness/remote-process.ts'
+import type { CommandLine } from '../harness/cluster/command-line.ts'
+import type { ProcessCluster } from '../harness/cluster/process-cluster.ts'
+import { nowMs } from '../harness/monotonic.ts'
+import type { RemoteProcess } from '../harness/remote-process.ts'
 import type { ClientMethods } from './client/messages.ts'
 
 const POLL_MS = 100

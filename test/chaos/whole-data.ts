@@ -7,9 +7,9 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { CommandLine } from '../../scripts/harness/cluster/command-line.ts'
-import type { RemoteProcess } from '../../scripts/harness/remote-process.ts'
-import { isInternalError } from '../support/log-witness.ts'
+import type { CommandLine } from '../harness/cluster/command-line.ts'
+import type { RemoteProcess } from '../harness/remote-process.ts'
+import { isInternalError } from '../support/workloads/log-witness.ts'
 import type { ClientMethods } from './client/messages.ts'
 
 const STAGED_POLLS = 10

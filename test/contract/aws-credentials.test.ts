@@ -6,8 +6,8 @@
 import { inspect } from 'node:util'
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
-import { isolateAws, routeAwsTo, writeAwsFile } from '../support/aws-environment.ts'
-import { type Asked, type Scripted, ScriptedHttp } from '../support/scripted-http.ts'
+import { isolateAws, routeAwsTo, writeAwsFile } from '../support/backup/aws-environment.ts'
+import { type Asked, type Scripted, ScriptedHttp } from '../support/protocol/scripted-http.ts'
 
 const ARN = 'arn:aws:iam::1:role/backup'
 const ROLE_PROFILE = `[default]\nrole_arn = ${ARN}\nsource_profile = base\n[profile base]\n${keys('base')}`

@@ -9,10 +9,10 @@ import { RestoreRun } from '../../src/backup/restore-run.ts'
 import { ValueCodec } from '../../src/client/codecs/value-codec.ts'
 import { immediateCompression } from '../../src/snapshot/compression.ts'
 import { TimeSlicer } from '../../src/snapshot/time-slicer.ts'
-import { isolateAws, routeAwsTo, writeAwsFile } from '../support/aws-environment.ts'
-import { type ManyDeletes, MemoryS3 } from '../support/memory-s3.ts'
+import { isolateAws, routeAwsTo, writeAwsFile } from '../support/backup/aws-environment.ts'
 import { readGolden } from '../unit/golden/golden-file.ts'
 import { pieces } from './backup-store.contract.ts'
+import { type ManyDeletes, MemoryS3 } from './memory-s3.ts'
 
 const MIB = 1024 * 1024
 const closings: (() => Promise<void>)[] = []

@@ -8,7 +8,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { expect, it, onTestFinished } from 'vitest'
 import { FrameParser } from '../../src/adapters/grpc/direct/frame-parser.ts'
 import { Outflow } from '../../src/adapters/grpc/direct/outflow.ts'
-import { MessageCollector } from '../support/message-collector.ts'
+import { MessageCollector } from '../support/clients/message-collector.ts'
 
 const MESSAGE_BYTES = 30_011
 

@@ -16,8 +16,8 @@ import { GrpcServer, type GrpcServerOptions } from '../../src/adapters/grpc/serv
 import { silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
 import type { Remote } from '../../src/wire/transport.ts'
-import { PATIENT, until } from '../support/patience.ts'
-import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../support/raw-http2.ts'
+import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../support/protocol/raw-http2.ts'
+import { PATIENT, until } from '../support/runner/patience.ts'
 import { frame, Recorder } from './transport.contract.ts'
 
 const PORT = 24_310

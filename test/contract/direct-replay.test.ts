@@ -14,8 +14,8 @@ import type { GrpcClientStream } from '../../src/adapters/grpc/client-stream.ts'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { FRAME_BYTES_MAX, OFFER, PING, PING_ACK } from '../../src/adapters/grpc/direct/frames.ts'
 import { GrpcServer } from '../../src/adapters/grpc/server.ts'
-import { PATIENT, until } from '../support/patience.ts'
-import { Http2Frame } from '../support/raw-http2.ts'
+import { Http2Frame } from '../support/protocol/raw-http2.ts'
+import { PATIENT, until } from '../support/runner/patience.ts'
 import { frame, Recorder } from './transport.contract.ts'
 
 const [NODE_PORT, TAP_PORT, GRPC_PORT, REPLAY_PORT] = [24_300, 24_301, 24_302, 24_303]

@@ -13,8 +13,8 @@ import { FolderWorker } from '../../src/adapters/backup/folder-worker.ts'
 import type { HungFolderReport } from '../support/backup/hung-folder.ts'
 import { hangFolder } from '../support/backup/hung-mount.ts'
 import { makeStepsPatient } from '../support/backup/patient-steps.ts'
-import { WAIT_MS_MAX } from '../support/patience.ts'
-import { folderForTest } from '../support/temporary-folder.ts'
+import { WAIT_MS_MAX } from '../support/runner/patience.ts'
+import { folderForTest } from '../support/runner/temporary-folder.ts'
 import { pieces, whole } from './backup-store.contract.ts'
 
 const HUNG_FOLDER = fileURLToPath(new URL('../support/backup/hung-folder.ts', import.meta.url))

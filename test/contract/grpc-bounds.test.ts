@@ -11,8 +11,8 @@ import { filesWarning } from '../../src/adapters/grpc/admission.ts'
 import { RELEASES_PER_TURN } from '../../src/adapters/grpc/departures.ts'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { GrpcServer, type GrpcServerOptions } from '../../src/adapters/grpc/server.ts'
-import { until } from '../support/patience.ts'
-import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../support/raw-http2.ts'
+import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../support/protocol/raw-http2.ts'
+import { until } from '../support/runner/patience.ts'
 import { Recorder } from './transport.contract.ts'
 
 const PORT = 7559

@@ -13,7 +13,7 @@ import { ByteReader } from '../../src/kernel/bytes.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
 import { FrameType, openFrame } from '../../src/wire/frames.ts'
 import { decodeError } from '../../src/wire/handshake.ts'
-import { until } from '../support/patience.ts'
+import { until } from '../support/runner/patience.ts'
 import { frame, Recorder } from './transport.contract.ts'
 
 const ADDRESS = '127.0.0.1:7555'

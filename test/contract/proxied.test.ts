@@ -12,9 +12,9 @@ import { adminServiceOf, loadProtos } from '../../src/adapters/grpc/proto.ts'
 import { GrpcServer } from '../../src/adapters/grpc/server.ts'
 import { PING_BYTES, PINGS_HEADER } from '../../src/adapters/grpc/stream-pings.ts'
 import type { StreamService } from '../../src/wire/transport.ts'
-import { forgetfulPort } from '../support/forgetful-port.ts'
-import { Http2Proxy } from '../support/http2-proxy.ts'
-import { WAIT_MS_MAX } from '../support/patience.ts'
+import { forgetfulPort } from '../support/protocol/forgetful-port.ts'
+import { WAIT_MS_MAX } from '../support/runner/patience.ts'
+import { Http2Proxy } from './http2-proxy.ts'
 import { frame, Recorder } from './transport.contract.ts'
 
 const NODE_PORT = 7540

@@ -11,8 +11,8 @@ import { inspect } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
-import { isolateAws, routeAwsTo, writeAwsFile } from '../support/aws-environment.ts'
-import { type Asked, type Scripted, ScriptedHttp } from '../support/scripted-http.ts'
+import { isolateAws, routeAwsTo, writeAwsFile } from '../support/backup/aws-environment.ts'
+import { type Asked, type Scripted, ScriptedHttp } from '../support/protocol/scripted-http.ts'
 import { pieces, whole } from './backup-store.contract.ts'
 
 const MIB = 1024 * 1024

@@ -9,7 +9,7 @@ import { setImmediate as turn } from 'node:timers/promises'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { GrpcServer } from '../../src/adapters/grpc/server.ts'
-import { PATIENT } from '../support/patience.ts'
+import { PATIENT } from '../support/runner/patience.ts'
 import { frame, Recorder } from './transport.contract.ts'
 
 const PORT = 24_330

@@ -1,5 +1,4 @@
 import { expect } from 'vitest'
-import { TestAuthority } from '../../scripts/harness/certificates.ts'
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
 import { GrpcServer } from '../../src/adapters/grpc/server.ts'
 import { systemScheduler } from '../../src/adapters/system/scheduler.ts'
@@ -11,7 +10,8 @@ import { SimulatedHost } from '../../src/testing/simulated-host.ts'
 import { SimulatedNetwork } from '../../src/testing/simulated-network.ts'
 import { VirtualTime } from '../../src/testing/virtual-time.ts'
 import { LoopbackNetwork } from '../../src/wire/loopback.ts'
-import { until } from '../support/patience.ts'
+import { TestAuthority } from '../harness/certificates.ts'
+import { until } from '../support/runner/patience.ts'
 import { type TransportHarness, transportContract } from './transport.contract.ts'
 
 for (const ends of ['direct', 'http2', 'only the dialler direct', 'only the node direct'] as const) {

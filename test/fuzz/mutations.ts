@@ -1,10 +1,10 @@
 /**
- * Generates hostile inputs by mutating valid samples (see test/support/hostile-bytes.ts) and by splicing several
+ * Generates hostile inputs by mutating valid samples (see test/support/generators/hostile-bytes.ts) and by splicing several
  * samples together.
  */
 
 import { integerBetween, type Random, uniform } from '../../src/kernel/random.ts'
-import { mutated, noise } from '../support/hostile-bytes.ts'
+import { mutated, noise } from '../support/generators/hostile-bytes.ts'
 import { bytesOfText, type Target } from './target.ts'
 
 /** The maximum size of a generated input. */

@@ -3,9 +3,9 @@
  * docs/internals/chaos.md.
  */
 
-import { CommandLine, UsageError, wholeNumberOf } from '../../scripts/harness/command-line.ts'
-import { THIS_BUILD } from '../../scripts/harness/processes.ts'
 import { say } from '../chaos/say.ts'
+import { CommandLine, UsageError, wholeNumberOf } from '../harness/command-line.ts'
+import { THIS_BUILD } from '../harness/processes.ts'
 import { describePlan, drawPlan, type Plan } from './plan.ts'
 import { OPERATIONS, runSeed } from './runner.ts'
 import { MB, VALUE_BYTES_MAX } from './values.ts'

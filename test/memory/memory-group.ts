@@ -5,7 +5,7 @@
 
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { until } from '../support/patience.ts'
+import { until } from '../support/runner/patience.ts'
 
 const ROOT = '/sys/fs/cgroup'
 const IS_VERSION_2 = existsSync(join(ROOT, 'cgroup.controllers'))

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import type { Cache } from '../../src/client/cache.ts'
 import type { SetOptions } from '../../src/client/options/client-options.ts'
-import { PATIENT } from '../support/patience.ts'
+import { PATIENT } from '../support/runner/patience.ts'
 import type { Plan } from './plan.ts'
 import type { Refusals } from './refusals.ts'
 import { MB, type Values } from './values.ts'

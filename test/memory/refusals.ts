@@ -1,8 +1,8 @@
 /** Counts the errors that are acceptable from a full cluster. Any other error fails the run. */
 
-import { codeOf } from '../../scripts/harness/dist.ts'
 import { backoffMs } from '../../src/kernel/backoff.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
+import { codeOf } from '../harness/dist.ts'
 
 const OUTAGE_CODES = [
   'UNAVAILABLE',

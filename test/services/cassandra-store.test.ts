@@ -4,12 +4,6 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import cassandra from 'cassandra-driver'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
-import {
-  type CassandraServer,
-  cassandraAccess,
-  cassandraInstalled,
-  startCassandra,
-} from '../../scripts/harness/databases/cassandra-server.ts'
 import { StoreRefusal } from '../../src/client/stores/data-store.ts'
 import {
   type CassandraStore,
@@ -22,6 +16,12 @@ import {
   keyValueStoreContract,
   never,
 } from '../contract/data-store.contract.ts'
+import {
+  type CassandraServer,
+  cassandraAccess,
+  cassandraInstalled,
+  startCassandra,
+} from '../harness/databases/cassandra-server.ts'
 
 const PORT = 21470
 const access = cassandraAccess(PORT)

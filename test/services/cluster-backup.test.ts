@@ -4,17 +4,14 @@
  */
 
 import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
-import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
-import { startCommand } from '../../scripts/harness/run-command.ts'
 import type { BackupManifest } from '../../src/backup/backup-manifest.ts'
 import type { BackupListing } from '../../src/backup/cluster-backups.ts'
 import type { RestoreReport } from '../../src/backup/restore-run.ts'
 import type { Verification } from '../../src/backup/verify-run.ts'
 import { connect } from '../../src/client/connect.ts'
-import { isolateAws, routeAwsTo } from '../support/aws-environment.ts'
-import { expectVaried, REGIONS, writeVaried } from '../support/backup/varied-data.ts'
-import { ask, resultOf } from '../support/commands.ts'
-import { PATIENT, until } from '../support/patience.ts'
+import { startNodeProcesses } from '../harness/node-processes.ts'
+import { startCommand } from '../harness/run-command.ts'
+import { isolateAws, routeAwsTo } from '../support/backup/aws-environment.ts'
 import {
   BUCKET,
   FaultyS3,
@@ -24,7 +21,10 @@ import {
   type S3Server,
   s3ServerInstalled,
   startS3Server,
-} from '../support/s3-server.ts'
+} from '../support/backup/s3-server.ts'
+import { expectVaried, REGIONS, writeVaried } from '../support/backup/varied-data.ts'
+import { ask, resultOf } from '../support/processes/commands.ts'
+import { PATIENT, until } from '../support/runner/patience.ts'
 
 const PORT = 9480
 const FAST = {

@@ -6,9 +6,9 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
-import { THIS_BUILD } from '../../scripts/harness/processes.ts'
+import { THIS_BUILD } from '../harness/processes.ts'
 import { hasPodman, Podman } from '../support/image/podman.ts'
-import { PATIENT_COMMAND } from '../support/patience.ts'
+import { PATIENT_COMMAND } from '../support/runner/patience.ts'
 
 const MIB = 1024 * 1024
 const IMAGE = 'ringcache'

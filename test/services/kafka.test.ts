@@ -3,15 +3,15 @@
 import { once } from 'node:events'
 import { createServer, type Socket } from 'node:net'
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
-import { TestAuthority } from '../../scripts/harness/certificates.ts'
-import { type KafkaServer, missingKafka, startKafka } from '../../scripts/harness/kafka/kafka-server.ts'
-import { Churn } from '../../scripts/harness/sites/churn.ts'
-import { TwoSites } from '../../scripts/harness/sites/two-sites.ts'
 import { Topic } from '../../src/integrations/kafka/topic.ts'
 import { type KafkaOptions, type KafkaTls, kafka } from '../../src/integrations/kafka.ts'
-import { heartbeat } from '../support/heartbeat.ts'
-import { until } from '../support/patience.ts'
-import { CHURN, expectValuesToTravel, moreCalls, SMALL_SITES } from '../support/site-processes.ts'
+import { TestAuthority } from '../harness/certificates.ts'
+import { type KafkaServer, missingKafka, startKafka } from '../harness/kafka/kafka-server.ts'
+import { Churn } from '../harness/sites/churn.ts'
+import { TwoSites } from '../harness/sites/two-sites.ts'
+import { heartbeat } from '../support/processes/heartbeat.ts'
+import { until } from '../support/runner/patience.ts'
+import { CHURN, expectValuesToTravel, moreCalls, SMALL_SITES } from '../support/sites/site-processes.ts'
 
 const PORT = 23300
 const SECURE_BROKERS = [`127.0.0.1:${PORT + 2}`]

@@ -9,10 +9,10 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
-import { buildStages, type Stage } from '../support/dockerfile.ts'
+import { buildStages, type Stage } from '../support/image/dockerfile.ts'
 import { type ApiObject, ApiServer, hasKubernetes } from '../support/kubernetes/api-server.ts'
 import { Pod, podNetwork, type Site, secretOf, statusOf } from '../support/kubernetes/pod.ts'
-import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
+import { PATIENT, PATIENT_COMMAND } from '../support/runner/patience.ts'
 
 const ROOT = resolve(import.meta.dirname, '../..')
 const CHART = join(ROOT, 'deploy/helm')

@@ -5,13 +5,13 @@ import { randomBytes } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { Recorded, THIS_BUILD } from '../../scripts/harness/processes.ts'
 import { connectAdmin } from '../../src/admin/connect.ts'
 import { connect } from '../../src/client/connect.ts'
-import { forgetfulPort } from '../support/forgetful-port.ts'
-import { startNodeCluster } from '../support/node-cluster.ts'
-import { PATIENT, until } from '../support/patience.ts'
-import { folderForSuite } from '../support/temporary-folder.ts'
+import { Recorded, THIS_BUILD } from '../harness/processes.ts'
+import { startNodeCluster } from '../support/clusters/node-cluster.ts'
+import { forgetfulPort } from '../support/protocol/forgetful-port.ts'
+import { PATIENT, until } from '../support/runner/patience.ts'
+import { folderForSuite } from '../support/runner/temporary-folder.ts'
 
 const FIRST_PORT = 25_470
 const ENV = { PATH: `${process.env['PATH']}:/usr/sbin` }

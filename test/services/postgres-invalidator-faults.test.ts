@@ -9,22 +9,22 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import type { Cache } from '../../src/client/cache.ts'
+import { connect } from '../../src/index.ts'
+import { invalidatorSql } from '../../src/integrations/postgres.ts'
 import {
   type PostgresServer,
   postgresInstalled,
   postgresUrl,
   startPostgres,
-} from '../../scripts/harness/databases/postgres-server.ts'
-import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
-import { type NodeProcesses, startNodeProcesses } from '../../scripts/harness/node-processes.ts'
-import { RemoteProcess } from '../../scripts/harness/remote-process.ts'
-import type { Cache } from '../../src/client/cache.ts'
-import { connect } from '../../src/index.ts'
-import { invalidatorSql } from '../../src/integrations/postgres.ts'
-import type { InvalidatingMethods } from '../support/invalidating-process.ts'
-import { PATIENT, until } from '../support/patience.ts'
+} from '../harness/databases/postgres-server.ts'
+import { DirectNetwork } from '../harness/network/direct-network.ts'
+import { type NodeProcesses, startNodeProcesses } from '../harness/node-processes.ts'
+import { RemoteProcess } from '../harness/remote-process.ts'
+import { PATIENT, until } from '../support/runner/patience.ts'
+import type { InvalidatingMethods } from './invalidating-process.ts'
 
-const APPLICATION = fileURLToPath(new URL('../support/invalidating-process.ts', import.meta.url))
+const APPLICATION = fileURLToPath(new URL('./invalidating-process.ts', import.meta.url))
 const PORT = 21435
 const ROWS = 100_000
 /** The number of rows that the applications use. The number is small, so that each row is changed and read often. */

@@ -5,7 +5,6 @@
 import { readFileSync } from 'node:fs'
 import pg from 'pg'
 import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
-import { postgresInstalled, postgresUrl } from '../../scripts/harness/databases/postgres-server.ts'
 import { connect } from '../../src/index.ts'
 import {
   type InvalidationTrigger,
@@ -14,8 +13,9 @@ import {
   type PostgresPool,
   postgresInvalidator,
 } from '../../src/integrations/postgres.ts'
-import { PATIENT, until } from '../support/patience.ts'
-import { sharePostgres } from '../support/shared-postgres.ts'
+import { postgresInstalled, postgresUrl } from '../harness/databases/postgres-server.ts'
+import { sharePostgres } from '../support/databases/shared-postgres.ts'
+import { PATIENT, until } from '../support/runner/patience.ts'
 
 const PORT = 21434
 const FLUSH = { timeout: '100s' }

@@ -6,12 +6,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
-import {
-  pgBouncerInstalled,
-  postgresInstalled,
-  postgresUrl,
-  startPgBouncer,
-} from '../../scripts/harness/databases/postgres-server.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/index.ts'
 import {
@@ -24,10 +18,16 @@ import {
 import type { CacheError } from '../../src/kernel/errors.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
-import { examples, run } from '../cluster/house/guide-examples.ts'
-import { startNodeCluster } from '../support/node-cluster.ts'
-import { PATIENT, until } from '../support/patience.ts'
-import { PRINT_SETTINGS, sharePostgres } from '../support/shared-postgres.ts'
+import { examples, run } from '../cluster/repository/guide-examples.ts'
+import {
+  pgBouncerInstalled,
+  postgresInstalled,
+  postgresUrl,
+  startPgBouncer,
+} from '../harness/databases/postgres-server.ts'
+import { startNodeCluster } from '../support/clusters/node-cluster.ts'
+import { PRINT_SETTINGS, sharePostgres } from '../support/databases/shared-postgres.ts'
+import { PATIENT, until } from '../support/runner/patience.ts'
 
 const PORT = 21430
 const url = postgresUrl(PORT)

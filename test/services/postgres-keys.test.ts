@@ -4,9 +4,9 @@
  */
 
 import { describe, expect, it } from 'vitest'
-import { postgresInstalled } from '../../scripts/harness/databases/postgres-server.ts'
 import type { PostgresStoreOptions } from '../../src/integrations/postgres.ts'
-import { cacheWith, sharePostgres } from '../support/shared-postgres.ts'
+import { postgresInstalled } from '../harness/databases/postgres-server.ts'
+import { cacheWith, sharePostgres } from '../support/databases/shared-postgres.ts'
 
 const PORT = 21427
 const UUID = '3f2a9c1e-0b7d-4e55-8a10-abcdef012345'

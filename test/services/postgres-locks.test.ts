@@ -4,18 +4,18 @@
 
 import pg from 'pg'
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { connect, type Duration, type StoredCache } from '../../src/index.ts'
+import type { PostgresStore } from '../../src/integrations/postgres.ts'
+import { never } from '../contract/data-store.contract.ts'
 import {
   pgBouncerInstalled,
   postgresInstalled,
   postgresUrl,
   startPgBouncer,
-} from '../../scripts/harness/databases/postgres-server.ts'
-import { connect, type Duration, type StoredCache } from '../../src/index.ts'
-import type { PostgresStore } from '../../src/integrations/postgres.ts'
-import { never } from '../contract/data-store.contract.ts'
-import { startNodeCluster } from '../support/node-cluster.ts'
-import { PATIENT, until } from '../support/patience.ts'
-import { cacheWith, type Row, sharePostgres } from '../support/shared-postgres.ts'
+} from '../harness/databases/postgres-server.ts'
+import { startNodeCluster } from '../support/clusters/node-cluster.ts'
+import { cacheWith, type Row, sharePostgres } from '../support/databases/shared-postgres.ts'
+import { PATIENT, until } from '../support/runner/patience.ts'
 
 const NODE_PORT = 21423
 const PORT = 21424

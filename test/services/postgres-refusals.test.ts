@@ -4,8 +4,8 @@
  */
 
 import { describe, expect, it } from 'vitest'
-import { postgresInstalled } from '../../scripts/harness/databases/postgres-server.ts'
-import { cacheWith, sharePostgres } from '../support/shared-postgres.ts'
+import { postgresInstalled } from '../harness/databases/postgres-server.ts'
+import { cacheWith, sharePostgres } from '../support/databases/shared-postgres.ts'
 
 const PORT = 21426
 const BY_TIMER = { flushInterval: 50, storeTimeout: '1m' } as const

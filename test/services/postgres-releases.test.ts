@@ -6,14 +6,14 @@
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
-import { postgresInstalled, postgresUrl } from '../../scripts/harness/databases/postgres-server.ts'
-import { THIS_BUILD } from '../../scripts/harness/launch.ts'
 import { connect } from '../../src/index.ts'
 import { invalidatorSql, postgresInvalidator, postgresStore } from '../../src/integrations/postgres.ts'
-import { buildRelease, hasCommit, RELEASES } from '../support/earlier-release.ts'
-import { MixedProcesses } from '../support/mixed-processes.ts'
-import { PATIENT } from '../support/patience.ts'
-import { type Row, sharePostgres } from '../support/shared-postgres.ts'
+import { postgresInstalled, postgresUrl } from '../harness/databases/postgres-server.ts'
+import { THIS_BUILD } from '../harness/launch.ts'
+import { type Row, sharePostgres } from '../support/databases/shared-postgres.ts'
+import { buildRelease, hasCommit, RELEASES } from '../support/processes/earlier-release.ts'
+import { MixedProcesses } from '../support/processes/mixed-processes.ts'
+import { PATIENT } from '../support/runner/patience.ts'
 
 const PORT = 21428
 const REGIONS = { through: { write: 'through' }, behind: { write: 'behind' }, pairs: { write: 'behind' } }

@@ -4,10 +4,10 @@
  */
 
 import { describe, expect, it } from 'vitest'
-import { postgresInstalled } from '../../scripts/harness/databases/postgres-server.ts'
 import type { PostgresStore } from '../../src/integrations/postgres.ts'
 import { configurationError, never } from '../contract/data-store.contract.ts'
-import { type Row, sharePostgres } from '../support/shared-postgres.ts'
+import { postgresInstalled } from '../harness/databases/postgres-server.ts'
+import { type Row, sharePostgres } from '../support/databases/shared-postgres.ts'
 
 const PORT = 21454
 

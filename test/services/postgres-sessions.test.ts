@@ -8,18 +8,18 @@ import { createServer, connect as dial, type Socket } from 'node:net'
 import { createServer as createTlsServer } from 'node:tls'
 import pg from 'pg'
 import { beforeAll, describe, expect, it, onTestFinished } from 'vitest'
+import { createAuthority, issueCertificate } from '../../src/adapters/tls/authority.ts'
+import { TableLocked } from '../../src/client/stores/table-store.ts'
+import type { PostgresPool, PostgresStore } from '../../src/integrations/postgres.ts'
+import { never } from '../contract/data-store.contract.ts'
 import {
   pgBouncerInstalled,
   postgresInstalled,
   postgresUrl,
   startPgBouncer,
   startPostgres,
-} from '../../scripts/harness/databases/postgres-server.ts'
-import { createAuthority, issueCertificate } from '../../src/adapters/tls/authority.ts'
-import { TableLocked } from '../../src/client/stores/table-store.ts'
-import type { PostgresPool, PostgresStore } from '../../src/integrations/postgres.ts'
-import { never } from '../contract/data-store.contract.ts'
-import { PRINT_SETTINGS, type Row, sharePostgres } from '../support/shared-postgres.ts'
+} from '../harness/databases/postgres-server.ts'
+import { PRINT_SETTINGS, type Row, sharePostgres } from '../support/databases/shared-postgres.ts'
 
 const PORT = 21450
 const BOUNCER_PORT = 21451

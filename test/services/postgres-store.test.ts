@@ -4,14 +4,6 @@ import { execFile } from 'node:child_process'
 import { inspect, promisify } from 'node:util'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
-import {
-  type PostgresServer,
-  pgBouncerInstalled,
-  postgresInstalled,
-  postgresUrl,
-  startPgBouncer,
-  startPostgres,
-} from '../../scripts/harness/databases/postgres-server.ts'
 import type { CacheClient } from '../../src/client/cache-client.ts'
 import { StoreRefusal } from '../../src/client/stores/data-store.ts'
 import { connect } from '../../src/index.ts'
@@ -27,7 +19,15 @@ import {
   keyValueStoreContract,
   never,
 } from '../contract/data-store.contract.ts'
-import { PATIENT } from '../support/patience.ts'
+import {
+  type PostgresServer,
+  pgBouncerInstalled,
+  postgresInstalled,
+  postgresUrl,
+  startPgBouncer,
+  startPostgres,
+} from '../harness/databases/postgres-server.ts'
+import { PATIENT } from '../support/runner/patience.ts'
 
 const PORT = 21460
 const BOUNCER_PORT = 21461
@@ -344,7 +344,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
     const script = `import { postgresStore } from '${new URL('../../src/integrations/postgres.ts', import.meta.url)}'
       await postgresStore({ url: '${url}', table: 'idle' }).load(['1'], new AbortController().signal)
       console.log(process.getActiveResourcesInfo().filter((kind) => /TCP|Timeout/.test(kind)))`
-    const typescript = new URL('../support/typescript.mjs', import.meta.url).href
+    const typescript = new URL('../support/runner/typescript.mjs', import.meta.url).href
     const args = ['--import', typescript, '--input-type=module', '-e', script]
     expect((await promisify(execFile)(process.execPath, args)).stdout).toBe('[]\n')
   })

@@ -9,16 +9,16 @@
 import fc from 'fast-check'
 import pg from 'pg'
 import { beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
-import { postgresInstalled } from '../../scripts/harness/databases/postgres-server.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import type { CacheClient } from '../../src/client/cache-client.ts'
 import { connect } from '../../src/index.ts'
 import { type PostgresStore, postgresStore } from '../../src/integrations/postgres.ts'
 import type { WriteMode } from '../../src/topology/region-settings.ts'
 import { never } from '../contract/data-store.contract.ts'
-import { startNodeCluster } from '../support/node-cluster.ts'
-import { PATIENT } from '../support/patience.ts'
-import { type Row, sharePostgres } from '../support/shared-postgres.ts'
+import { postgresInstalled } from '../harness/databases/postgres-server.ts'
+import { startNodeCluster } from '../support/clusters/node-cluster.ts'
+import { type Row, sharePostgres } from '../support/databases/shared-postgres.ts'
+import { PATIENT } from '../support/runner/patience.ts'
 import {
   type ColumnPlan,
   type ColumnType,
@@ -31,7 +31,7 @@ import {
   RULES,
   type Sample,
   type Step,
-} from '../support/twin-plans.ts'
+} from './twin-plans.ts'
 
 const PORT = 21420
 /** The number of random runs for each write mode. Set `TWIN_RUNS=500 PROPERTY_SEED=random` for a deeper search. */

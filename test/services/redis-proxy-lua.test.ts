@@ -9,13 +9,13 @@ import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { ServerProcess } from '../../scripts/harness/databases/server-process.ts'
-import { accepts } from '../../scripts/harness/processes.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
+import { ServerProcess } from '../harness/databases/server-process.ts'
+import { accepts } from '../harness/processes.ts'
 import { type Answer, RespClient } from '../support/redis/resp-client.ts'
 import { simulatedProxy } from '../support/redis/simulated-proxy.ts'
-import { sized } from '../support/test-size.ts'
+import { sized } from '../support/runner/test-size.ts'
 
 const REDIS_PORT = 24_108
 const SEED = 1

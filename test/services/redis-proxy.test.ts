@@ -6,13 +6,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { ServerProcess } from '../../scripts/harness/databases/server-process.ts'
-import { accepts } from '../../scripts/harness/processes.ts'
 import { type RedisProxy, startProxy } from '../../src/proxy/index.ts'
-import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
-import { PATIENT, PATIENT_REPLICATION } from '../support/patience.ts'
+import { ServerProcess } from '../harness/databases/server-process.ts'
+import { accepts } from '../harness/processes.ts'
+import { type NodeCluster, startNodeCluster } from '../support/clusters/node-cluster.ts'
 import { programs, SCRIPTS } from '../support/redis/commands.ts'
 import { type Answer, RespClient } from '../support/redis/resp-client.ts'
+import { PATIENT, PATIENT_REPLICATION } from '../support/runner/patience.ts'
 
 const REDIS_PORT = 24_100
 

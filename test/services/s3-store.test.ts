@@ -3,7 +3,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
 import { backupStoreContract, pieces, whole } from '../contract/backup-store.contract.ts'
-import { isolateAws, routeAwsTo } from '../support/aws-environment.ts'
+import { isolateAws, routeAwsTo } from '../support/backup/aws-environment.ts'
 import {
   BUCKET,
   FaultyS3,
@@ -13,7 +13,7 @@ import {
   type S3Server,
   s3ServerInstalled,
   startS3Server,
-} from '../support/s3-server.ts'
+} from '../support/backup/s3-server.ts'
 
 const MIB = 1024 * 1024
 

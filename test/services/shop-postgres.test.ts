@@ -8,9 +8,9 @@ import {
   postgresInstalled,
   postgresUrl,
   startPostgres,
-} from '../../scripts/harness/databases/postgres-server.ts'
-import type { Recorded } from '../../scripts/harness/processes.ts'
-import { launchShop } from '../../scripts/harness/shop-process.ts'
+} from '../harness/databases/postgres-server.ts'
+import type { Recorded } from '../harness/processes.ts'
+import { launchShop } from '../harness/shop-process.ts'
 
 const PORT = 21485
 

@@ -7,11 +7,11 @@ import {
   type PostgresServer,
   postgresInstalled,
   startPostgres,
-} from '../../scripts/harness/databases/postgres-server.ts'
-import { type NodeProcesses, startNodeProcesses } from '../../scripts/harness/node-processes.ts'
-import { runBehind, runThrough } from '../../scripts/harness/stores/fault-runs.ts'
-import { FAILED, judge, UNKNOWN, type Write } from '../../scripts/harness/stores/journal.ts'
-import type { Target } from '../../scripts/harness/stores/writers.ts'
+} from '../harness/databases/postgres-server.ts'
+import { type NodeProcesses, startNodeProcesses } from '../harness/node-processes.ts'
+import { runBehind, runThrough } from '../harness/stores/fault-runs.ts'
+import { FAILED, judge, UNKNOWN, type Write } from '../harness/stores/journal.ts'
+import type { Target } from '../harness/stores/writers.ts'
 
 const PORT = 21480
 const WRITES = 6000

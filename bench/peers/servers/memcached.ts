@@ -1,7 +1,7 @@
 /** Starts a single memcached process for the benchmark. */
 
 import { execFileSync } from 'node:child_process'
-import { accepts } from '../../../scripts/harness/processes.ts'
+import { accepts } from '../../../test/harness/processes.ts'
 import type { Servers } from '../peer.ts'
 import { requireFreePorts, ServerProcess } from './process.ts'
 

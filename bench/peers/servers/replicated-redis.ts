@@ -2,8 +2,8 @@
 
 import { join } from 'node:path'
 import { Redis } from 'ioredis'
-import type { ProxyNetwork } from '../../../scripts/harness/network/proxy-network.ts'
-import { accepts } from '../../../scripts/harness/processes.ts'
+import type { ProxyNetwork } from '../../../test/harness/network/proxy-network.ts'
+import { accepts } from '../../../test/harness/processes.ts'
 import type { Servers } from '../peer.ts'
 import { requireFreePorts, ServerProcess } from './process.ts'
 

@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
-import { CommandLine } from '../../../scripts/harness/command-line.ts'
+import { CommandLine } from '../../../test/harness/command-line.ts'
 import { parseOptions, USAGE } from '../../restart/options.ts'
 import { measureRestarts } from '../../restart.ts'
 

@@ -5,12 +5,12 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { nowNs } from '../../../scripts/harness/monotonic.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import type { Version } from '../../../src/kernel/ids.ts'
 import { type Random, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { HistoryInput, HistoryOp, HistoryOutput, HistoryRecorder } from '../../../src/testing/history.ts'
+import { nowNs } from '../../harness/monotonic.ts'
 import { type HotKey, HotKeys } from './hot-keys.ts'
 import type { ReadMode, WorkloadSettings } from './messages.ts'
 

@@ -5,11 +5,11 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { codeOf } from '../../../scripts/harness/dist.ts'
-import type { CallOutcome, OpenLoopCall } from '../../../scripts/harness/open-loop.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type Random, SeededRandom } from '../../../src/kernel/random.ts'
+import { codeOf } from '../../harness/dist.ts'
+import type { CallOutcome, OpenLoopCall } from '../../harness/open-loop.ts'
 import type { LedgerCounts, LedgerVerdict, ReadMode } from './messages.ts'
 
 const BATCH = 100

@@ -5,11 +5,11 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { nowNs } from '../../../scripts/harness/monotonic.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { Lock } from '../../../src/client/locks/lock.ts'
 import { type Random, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { HistoryRecorder } from '../../../src/testing/history.ts'
+import { nowNs } from '../../harness/monotonic.ts'
 import type { WorkloadSettings } from './messages.ts'
 
 const WORKERS = 2

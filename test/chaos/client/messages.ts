@@ -1,6 +1,6 @@
 /** The messages between the chaos runner and its client processes. */
 
-import type { Samples } from '../../../scripts/harness/open-loop.ts'
+import type { Samples } from '../../harness/open-loop.ts'
 
 export interface ClientSettings {
   /** The index of the client, starting at 0. */

@@ -1,10 +1,10 @@
 /** Defines the interface of an injectable fault, and the context that a fault receives. */
 
-import type { ClusterNode } from '../../../scripts/harness/cluster/cluster-node.ts'
-import type { CommandLine } from '../../../scripts/harness/cluster/command-line.ts'
-import type { ProcessCluster } from '../../../scripts/harness/cluster/process-cluster.ts'
-import type { End, Network } from '../../../scripts/harness/network/network.ts'
 import { integerBetween, type Random } from '../../../src/kernel/random.ts'
+import type { ClusterNode } from '../../harness/cluster/cluster-node.ts'
+import type { CommandLine } from '../../harness/cluster/command-line.ts'
+import type { ProcessCluster } from '../../harness/cluster/process-cluster.ts'
+import type { End, Network } from '../../harness/network/network.ts'
 
 export interface FaultContext {
   readonly cluster: ProcessCluster

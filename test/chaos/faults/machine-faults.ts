@@ -1,8 +1,8 @@
 /** Faults of a node's machine: a full disk, and jumps of the wall clock. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { FalseClock } from '../../../scripts/harness/cluster/false-clock.ts'
-import { SmallDisk } from '../../../scripts/harness/cluster/small-disk.ts'
+import { FalseClock } from '../../harness/cluster/false-clock.ts'
+import { SmallDisk } from '../../harness/cluster/small-disk.ts'
 import { between, type Fault, FaultError, pick, seconds } from './fault.ts'
 
 /** How long to wait after resetting the clock, which is longer than a process may cache the old offset. */

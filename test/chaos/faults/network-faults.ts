@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { End } from '../../../scripts/harness/network/network.ts'
+import type { End } from '../../harness/network/network.ts'
 import { anyNode, between, type Fault, type FaultContext, pick, seconds } from './fault.ts'
 
 const CUT_MS_MIN = 1_000

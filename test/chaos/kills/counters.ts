@@ -6,11 +6,11 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { nowMs } from '../../../scripts/harness/monotonic.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { compareVersions, type Version } from '../../../src/kernel/ids.ts'
 import { integerBetween, type Random } from '../../../src/kernel/random.ts'
+import { nowMs } from '../../harness/monotonic.ts'
 
 interface Acknowledged {
   readonly number: number

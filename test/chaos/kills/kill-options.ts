@@ -1,7 +1,7 @@
 /** The command line of `npm run chaos -- --kills N`. */
 
 import { resolve } from 'node:path'
-import type { CommandLine } from '../../../scripts/harness/command-line.ts'
+import type { CommandLine } from '../../harness/command-line.ts'
 import type { KillOptions } from './kill-run.ts'
 
 const root = resolve(import.meta.dirname, '../../..')

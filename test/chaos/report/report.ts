@@ -1,8 +1,8 @@
 /** Builds the report of a chaos run, both as data (report.json) and as readable text. */
 
-import { outside, type Span, type WindowSummary, windowIn } from '../../../scripts/harness/outage-windows.ts'
-import { quantile, sum } from '../../../scripts/harness/statistics.ts'
-import { table } from '../../../scripts/harness/table.ts'
+import { outside, type Span, type WindowSummary, windowIn } from '../../harness/outage-windows.ts'
+import { quantile, sum } from '../../harness/statistics.ts'
+import { table } from '../../harness/table.ts'
 import type { LedgerVerdict, WorkloadResult } from '../client/messages.ts'
 import type { FaultName } from '../faults/catalogue.ts'
 import type { HistoryVerdict } from './verdict.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { shareCluster } from '../../support/client-on-cluster.ts'
-import { callMethod } from '../../support/wrong-arguments.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
+import { callMethod } from '../../support/generators/wrong-arguments.ts'
 
 const open = shareCluster({ nodes: 1 })
 

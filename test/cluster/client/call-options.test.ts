@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, type MockInstance, vi } from 'vitest'
 import type { CacheError } from '../../../src/kernel/errors.ts'
-import { shareCluster } from '../../support/client-on-cluster.ts'
-import { type Bench, openBench } from '../../support/client-on-loopback.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
+import { type Bench, openBench } from '../../support/clients/client-on-loopback.ts'
 
 let warn: MockInstance<typeof process.emitWarning>
 beforeEach(() => {

@@ -5,7 +5,7 @@
 
 import { describe, expect, expectTypeOf, it } from 'vitest'
 import type { Entry } from '../../../src/client/operations/entry.ts'
-import { shareCluster } from '../../support/client-on-cluster.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster({ nodes: 1 })
 

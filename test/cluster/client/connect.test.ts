@@ -4,8 +4,8 @@ import { createServer, type Server } from 'node:net'
 import { afterEach, beforeAll, describe, expect, it } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { cacheErrorOf } from '../../support/failures.ts'
-import { PATIENT } from '../../support/patience.ts'
+import { cacheErrorOf } from '../../support/clients/failures.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
 
 // Import the node's code in advance, so that the first test with an embedded node does not have to wait for it to load.
 beforeAll(async () => {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
-import { PATIENT } from '../../support/patience.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
 
 it('a counter rejects an increment whose sum would be inexact, also in an atomic group, and keeps its value', async () => {
   await using cache = await connect({ ...PATIENT, embedded: true })

@@ -11,7 +11,7 @@ import { SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 import { FrameType, openFrame } from '../../../src/wire/frames.ts'
 import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 async function open(
   nodes = 1,

@@ -8,8 +8,8 @@ import { type CacheClient, openClient } from '../../../src/client/cache-client.t
 import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { Opcode, Operation } from '../../../src/wire/operations.ts'
-import { ClusterBench, partitionOfKey } from '../../support/cluster-bench.ts'
-import { CountingNode } from '../../support/embedded-client.ts'
+import { CountingNode } from '../../support/clients/embedded-client.ts'
+import { ClusterBench, partitionOfKey } from '../../support/clusters/cluster-bench.ts'
 
 describe('a client in the same process as a cluster node', () => {
   let bench: ClusterBench

@@ -5,8 +5,8 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { toCacheError } from '../../../src/kernel/errors.ts'
-import { type EmbeddedClient, openEmbedded } from '../../support/embedded-client.ts'
-import { sized } from '../../support/test-size.ts'
+import { type EmbeddedClient, openEmbedded } from '../../support/clients/embedded-client.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 /** Returns the result of a promise, or the code and message of its error as text, so that outcomes can be compared. */
 async function outcome(promise: Promise<unknown>): Promise<unknown> {

@@ -7,9 +7,9 @@ import { type EncryptionOptions, resolveEncryption } from '../../../src/client/o
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import { randomHex, SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
-import { keyNamed } from '../../support/encryption-keys.ts'
-import { cacheErrorOf } from '../../support/failures.ts'
-import { sized } from '../../support/test-size.ts'
+import { keyNamed } from '../../support/clients/encryption-keys.ts'
+import { cacheErrorOf } from '../../support/clients/failures.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 let cluster: TestCluster
 let cache: Cache

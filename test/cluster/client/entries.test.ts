@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { shareCluster } from '../../support/client-on-cluster.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster({ regions: [{}, { name: 'brief', ttlMs: 300 }] })
 

@@ -10,7 +10,7 @@ import { ClientCore } from '../../../src/client/client-core.ts'
 import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 let cluster: TestCluster
 /** The calls that the observer has seen, each formatted as `method region key: outcome`. */

@@ -6,7 +6,7 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
-import { PATIENT } from '../../support/patience.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
 
 /**
  * The limit that ends the loop if the event loop is starved. No machine answers this many calls in the few event-loop

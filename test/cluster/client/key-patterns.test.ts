@@ -3,7 +3,7 @@
 import fc from 'fast-check'
 import { expect, expectTypeOf, it } from 'vitest'
 import type { KeyPart } from '../../../src/index.ts'
-import { shareCluster } from '../../support/client-on-cluster.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster({ nodes: 1 })
 

@@ -1,8 +1,8 @@
 import { describe, expect, it, vi } from 'vitest'
 import { CopyPool } from '../../../src/client/connection/copy-pool.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
-import { openOwnCluster } from '../../support/client-on-cluster.ts'
-import { openBench } from '../../support/client-on-loopback.ts'
+import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
+import { openBench } from '../../support/clients/client-on-loopback.ts'
 
 describe('large values', () => {
   it('are written and read intact, both alone and in batches with small values', async () => {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { FrameType } from '../../../src/wire/frames.ts'
-import { shareCluster } from '../../support/client-on-cluster.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster()
 

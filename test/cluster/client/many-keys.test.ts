@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { PORTION_MAX } from '../../../src/client/calls/portions.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { shareCluster } from '../../support/client-on-cluster.ts'
-import { openBench } from '../../support/client-on-loopback.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
+import { openBench } from '../../support/clients/client-on-loopback.ts'
 
 const open = shareCluster({ nodes: 2, node: { replicationFactor: 1 } })
 

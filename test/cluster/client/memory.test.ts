@@ -24,9 +24,9 @@ import { createUseCacheHandler } from '../../../src/integrations/next/use-cache.
 import { sleep } from '../../../src/kernel/sleep.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { Warmer } from '../../../src/warming/index.ts'
-import { openOwnCluster } from '../../support/client-on-cluster.ts'
-import { codecWith, FORM, keyNamed } from '../../support/encryption-keys.ts'
-import { Garbage } from '../../support/garbage.ts'
+import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
+import { codecWith, FORM, keyNamed } from '../../support/clients/encryption-keys.ts'
+import { Garbage } from './garbage.ts'
 import { openStored } from './stores/stored-cluster.ts'
 
 const MIB = 1024 * 1024

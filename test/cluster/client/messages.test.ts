@@ -1,6 +1,6 @@
 /**
  * Tests the client's guarantees for publish and subscribe, on virtual time. Node failures are tested in
- * test/simulation/messages.test.ts.
+ * test/simulation/coordination/messages.test.ts.
  */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
@@ -12,8 +12,8 @@ import type { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
-import { openBench } from '../../support/client-on-loopback.ts'
-import { cacheErrorOf } from '../../support/failures.ts'
+import { openBench } from '../../support/clients/client-on-loopback.ts'
+import { cacheErrorOf } from '../../support/clients/failures.ts'
 
 let cluster: TestCluster
 let cache: Cache

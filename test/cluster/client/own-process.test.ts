@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
-import { PATIENT, until } from '../../support/patience.ts'
+import { PATIENT, until } from '../../support/runner/patience.ts'
 
 let cache: Cache
 beforeEach(async () => {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { openOwnCluster, shareCluster } from '../../support/client-on-cluster.ts'
+import { openOwnCluster, shareCluster } from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster()
 

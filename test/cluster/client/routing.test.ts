@@ -3,7 +3,11 @@
 import { describe, expect, it } from 'vitest'
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { type ClientOnCluster, openOwnCluster, shareCluster } from '../../support/client-on-cluster.ts'
+import {
+  type ClientOnCluster,
+  openOwnCluster,
+  shareCluster,
+} from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster()
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { shareCluster } from '../../support/client-on-cluster.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster()
 

@@ -10,7 +10,12 @@ import { IgnoredArguments } from '../../../src/kernel/option-checks.ts'
 import { synchronizer } from '../../../src/sites/synchronizer.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
 import { Warmer } from '../../../src/warming/warmer.ts'
-import { callMethod, isRecord, wrongArguments, wrongOptions } from '../../support/wrong-arguments.ts'
+import {
+  callMethod,
+  isRecord,
+  wrongArguments,
+  wrongOptions,
+} from '../../support/generators/wrong-arguments.ts'
 
 const ignore = (): void => {}
 const CONNECT = {

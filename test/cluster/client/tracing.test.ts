@@ -17,8 +17,8 @@ import { type CallMessage, connect, type DataStore } from '../../../src/index.ts
 import { startTracing, type TracingOptions } from '../../../src/integrations/otel.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import { createTestCluster, memoryStore, type TestCluster } from '../../../src/testing/index.ts'
-import { openObserved } from '../../support/observed-client.ts'
-import { PATIENT } from '../../support/patience.ts'
+import { openObserved } from '../../support/clients/observed-client.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
 
 const TRACE_ID = '0af7651916cd43dd8448eb211c80319c'
 const LATENCY_MS = 1

@@ -4,7 +4,7 @@
  */
 
 import { describe, expect, it } from 'vitest'
-import { type ClientOnCluster, shareCluster } from '../../support/client-on-cluster.ts'
+import { type ClientOnCluster, shareCluster } from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster()
 

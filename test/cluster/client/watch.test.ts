@@ -1,6 +1,6 @@
 /**
  * Tests the client's guarantees for watches, on virtual time. Node failures are tested in
- * test/simulation/watch.test.ts.
+ * test/simulation/coordination/watch.test.ts.
  */
 
 import { afterEach, beforeEach, expect, it } from 'vitest'

@@ -9,7 +9,6 @@ import { OPTIONS_BY_METHOD } from '../../../src/client/options/methods.ts'
 import { partitioner } from '../../../src/client/partitioner.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { IgnoredArguments } from '../../../src/kernel/option-checks.ts'
-import { isFull } from '../../support/test-size.ts'
 import {
   callMethod,
   isRecord,
@@ -17,7 +16,8 @@ import {
   methodsOf,
   wrongArguments,
   wrongOptions,
-} from '../../support/wrong-arguments.ts'
+} from '../../support/generators/wrong-arguments.ts'
+import { isFull } from '../../support/runner/test-size.ts'
 import { openStored } from './stores/stored-cluster.ts'
 
 const [KEY, OTHER, COUNTER, ABSENT] = ['{k}a', '{k}b', '{k}n', '{k}x']

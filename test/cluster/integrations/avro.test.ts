@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { ValueMismatch } from '../../../src/client/codecs/value-format.ts'
 import { type AvroSchema, avro } from '../../../src/integrations/avro.ts'
-import { shareCluster } from '../../support/client-on-cluster.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster({ nodes: 1 })
 const user = (...fields: object[]) => ({ type: 'record', name: 'User', fields })

@@ -11,7 +11,7 @@ import {
   ringcacheBus,
   ringcacheDriver,
 } from '../../../src/integrations/bentocache.ts'
-import { PATIENT } from '../../support/patience.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
 
 let cache: Cache
 let driver: RingcacheDriver

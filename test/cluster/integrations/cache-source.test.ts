@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { type CacheOrOptions, CacheSource } from '../../../src/integrations/cache-source.ts'
-import { PATIENT } from '../../support/patience.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
 
 const EMBEDDED = { ...PATIENT, embedded: { memory: '16mb' } }
 

@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { RingcacheRateLimitStore } from '../../../src/integrations/express-rate-limit.ts'
-import { shareCluster } from '../../support/client-on-cluster.ts'
-import { PATIENT } from '../../support/patience.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
 
 const WINDOW_MS = 60_000
 const open = shareCluster()

@@ -4,7 +4,7 @@ import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
 import type { ConnectionEvent } from '../../../src/client/connection/connection-status.ts'
 import { RingcacheStore, type RingcacheStoreOptions } from '../../../src/integrations/express-session.ts'
-import { PATIENT } from '../../support/patience.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
 import { call, load, type OpenSession, save, stored } from './sessions.ts'
 
 const HOUR_MS = 3_600_000

@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { KeyvRingcache } from '../../../src/integrations/keyv.ts'
-import { PATIENT } from '../../support/patience.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
 
 const HOUR_MS = 3_600_000
 let cache: Cache

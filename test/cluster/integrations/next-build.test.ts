@@ -10,7 +10,7 @@ import { RECENT_MAX } from '../../../src/integrations/next/recent.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/index.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const PAGE = { kind: 'APP_PAGE' }
 const LIFE = { cacheControl: { revalidate: false, expire: 3600 } } as const

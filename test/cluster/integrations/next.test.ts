@@ -21,8 +21,8 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/index.ts'
-import { PATIENT } from '../../support/patience.ts'
-import { sized } from '../../support/test-size.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const PAGE = { kind: 'APP_PAGE' }
 const LIFE = { cacheControl: { revalidate: false, expire: 3600 } } as const

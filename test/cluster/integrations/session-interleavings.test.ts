@@ -5,8 +5,8 @@ import { afterAll, beforeAll, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { RingcacheStore } from '../../../src/integrations/express-session.ts'
-import { PATIENT } from '../../support/patience.ts'
-import { sized } from '../../support/test-size.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
+import { sized } from '../../support/runner/test-size.ts'
 import { call, load, type Members, type OpenSession, save, stored } from './sessions.ts'
 
 let cache: Cache

@@ -10,7 +10,7 @@ import fc from 'fast-check'
 import { afterEach, expect, it, vi } from 'vitest'
 import { RingcacheStore } from '../../../src/integrations/express-session.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const SECOND_MS = 1000
 const ACTIONS = ['count', 'forget', 'save', 'reload', 'touch', 'regenerate', 'destroy', 'remember'] as const

@@ -2,8 +2,8 @@ import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { backgroundScheduler } from '../../../src/adapters/system/scheduler.ts'
 import { CacheSource } from '../../../src/integrations/cache-source.ts'
 import defaultExport, { unstorageDriver } from '../../../src/integrations/unstorage.ts'
-import { shareCluster } from '../../support/client-on-cluster.ts'
-import { PATIENT } from '../../support/patience.ts'
+import { shareCluster } from '../../support/clients/client-on-cluster.ts'
+import { PATIENT } from '../../support/runner/patience.ts'
 
 const open = shareCluster()
 

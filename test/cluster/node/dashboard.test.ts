@@ -19,8 +19,8 @@ import type { TestNode } from '../../../src/testing/test-cluster.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { HISTORY_STEPS, type NodeRow, STEP_MS } from '../../../src/wire/dashboard.ts'
 import { callText } from '../../../src/wire/operation-names.ts'
-import { apiOf } from '../../support/admin-on-cluster.ts'
-import { openOwnCluster } from '../../support/client-on-cluster.ts'
+import { apiOf } from '../../support/clients/admin-on-cluster.ts'
+import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
 
 describe('the load history of a node', () => {
   const counts = (hits: number, latencies: RegionCounts['latencies'] = []) =>

@@ -23,13 +23,13 @@ import {
 } from '../../../src/wire/peer-frames.ts'
 import { beginSyncFrame, writeListed } from '../../../src/wire/replica-frames.ts'
 import type { Lane } from '../../../src/wire/transport.ts'
-import { DirectStream } from '../../support/direct-stream.ts'
-import { mutated, noise } from '../../support/hostile-bytes.ts'
-import { LogWitness } from '../../support/log-witness.ts'
-import { LoneNode } from '../../support/lone-node.ts'
-import { stageBody } from '../../support/stage-body.ts'
-import { sized } from '../../support/test-size.ts'
-import { helloBody, RequestMaker } from '../../support/valid-requests.ts'
+import { LoneNode } from '../../support/clusters/lone-node.ts'
+import { mutated, noise } from '../../support/generators/hostile-bytes.ts'
+import { DirectStream } from '../../support/protocol/direct-stream.ts'
+import { stageBody } from '../../support/protocol/stage-body.ts'
+import { helloBody, RequestMaker } from '../../support/protocol/valid-requests.ts'
+import { sized } from '../../support/runner/test-size.ts'
+import { LogWitness } from '../../support/workloads/log-witness.ts'
 
 const FRAMES = Number(process.env['HOSTILE_FRAMES'] ?? sized(3000, 650_000))
 const SEED = Number(process.env['HOSTILE_SEED'] ?? 7)

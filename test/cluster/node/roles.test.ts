@@ -3,8 +3,15 @@
 import { afterEach, describe, expect, it } from 'vitest'
 import { encodeHello } from '../../../src/wire/handshake.ts'
 import { ReadCode } from '../../../src/wire/operations.ts'
-import { ClusterBench, partitionOfKey, shown, text, ttlOf, written } from '../../support/cluster-bench.ts'
-import { RawClient } from '../../support/raw-client.ts'
+import {
+  ClusterBench,
+  partitionOfKey,
+  shown,
+  text,
+  ttlOf,
+  written,
+} from '../../support/clusters/cluster-bench.ts'
+import { RawClient } from '../../support/protocol/raw-client.ts'
 
 const fromReplica = ReadCode.replica << 2
 

@@ -16,8 +16,8 @@ import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { BatchRequest } from '../../../src/wire/cache-service.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
 import { Codec } from '../../../src/wire/operations.ts'
-import { ClusterBench } from '../../support/cluster-bench.ts'
-import { publish } from '../../support/raw-messages.ts'
+import { ClusterBench } from '../../support/clusters/cluster-bench.ts'
+import { publish } from '../../support/protocol/raw-messages.ts'
 
 const MIB = 1024 * 1024
 

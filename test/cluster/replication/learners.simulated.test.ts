@@ -9,10 +9,10 @@ import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import { foldDigest } from '../../../src/replication/state/replicas/digests.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
 import { decodeSyncState, encodeSyncState, SyncStatus } from '../../../src/wire/replica-frames.ts'
-import { shown, text, written } from '../../support/cluster-bench.ts'
-import type { RawClient } from '../../support/raw-client.ts'
+import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import type { RawClient } from '../../support/protocol/raw-client.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
-import { contentOf } from '../../support/version-witness.ts'
+import { contentOf } from '../../support/workloads/version-witness.ts'
 
 const KIB = 1024
 

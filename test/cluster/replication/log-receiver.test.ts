@@ -16,9 +16,9 @@ import { encodeTopology } from '../../../src/topology/codec.ts'
 import type { PartitionRecord } from '../../../src/topology/topology.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType } from '../../../src/wire/frames.ts'
 import { decodeAck, decodeResume, Rejection } from '../../../src/wire/peer-frames.ts'
-import { DirectStream } from '../../support/direct-stream.ts'
-import { LoneNode } from '../../support/lone-node.ts'
-import { stageBody } from '../../support/stage-body.ts'
+import { LoneNode } from '../../support/clusters/lone-node.ts'
+import { DirectStream } from '../../support/protocol/direct-stream.ts'
+import { stageBody } from '../../support/protocol/stage-body.ts'
 
 interface Record {
   readonly partition?: number

@@ -7,7 +7,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { SINGLE_NODE } from '../../../src/control/node-options.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { ReadCode } from '../../../src/wire/operations.ts'
-import { ClusterBench, shown, text, written } from '../../support/cluster-bench.ts'
+import { ClusterBench, shown, text, written } from '../../support/clusters/cluster-bench.ts'
 import { ReplicaCluster } from '../../support/replicas/replica-cluster.ts'
 
 const LINEARIZABLE = ReadCode.linearizable << 2

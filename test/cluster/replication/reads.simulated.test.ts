@@ -7,9 +7,9 @@ import type { LinearizableReads } from '../../../src/replication/primary/lineari
 import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
 import { Flag, ReadCode } from '../../../src/wire/operations.ts'
-import { shown, text, written } from '../../support/cluster-bench.ts'
-import { placeInTurn } from '../../support/place-in-turn.ts'
-import type { RawResult } from '../../support/raw-client.ts'
+import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { placeInTurn } from '../../support/clusters/place-in-turn.ts'
+import type { RawResult } from '../../support/protocol/raw-client.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 
 const LINEARIZABLE = ReadCode.linearizable << 2

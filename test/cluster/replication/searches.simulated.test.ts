@@ -14,9 +14,9 @@ import { createTestCluster } from '../../../src/testing/test-cluster.ts'
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { DurabilityCode, Flag, Opcode, writeOperationStart } from '../../../src/wire/operations.ts'
 import { readCovered, writeAsked } from '../../../src/wire/searches.ts'
-import { partitionOfKey, text } from '../../support/cluster-bench.ts'
-import type { RawClient } from '../../support/raw-client.ts'
-import { fill } from '../../support/raw-loading.ts'
+import { partitionOfKey, text } from '../../support/clusters/cluster-bench.ts'
+import type { RawClient } from '../../support/protocol/raw-client.ts'
+import { fill } from '../../support/protocol/raw-loading.ts'
 import { ReplicaCluster } from '../../support/replicas/replica-cluster.ts'
 
 afterEach(() => vi.restoreAllMocks())

@@ -8,7 +8,7 @@ import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { Log } from '../../../src/kernel/log.ts'
 import type { Replicator } from '../../../src/replication/replicator.ts'
 import type { RegionRecord } from '../../../src/topology/topology.ts'
-import { shown, text, written } from '../../support/cluster-bench.ts'
+import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 
 describe('an in-sync set', () => {

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { LinearizableReads } from '../../../src/replication/primary/linearizable-reads.ts'
 import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import { ReadCode } from '../../../src/wire/operations.ts'
-import { shown, text, written } from '../../support/cluster-bench.ts'
+import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 
 const ONE = 1

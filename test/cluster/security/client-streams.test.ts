@@ -13,9 +13,9 @@ import type { Topology } from '../../../src/topology/topology.ts'
 import { FRAME_HEADROOM, FrameType } from '../../../src/wire/frames.ts'
 import { encodeToken } from '../../../src/wire/handshake.ts'
 import type { RemoteTls } from '../../../src/wire/transport.ts'
-import { DirectStream } from '../../support/direct-stream.ts'
-import { LoneNode } from '../../support/lone-node.ts'
-import { helloBody } from '../../support/valid-requests.ts'
+import { LoneNode } from '../../support/clusters/lone-node.ts'
+import { DirectStream } from '../../support/protocol/direct-stream.ts'
+import { helloBody } from '../../support/protocol/valid-requests.ts'
 
 const TOKEN = newToken(new SeededRandom(7))
 const OTHER = newToken(new SeededRandom(8))

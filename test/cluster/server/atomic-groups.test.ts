@@ -7,8 +7,8 @@ import type { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { type AtomicCheck, writeAtomicCheck } from '../../../src/wire/atomic.ts'
 import { Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
-import { ClusterBench, shown, text, written } from '../../support/cluster-bench.ts'
-import type { RawClient, RawResult } from '../../support/raw-client.ts'
+import { ClusterBench, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import type { RawClient, RawResult } from '../../support/protocol/raw-client.ts'
 
 type Member = (w: ByteWriter) => void
 

@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
-import { runTasksAfterReads } from '../../support/after-read.ts'
+import { runTasksAfterReads } from '../../support/protocol/after-read.ts'
 
 it('a client receives its own message before publish resolves, even if the primary had to wait for a lease', async () => {
   const cluster = await createTestCluster()

@@ -2,7 +2,7 @@
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { DurabilityCode } from '../../../src/wire/operations.ts'
-import { ClusterBench, partitionOfKey, text, written } from '../../support/cluster-bench.ts'
+import { ClusterBench, partitionOfKey, text, written } from '../../support/clusters/cluster-bench.ts'
 
 const { one, quorum, all } = DurabilityCode
 

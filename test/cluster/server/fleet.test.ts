@@ -3,9 +3,9 @@
 import { afterEach, expect, it } from 'vitest'
 import { SendScheduler, STREAMS_PER_TURN } from '../../../src/server/time-slice.ts'
 import type { VirtualTime } from '../../../src/testing/virtual-time.ts'
-import { ClusterBench, text, written } from '../../support/cluster-bench.ts'
-import { DirectStream } from '../../support/direct-stream.ts'
-import { helloBody } from '../../support/valid-requests.ts'
+import { ClusterBench, text, written } from '../../support/clusters/cluster-bench.ts'
+import { DirectStream } from '../../support/protocol/direct-stream.ts'
+import { helloBody } from '../../support/protocol/valid-requests.ts'
 
 const FLEET = 2 * STREAMS_PER_TURN + 100
 

@@ -9,12 +9,12 @@ import type { NodeCore } from '../../../src/node/node-core.ts'
 import { TestCluster } from '../../../src/testing/test-cluster.ts'
 import { Status } from '../../../src/wire/results.ts'
 import { recreateRegion } from '../../simulation/harness/recreated-region.ts'
-import { DirectStream } from '../../support/direct-stream.ts'
-import { mutated, noise } from '../../support/hostile-bytes.ts'
-import { LogWitness } from '../../support/log-witness.ts'
-import { RawClient } from '../../support/raw-client.ts'
-import { sized } from '../../support/test-size.ts'
-import { helloBody, REQUEST_HEADER_BYTES, RequestMaker } from '../../support/valid-requests.ts'
+import { mutated, noise } from '../../support/generators/hostile-bytes.ts'
+import { DirectStream } from '../../support/protocol/direct-stream.ts'
+import { RawClient } from '../../support/protocol/raw-client.ts'
+import { helloBody, REQUEST_HEADER_BYTES, RequestMaker } from '../../support/protocol/valid-requests.ts'
+import { sized } from '../../support/runner/test-size.ts'
+import { LogWitness } from '../../support/workloads/log-witness.ts'
 
 const FRAMES = Number(process.env['HOSTILE_FRAMES'] ?? sized(1000, 350_000))
 const SEED = Number(process.env['HOSTILE_SEED'] ?? 20_240_101)

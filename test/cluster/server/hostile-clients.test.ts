@@ -9,10 +9,10 @@ import { errorCodeFromWire } from '../../../src/kernel/errors.ts'
 import { beginFrame, FRAME_BYTES_MAX, FRAME_HEADROOM, FrameType } from '../../../src/wire/frames.ts'
 import { beginRequest, Flag, Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
-import { ClusterBench, shown, text, written } from '../../support/cluster-bench.ts'
-import { DirectStream } from '../../support/direct-stream.ts'
-import { uploadFrames } from '../../support/raw-client.ts'
-import { helloBody } from '../../support/valid-requests.ts'
+import { ClusterBench, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { DirectStream } from '../../support/protocol/direct-stream.ts'
+import { uploadFrames } from '../../support/protocol/raw-client.ts'
+import { helloBody } from '../../support/protocol/valid-requests.ts'
 
 type Write = (w: ByteWriter) => void
 

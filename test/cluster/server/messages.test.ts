@@ -4,9 +4,9 @@ import { afterEach, beforeEach, expect, it } from 'vitest'
 import { STREAM_PATTERNS_MAX, STREAM_SUBSCRIPTIONS_MAX } from '../../../src/server/messages/message-hub.ts'
 import { NameKind } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
-import { ClusterBench, text } from '../../support/cluster-bench.ts'
-import type { RawResult } from '../../support/raw-client.ts'
-import { publish, subscribe, unsubscribe } from '../../support/raw-messages.ts'
+import { ClusterBench, text } from '../../support/clusters/cluster-bench.ts'
+import type { RawResult } from '../../support/protocol/raw-client.ts'
+import { publish, subscribe, unsubscribe } from '../../support/protocol/raw-messages.ts'
 
 let bench: ClusterBench
 beforeEach(async () => {

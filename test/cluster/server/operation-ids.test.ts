@@ -13,8 +13,8 @@ import {
   writeTarget,
 } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
-import { ClusterBench, partitionOfKey, shown, text, written } from '../../support/cluster-bench.ts'
-import type { RawClient, RawResult } from '../../support/raw-client.ts'
+import { ClusterBench, partitionOfKey, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import type { RawClient, RawResult } from '../../support/protocol/raw-client.ts'
 
 const SESSION = '00112233aabbccdd'
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { openOwnCluster } from '../../support/client-on-cluster.ts'
+import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
 
 it.each([
   ['alone in its frame', ['a']],

@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { ReplicaAccess } from '../../../src/server/replica-access.ts'
 import { Operation } from '../../../src/wire/operations.ts'
-import { ClusterBench } from '../../support/cluster-bench.ts'
+import { ClusterBench } from '../../support/clusters/cluster-bench.ts'
 
 it('a primary serves requests with its own partition epoch or without an epoch, and refuses other epochs', async () => {
   const bench = await ClusterBench.start()

@@ -4,7 +4,7 @@ import { afterEach, expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { ScanRequests } from '../../../src/server/scan-requests.ts'
 import { Opcode, Operation } from '../../../src/wire/operations.ts'
-import { ClusterBench, partitionOfKey, text } from '../../support/cluster-bench.ts'
+import { ClusterBench, partitionOfKey, text } from '../../support/clusters/cluster-bench.ts'
 
 let bench: ClusterBench
 afterEach(() => bench.cluster.close())

@@ -4,10 +4,10 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { beginFrame, FrameType, finishFrame } from '../../../src/wire/frames.ts'
 import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
-import { ClusterBench, shown, text, written } from '../../support/cluster-bench.ts'
-import { DirectStream } from '../../support/direct-stream.ts'
-import { uploadFrames } from '../../support/raw-client.ts'
-import { helloBody } from '../../support/valid-requests.ts'
+import { ClusterBench, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { DirectStream } from '../../support/protocol/direct-stream.ts'
+import { uploadFrames } from '../../support/protocol/raw-client.ts'
+import { helloBody } from '../../support/protocol/valid-requests.ts'
 
 const VALUE = new Uint8Array(200_000).fill(7)
 

@@ -8,8 +8,8 @@ import { Copies } from '../../../src/sites/copies.ts'
 import { direct, synchronizer } from '../../../src/sites/index.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { type AcrossRegionsOptions, Warmer, type WarmProgress } from '../../../src/warming/index.ts'
-import { siteOf } from '../../support/sites.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
+import { siteOf } from '../../support/sites/sites.ts'
 
 const MIB = 1024 * 1024
 const entries = (prefix: string, count: number): [string, number][] =>

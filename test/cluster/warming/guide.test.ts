@@ -3,7 +3,7 @@
 import { EventEmitter } from 'node:events'
 import { expect, it, vi } from 'vitest'
 import { Warmer } from '../../../src/warming/index.ts'
-import { examples, openCache, run } from '../house/guide-examples.ts'
+import { examples, openCache, run } from '../repository/guide-examples.ts'
 
 it.for(examples('ts').filter(({ name }) => name.startsWith('warming: ')))(
   'runs the example $name without errors',

@@ -6,7 +6,7 @@ import { createTestCluster } from '../../../src/testing/index.ts'
 import { type HourHistory, historyOf, likelyKeys, withDay } from '../../../src/warming/hour-history.ts'
 import { type PredictiveOptions, Warmer } from '../../../src/warming/index.ts'
 import { ReadKeys, recording } from '../../../src/warming/read-keys.ts'
-import { openCache } from '../house/guide-examples.ts'
+import { openCache } from '../repository/guide-examples.ts'
 
 const LIMITS = { windowDays: 28, keysMax: 10 }
 const MONDAY = 19_723

@@ -7,7 +7,11 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import { memoryStore } from '../../../src/testing/memory-data-store.ts'
 import { Warmer, type WarmOptions, type WarmProgress } from '../../../src/warming/index.ts'
-import { type ClientOnCluster, openOwnCluster, shareCluster } from '../../support/client-on-cluster.ts'
+import {
+  type ClientOnCluster,
+  openOwnCluster,
+  shareCluster,
+} from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster({
   regions: [{}, { name: 'hourly', ttlMs: 3_600_000 }, { name: 'behind', write: 'behind' }],

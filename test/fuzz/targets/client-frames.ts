@@ -20,7 +20,7 @@ import {
 import { type ListedLock, readListedLock, writeListedLock } from '../../../src/wire/locks.ts'
 import { type ReceivedMessage, readMessage } from '../../../src/wire/messages.ts'
 import { readTagList, readTracked, type Tracked, writeTracked } from '../../../src/wire/results.ts'
-import { MessageCollector } from '../../support/message-collector.ts'
+import { MessageCollector } from '../../support/clients/message-collector.ts'
 import type { Target } from '../target.ts'
 import { target } from '../target.ts'
 import { golden } from './golden.ts'

@@ -9,7 +9,7 @@ import type { Socket } from 'node:net'
 import { AcceptedDirect, DialledDirect } from '../../../src/adapters/grpc/direct/direct-ends.ts'
 import * as frames from '../../../src/adapters/grpc/direct/frames.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { Http2Frame, http2Frame } from '../../support/raw-http2.ts'
+import { Http2Frame, http2Frame } from '../../support/protocol/raw-http2.ts'
 import { type Target, target } from '../target.ts'
 
 type End = 'node' | 'dialler'

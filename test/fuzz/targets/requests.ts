@@ -10,7 +10,7 @@ import { readAtomicMember } from '../../../src/wire/atomic.ts'
 import { FRAME_HEADROOM } from '../../../src/wire/frames.ts'
 import { SESSION } from '../../../src/wire/handshake.ts'
 import { beginRequest, ConditionCode, Flag, Opcode, Operation } from '../../../src/wire/operations.ts'
-import { RequestMaker } from '../../support/valid-requests.ts'
+import { RequestMaker } from '../../support/protocol/valid-requests.ts'
 import { type Target, target } from '../target.ts'
 import { golden } from './golden.ts'
 

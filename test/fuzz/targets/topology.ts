@@ -12,7 +12,7 @@ import {
   writePartitionChanges,
 } from '../../../src/topology/partition-changes.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 import { type Target, target } from '../target.ts'
 import { golden } from './golden.ts'
 

@@ -6,7 +6,7 @@ import { NOT_PLAIN, PlainReader } from '../../../src/client/codecs/plain-reader.
 import { ValueCodec } from '../../../src/client/codecs/value-codec.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { LimitState } from '../../../src/replication/primary/rate-limit.ts'
-import { packr } from '../../support/msgpackr.ts'
+import { packr } from '../../support/protocol/msgpackr.ts'
 import { type Target, target } from '../target.ts'
 import { golden } from './golden.ts'
 

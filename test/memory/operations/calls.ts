@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fromDist } from '../../../scripts/harness/dist.ts'
 import type * as Warming from '../../../src/warming/index.ts'
-import { until } from '../../support/patience.ts'
+import { fromDist } from '../../harness/dist.ts'
+import { until } from '../../support/runner/patience.ts'
 import { MB, VALUE_BYTES_MAX } from '../values.ts'
 import { atOnce, type Operations } from './operation.ts'
 

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { until } from '../../support/patience.ts'
+import { until } from '../../support/runner/patience.ts'
 import type { Operations, Scene } from './operation.ts'
 
 /**

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ClusterNode } from '../../../scripts/harness/cluster/cluster-node.ts'
-import { until } from '../../support/patience.ts'
+import type { ClusterNode } from '../../harness/cluster/cluster-node.ts'
+import { until } from '../../support/runner/patience.ts'
 import { MB } from '../values.ts'
 import type { Operations, Scene } from './operation.ts'
 

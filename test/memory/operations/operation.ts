@@ -3,8 +3,8 @@
  * must leave the cluster with its three original members, and throws if it fails.
  */
 
-import type { ClusterNode } from '../../../scripts/harness/cluster/cluster-node.ts'
 import type { Cache } from '../../../src/client/cache.ts'
+import type { ClusterNode } from '../../harness/cluster/cluster-node.ts'
 import type { LimitedCluster } from '../limited-cluster.ts'
 import type { Pages } from '../pages.ts'
 import type { Plan } from '../plan.ts'

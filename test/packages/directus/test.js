@@ -8,10 +8,10 @@ import { mkdirSync } from 'node:fs'
 import { test } from 'node:test'
 
 const ofCheckout = (path) => import(`${process.env.RINGCACHE_CHECKOUT}/${path}`)
-const { startPostgres } = await ofCheckout('scripts/harness/databases/postgres-server.ts')
-const { Recorded } = await ofCheckout('scripts/harness/processes.ts')
+const { startPostgres } = await ofCheckout('test/harness/databases/postgres-server.ts')
+const { Recorded } = await ofCheckout('test/harness/processes.ts')
 const { startProxiedCluster } = await ofCheckout('test/packages/proxied-cluster.mjs')
-const { until } = await ofCheckout('test/support/patience.ts')
+const { until } = await ofCheckout('test/support/runner/patience.ts')
 
 const PORT = 24_130
 const TOKEN = 'only-for-tests'

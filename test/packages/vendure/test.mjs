@@ -17,9 +17,9 @@ import { RingcacheStrategy } from './built/ringcache-strategy.js'
 import { startVendure } from './vendure.mjs'
 
 const ofCheckout = (path) => import(`${process.env.RINGCACHE_CHECKOUT}/${path}`)
-const { startPostgres } = await ofCheckout('scripts/harness/databases/postgres-server.ts')
-const { startNodeProcesses } = await ofCheckout('scripts/harness/node-processes.ts')
-const { PATIENT, until } = await ofCheckout('test/support/patience.ts')
+const { startPostgres } = await ofCheckout('test/harness/databases/postgres-server.ts')
+const { startNodeProcesses } = await ofCheckout('test/harness/node-processes.ts')
+const { PATIENT, until } = await ofCheckout('test/support/runner/patience.ts')
 
 const PORT = 21280
 const CLERK = ['clerk@example.com', 'only-for-tests']

@@ -8,7 +8,7 @@
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import { ClientSession } from '../../../src/server/client-session.ts'
 import type { DataPlane } from '../../../src/server/data-plane.ts'
-import { type Field, reachableTables } from '../../support/reachable-tables.ts'
+import { type Field, reachableTables } from './reachable-tables.ts'
 
 /**
  * Matches the classes that the search skips: simulation classes, which refer to other machines, and classes whose keys

@@ -8,7 +8,7 @@ import type { MembershipOptions } from '../../../src/membership/options.ts'
 import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { type NetworkOptions, SimulatedNetwork } from '../../../src/testing/simulated-network.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
-import { acceptGossip } from '../../support/gossip-acceptor.ts'
+import { acceptGossip } from '../../support/clusters/gossip-acceptor.ts'
 
 export interface Change {
   readonly atMs: number

@@ -7,7 +7,7 @@
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
-import { VersionWitness } from '../../support/version-witness.ts'
+import { VersionWitness } from '../../support/workloads/version-witness.ts'
 import type { Coverage } from './coverage.ts'
 import { hiddenIn } from './hidden-entries.ts'
 import type { RunLog } from './run-log.ts'

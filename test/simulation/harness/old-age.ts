@@ -9,7 +9,7 @@ import { SeededRandom } from '../../../src/kernel/random.ts'
 import { SimulatedDisk } from '../../../src/testing/simulated-disk.ts'
 import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
-import { COLD } from '../../support/cold-entries.ts'
+import { COLD } from '../../support/workloads/cold-entries.ts'
 import { memoryAtRest } from './memory-at-rest.ts'
 import { mayLose } from './possible-losses.ts'
 

@@ -1,8 +1,8 @@
-/** Creates a simulation client that makes concurrent calls on the same key (see test/support/overlapping-calls.ts). */
+/** Creates a simulation client that makes concurrent calls on the same key (see test/support/workloads/overlapping-calls.ts). */
 
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
-import { OverlappingCalls } from '../../support/overlapping-calls.ts'
+import { OverlappingCalls } from '../../support/workloads/overlapping-calls.ts'
 import { partitionOfKey } from './partition-history.ts'
 import type { RunLog } from './run-log.ts'
 import { ORDERED, regionsOf, type Scenario } from './scenario.ts'

@@ -1,7 +1,7 @@
 /** The log of a simulation run. It collects the violations, and prints every event if tracing is on. */
 
 import type { Log } from '../../../src/kernel/log.ts'
-import { isInternalError } from '../../support/log-witness.ts'
+import { isInternalError } from '../../support/workloads/log-witness.ts'
 
 /** The maximum number of violations to keep. One bug usually causes many violations, and the first few are enough. */
 const VIOLATIONS_MAX = 20

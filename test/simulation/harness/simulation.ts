@@ -11,7 +11,7 @@ import { checkLinearizability, describeViolation } from '../../../src/testing/li
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { simulatedStore } from '../../../src/testing/simulated-store.ts'
 import { TestCluster } from '../../../src/testing/test-cluster.ts'
-import { runTasksAfterReads } from '../../support/after-read.ts'
+import { runTasksAfterReads } from '../../support/protocol/after-read.ts'
 import { Application, KeySpace } from './application.ts'
 import { ChangeWitness } from './change-witness.ts'
 import { Churn } from './churn.ts'

@@ -11,7 +11,7 @@ import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/rando
 import { sleep } from '../../../src/kernel/sleep.ts'
 import { direct, type Synchronizer, synchronizer } from '../../../src/sites/index.ts'
 import { TestCluster, type TestClusterOptions } from '../../../src/testing/test-cluster.ts'
-import { link } from '../../support/sites.ts'
+import { link } from '../../support/sites/sites.ts'
 import { noCoverage } from './coverage.ts'
 import { unhealed } from './healing.ts'
 import { RunLog } from './run-log.ts'

@@ -1,7 +1,7 @@
 /**
  * Checks all data of a cluster after it has healed:
  *
- * - Every cold (rarely written) entry matches the model in test/support/cold-entries.ts.
+ * - Every cold (rarely written) entry matches the model in test/support/workloads/cold-entries.ts.
  * - Every replica equals its primary in all entries of all regions, byte for byte.
  * - Every replica can answer the retries of a client that has stopped sending.
  * - No partition is being copied, and no large value is staged for a copy.
@@ -15,8 +15,8 @@ import { SeededRandom } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import type { DataPlane } from '../../../src/server/data-plane.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
-import { COLD, COLD_ROWS, ColdEntries } from '../../support/cold-entries.ts'
-import { contentOf } from '../../support/version-witness.ts'
+import { COLD, COLD_ROWS, ColdEntries } from '../../support/workloads/cold-entries.ts'
+import { contentOf } from '../../support/workloads/version-witness.ts'
 import { unhealed } from './healing.ts'
 import { partitionOfKey } from './partition-history.ts'
 

@@ -5,7 +5,7 @@
 
 import type { Epoch } from '../../../src/kernel/ids.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
-import { text } from '../../support/cluster-bench.ts'
+import { text } from '../../support/clusters/cluster-bench.ts'
 import { type Schedule, schedule } from './schedule.ts'
 
 export const LEARNER_SCHEDULES: readonly Schedule[] = [

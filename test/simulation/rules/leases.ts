@@ -3,7 +3,7 @@
  * node returns data that another primary may have changed.
  */
 
-import { shown, text } from '../../support/cluster-bench.ts'
+import { shown, text } from '../../support/clusters/cluster-bench.ts'
 import { ReplicaCluster } from '../../support/replicas/replica-cluster.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
 

@@ -4,9 +4,15 @@
  */
 
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
-import { shown, text } from '../../support/cluster-bench.ts'
-import type { RawClient } from '../../support/raw-client.ts'
-import { fetchLease, fill, getWithTags, invalidate, renewFillLease } from '../../support/raw-loading.ts'
+import { shown, text } from '../../support/clusters/cluster-bench.ts'
+import type { RawClient } from '../../support/protocol/raw-client.ts'
+import {
+  fetchLease,
+  fill,
+  getWithTags,
+  invalidate,
+  renewFillLease,
+} from '../../support/protocol/raw-loading.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
 
 /** Options for a feature level that supports tag invalidation and grace periods. */

@@ -8,8 +8,8 @@ import type { Lock } from '../../../src/client/locks/lock.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import type { LockToken } from '../../../src/wire/locks.ts'
-import type { RawClient } from '../../support/raw-client.ts'
-import { extendLock, type LockFields, releaseLock, requestLock, takeLock } from '../../support/raw-locks.ts'
+import type { RawClient } from '../../support/protocol/raw-client.ts'
+import { extendLock, type LockFields, releaseLock, requestLock, takeLock } from './raw-locks.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
 const LEVEL = { featureLevel: SUPPORTED_LEVELS.max }

@@ -4,8 +4,8 @@
  */
 
 import { Status } from '../../../src/wire/results.ts'
-import { text } from '../../support/cluster-bench.ts'
-import { publish, subscribe } from '../../support/raw-messages.ts'
+import { text } from '../../support/clusters/cluster-bench.ts'
+import { publish, subscribe } from '../../support/protocol/raw-messages.ts'
 import { type Schedule, schedule } from './schedule.ts'
 
 export const MESSAGE_SCHEDULES: readonly Schedule[] = [

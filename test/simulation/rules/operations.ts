@@ -3,7 +3,7 @@
  * correct.
  */
 
-import { text } from '../../support/cluster-bench.ts'
+import { text } from '../../support/clusters/cluster-bench.ts'
 import { type Schedule, schedule } from './schedule.ts'
 
 const SESSION = '00000000000000aa'

@@ -1,6 +1,6 @@
 /** Schedules that check that a restarted node is treated as a new process, distinct from its previous incarnation. */
 
-import { ClusterBench, shown, text } from '../../support/cluster-bench.ts'
+import { ClusterBench, shown, text } from '../../support/clusters/cluster-bench.ts'
 import type { Schedule } from './schedule.ts'
 
 export const PROCESS_SCHEDULES: readonly Schedule[] = [

@@ -11,11 +11,11 @@ import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { BrokenRules, Rule } from '../../../src/kernel/rule-switch.ts'
 import { foldDigest } from '../../../src/replication/state/replicas/digests.ts'
 import { ReadCode } from '../../../src/wire/operations.ts'
-import { shown, text, written } from '../../support/cluster-bench.ts'
-import type { RawClient, RawResult, WriteFields } from '../../support/raw-client.ts'
+import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import type { RawClient, RawResult, WriteFields } from '../../support/protocol/raw-client.ts'
 import { ReplicaInvariants } from '../../support/replicas/invariants.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
-import { contentOf } from '../../support/version-witness.ts'
+import { contentOf } from '../../support/workloads/version-witness.ts'
 
 export interface Schedule {
   readonly what: string

@@ -3,7 +3,7 @@
  */
 
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
-import { text } from '../../support/cluster-bench.ts'
+import { text } from '../../support/clusters/cluster-bench.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
 /** Kills machine `lost`. If another replica is allowed to take over, checks that it has the acknowledged write. */

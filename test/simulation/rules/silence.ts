@@ -3,7 +3,7 @@
  * healthy processes must not be replaced.
  */
 
-import { shown, text, written } from '../../support/cluster-bench.ts'
+import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
 import type { ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 

@@ -2,7 +2,12 @@
 
 import type { Rule } from '../../../src/kernel/rule-switch.ts'
 import type { TestNode } from '../../../src/testing/test-cluster.ts'
-import { type Linked, type LinkedOptions, type LinkedSite, linkedSites } from '../../support/linked-sites.ts'
+import {
+  type Linked,
+  type LinkedOptions,
+  type LinkedSite,
+  linkedSites,
+} from '../../support/sites/linked-sites.ts'
 import type { Schedule } from './schedule.ts'
 
 type Bench = Linked & Record<'eu' | 'us' | 'ap', LinkedSite>

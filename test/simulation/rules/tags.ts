@@ -1,9 +1,9 @@
 /** Schedules for tag invalidation. Invalidated entries must stay hidden on every replica and on every later primary. */
 
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
-import { shown, text } from '../../support/cluster-bench.ts'
-import type { RawClient } from '../../support/raw-client.ts'
-import { fill, getWithTags, invalidate } from '../../support/raw-loading.ts'
+import { shown, text } from '../../support/clusters/cluster-bench.ts'
+import type { RawClient } from '../../support/protocol/raw-client.ts'
+import { fill, getWithTags, invalidate } from '../../support/protocol/raw-loading.ts'
 import { clusterSchedule } from './cluster-schedule.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
 

@@ -3,7 +3,7 @@
  * acknowledge any further write.
  */
 
-import { text, written } from '../../support/cluster-bench.ts'
+import { text, written } from '../../support/clusters/cluster-bench.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
 /**

@@ -8,9 +8,9 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { direct, synchronizer } from '../../../src/sites/index.ts'
-import { GuardedCluster } from '../../support/guarded-cluster.ts'
-import { link } from '../../support/sites.ts'
-import { isFull } from '../../support/test-size.ts'
+import { GuardedCluster } from '../../support/clusters/guarded-cluster.ts'
+import { isFull } from '../../support/runner/test-size.ts'
+import { link } from '../../support/sites/sites.ts'
 
 const FOR_PAY = { accessControl: { roles: ['pay'] }, grace: '1h' } as const
 /** The keys that the test writes. Only the role `pay` may ever learn the name of the last key. */

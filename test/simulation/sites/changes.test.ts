@@ -2,8 +2,8 @@ import { describe, expect, test } from 'vitest'
 import { sitesAdmin } from '../../../src/node/admin/sites-admin.ts'
 import type { Identity } from '../../../src/security/identity.ts'
 import { type ConflictVersions, direct, synchronizer } from '../../../src/sites/index.ts'
-import { keysText } from '../../support/encryption-keys.ts'
-import { linkedSites } from '../../support/linked-sites.ts'
+import { keysText } from '../../support/clients/encryption-keys.ts'
+import { linkedSites } from '../../support/sites/linked-sites.ts'
 
 const KEYS = Array.from({ length: 24 }, (_, i) => `k${i}`)
 

@@ -7,8 +7,8 @@ import { describe, expect, test } from 'vitest'
 import { addSite } from '../../../src/admin/sites/add-site.ts'
 import { type Bus, direct, synchronizer } from '../../../src/sites/index.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
-import { LinkedSite, linkedSites } from '../../support/linked-sites.ts'
-import { siteOf } from '../../support/sites.ts'
+import { LinkedSite, linkedSites } from '../../support/sites/linked-sites.ts'
+import { siteOf } from '../../support/sites/sites.ts'
 
 type Message = () => Promise<void>
 

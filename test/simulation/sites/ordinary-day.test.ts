@@ -11,8 +11,8 @@ import { wantedPlacement } from '../../../src/topology/placement/placement.ts'
 import type { SiteMode } from '../../../src/topology/sites.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
 import { ANNOUNCE_REQUEST, ANNOUNCEMENT, encode, readAnswer } from '../../../src/wire/site-requests.ts'
-import { type LinkedSite, linkedSites } from '../../support/linked-sites.ts'
-import { isFull } from '../../support/test-size.ts'
+import { isFull } from '../../support/runner/test-size.ts'
+import { type LinkedSite, linkedSites } from '../../support/sites/linked-sites.ts'
 import { unhealed } from '../harness/healing.ts'
 
 const DELAY_MS = 100

@@ -5,7 +5,7 @@
 
 import { describe, expect, it } from 'vitest'
 import type { Rule } from '../../../src/kernel/rule-switch.ts'
-import { isFull } from '../../support/test-size.ts'
+import { isFull } from '../../support/runner/test-size.ts'
 import { missingEvents, simulateSites } from './simulation.ts'
 
 /** The rules whose absence shows within a few seeds. `npm run simulate -- --sites --mutations` checks all rules. */

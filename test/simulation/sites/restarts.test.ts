@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from 'vitest'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
-import { type LinkedOptions, type LinkedSite, linkedSites } from '../../support/linked-sites.ts'
+import { type LinkedOptions, type LinkedSite, linkedSites } from '../../support/sites/linked-sites.ts'
 import { unhealed } from '../harness/healing.ts'
 
 const KEYS = Array.from({ length: 48 }, (_, i) => `k${i}`)

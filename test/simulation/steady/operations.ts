@@ -1,6 +1,6 @@
 /**
  * Implements the planned operations from which a seed chooses. Each operation follows the user guide, and ends once it
- * has taken effect. Replacing certificates is tested on real sockets in test/integration/tls.test.ts, because the
+ * has taken effect. Replacing certificates is tested on real sockets in test/integration/security/tls.test.ts, because the
  * simulated network has no TLS.
  */
 
@@ -9,8 +9,8 @@ import type { Random } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import { AccessAdmin } from '../../../src/node/admin/access-admin.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
-import { adminOf } from '../../support/admin-on-cluster.ts'
-import { rule } from '../../support/guarded-cluster.ts'
+import { adminOf } from '../../support/clients/admin-on-cluster.ts'
+import { rule } from '../../support/clusters/guarded-cluster.ts'
 import { backUp, coreOf } from './backup.ts'
 import { placeHost, REGION, slowDownDisks } from './deployment.ts'
 import { pick } from './draw.ts'

@@ -3,7 +3,7 @@
  */
 
 import { describe, expect, it } from 'vitest'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 import type { DrawnMethod } from './client-calls.ts'
 import { quietWorkload } from './draw.ts'
 import { runWorkload, simulatePlanned } from './simulation.ts'

@@ -2,8 +2,8 @@
 
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { openOwnCluster } from '../../support/client-on-cluster.ts'
-import { sized } from '../../support/test-size.ts'
+import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
+import { sized } from '../../support/runner/test-size.ts'
 import { Admission, bottlenecksOf, queueingMarginMs } from './bottlenecks.ts'
 import { CallRecord } from './call-record.ts'
 import { CLIENT_CALLS, NOT_DRAWN } from './client-calls.ts'

@@ -1,5 +1,5 @@
 import { FolderProcess } from '../../../src/adapters/backup/folder-process.ts'
-import { PATIENT } from '../patience.ts'
+import { PATIENT } from '../runner/patience.ts'
 
 /**
  * Gives every step of a `DirectoryStore` a long timeout until the returned function is called. A store has a single

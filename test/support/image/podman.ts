@@ -16,7 +16,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { Recorded, THIS_BUILD } from '../../../scripts/harness/processes.ts'
+import { Recorded, THIS_BUILD } from '../../harness/processes.ts'
 
 const DEBIAN = join(THIS_BUILD, '.ringcache/services/bookworm.tar')
 const NODE_RELEASE = '24.24.0'

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { promisify } from 'node:util'
-import { ServerProcess } from '../../../scripts/harness/databases/server-process.ts'
+import { ServerProcess } from '../../harness/databases/server-process.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the API server has checked the shape of its objects
 export type ApiObject = any

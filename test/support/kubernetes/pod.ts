@@ -10,8 +10,8 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { get } from 'node:https'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { inImage, type Stage } from '../dockerfile.ts'
-import { until } from '../patience.ts'
+import { inImage, type Stage } from '../image/dockerfile.ts'
+import { until } from '../runner/patience.ts'
 import type { ApiObject, ApiServer } from './api-server.ts'
 
 export interface Site {

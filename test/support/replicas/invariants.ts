@@ -2,7 +2,7 @@
 
 import { foldDigest } from '../../../src/replication/state/replicas/digests.ts'
 import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
-import { VersionWitness } from '../version-witness.ts'
+import { VersionWitness } from '../workloads/version-witness.ts'
 import type { ReplicaCluster } from './replica-cluster.ts'
 import type { ReplicaNode } from './replica-node.ts'
 import type { Acknowledged } from './workload.ts'

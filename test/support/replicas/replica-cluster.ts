@@ -14,8 +14,8 @@ import { type NetworkOptions, SimulatedNetwork } from '../../../src/testing/simu
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { ProcessName, TopologyChange } from '../../../src/topology/changes.ts'
 import { NO_RING, type RegionRecord, type Topology } from '../../../src/topology/topology.ts'
-import { placeInTurn } from '../place-in-turn.ts'
-import { RawClient } from '../raw-client.ts'
+import { placeInTurn } from '../clusters/place-in-turn.ts'
+import { RawClient } from '../protocol/raw-client.ts'
 import { ReplicaNode } from './replica-node.ts'
 import { StandInRegister } from './stand-in-register.ts'
 

@@ -6,8 +6,8 @@ import type { HistoryRecorder, HistoryValue, OpenOperation } from '../../../src/
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { Codec, ReadCode } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
-import { partitionOfKey, text } from '../cluster-bench.ts'
-import type { RawClient, RawResult, WriteFields } from '../raw-client.ts'
+import { partitionOfKey, text } from '../clusters/cluster-bench.ts'
+import type { RawClient, RawResult, WriteFields } from '../protocol/raw-client.ts'
 import type { ReplicaCluster } from './replica-cluster.ts'
 
 export interface Acknowledged {

@@ -1,8 +1,8 @@
 import { rmSync, utimesSync } from 'node:fs'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { CertificateFolder, TestAuthority } from '../../../scripts/harness/certificates.ts'
 import type { KeyPair } from '../../../src/adapters/tls/authority.ts'
 import { CertificateFiles } from '../../../src/adapters/tls/certificate-files.ts'
+import { CertificateFolder, TestAuthority } from '../../harness/certificates.ts'
 
 describe('certificate files', () => {
   let folder: CertificateFolder

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { createSystemLog, type SystemLog } from '../../../src/adapters/system/log.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { folderForTest } from '../../support/temporary-folder.ts'
+import { folderForTest } from '../../support/runner/temporary-folder.ts'
 
 /** A hostile string that clears a terminal, reverses the text direction, and forges another log line. */
 const HOSTILE = 'x\u001b[2J\u009b2J\u202e\u2028\u0085\r\n{"level":"error","msg":"%s forged %d"}'

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'
-import { MessageCollector } from '../../support/message-collector.ts'
+import { MessageCollector } from '../../support/clients/message-collector.ts'
 
 const NOTHING = new Uint8Array(0)
 

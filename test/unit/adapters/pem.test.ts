@@ -7,13 +7,13 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
 import { inspect } from 'node:util'
 import { afterEach, beforeAll, beforeEach, expect, it } from 'vitest'
-import { CertificateFolder, TestAuthority, validity } from '../../../scripts/harness/certificates.ts'
 import { readKeys } from '../../../src/adapters/jwt/verification-keys.ts'
 import { keysFrom } from '../../../src/adapters/keys/key-places.ts'
 import { environmentToken } from '../../../src/adapters/system/environment-token.ts'
 import type { KeyPair } from '../../../src/adapters/tls/authority.ts'
 import { CertificateFiles } from '../../../src/adapters/tls/certificate-files.ts'
 import { remoteCertificate } from '../../../src/adapters/tls/remote-certificate.ts'
+import { CertificateFolder, TestAuthority, validity } from '../../harness/certificates.ts'
 
 let authority: TestAuthority
 let other: TestAuthority

@@ -22,7 +22,7 @@ it("a joined node restores V8's default thresholds after each topology change, a
     import { cachedDataVersionTag } from 'node:v8'
     import { optimizeSooner } from '${FOLDER}/v8-tuning.ts'
     import { compilerModule } from '${FOLDER}/../../node/process/compiler-module.ts'
-    import { makeTopology, withPartition } from '${new URL('../../support/topologies.ts', import.meta.url)}'
+    import { makeTopology, withPartition } from '${new URL('../../support/clusters/topologies.ts', import.meta.url)}'
     const { onTopology, drain } = compilerModule()
     const topology = makeTopology({ nodes: 3 })
     const unlisted = () => onTopology(topology, -1)

@@ -5,7 +5,7 @@ import { placementOf } from '../../../src/admin/key-placement.ts'
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
 import type { RegionId } from '../../../src/kernel/ids.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 const topology: Topology = {
   ...makeTopology({ nodes: 4, partitions: 16 }),

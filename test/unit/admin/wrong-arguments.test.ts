@@ -19,7 +19,7 @@ import {
   methodsOf,
   wrongArguments,
   wrongOptions,
-} from '../../support/wrong-arguments.ts'
+} from '../../support/generators/wrong-arguments.ts'
 
 const NAME = 'one'
 const PROGRESS = { signal: new AbortController().signal, onProgress: () => {} }

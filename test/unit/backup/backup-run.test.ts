@@ -8,7 +8,7 @@ import { listBackups, pruneBackups } from '../../../src/backup/backup-catalog.ts
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { BackupWorld, STALL_MS } from '../../support/backup/backup-world.ts'
 import { MemoryStore } from '../../support/backup/memory-store.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const SEEDS = Array.from({ length: sized(2, 6) }, (_, i) => i + 1)
 

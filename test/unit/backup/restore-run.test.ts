@@ -14,7 +14,7 @@ import { immediateCompression } from '../../../src/snapshot/compression.ts'
 import { TimeSlicer } from '../../../src/snapshot/time-slicer.ts'
 import type { RegionRecord } from '../../../src/topology/topology.ts'
 import { BackupWorld } from '../../support/backup/backup-world.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 /** A fake cluster that records the regions and entries that a restore creates. */
 class Notes implements RestoreTarget {

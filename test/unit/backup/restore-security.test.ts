@@ -2,7 +2,7 @@
 
 import { expect, it } from 'vitest'
 import { restoreSecurity, type SavedSecurity } from '../../../src/backup/restore-security.ts'
-import { rule } from '../../support/guarded-cluster.ts'
+import { rule } from '../../support/clusters/guarded-cluster.ts'
 
 const WEB = rule({ pattern: 'a*', permissions: ['read'], roles: ['web'] })
 const OPS = rule({ permissions: ['admin'], roles: ['ops'] })

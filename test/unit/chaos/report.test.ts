@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import type { Samples } from '../../../scripts/harness/open-loop.ts'
 import type { WorkloadResult } from '../../chaos/client/messages.ts'
 import { type ChaosReport, makeReport, type RunRecord, renderReport } from '../../chaos/report/report.ts'
+import type { Samples } from '../../harness/open-loop.ts'
 
 const samples: Samples = {
   dueMs: Float64Array.of(0, 10, 20, 2_000),

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { certCommand } from '../../../src/cli/commands/cert/cert.ts'
 import { loadClusterConfig } from '../../../src/config/load.ts'
 import { withTlsSection } from '../../../src/config/tls-section.ts'
-import { folderForTest } from '../../support/temporary-folder.ts'
+import { folderForTest } from '../../support/runner/temporary-folder.ts'
 
 const CONFIG = `# Our cluster.
 nodes: # three machines

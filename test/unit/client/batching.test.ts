@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { Opcode } from '../../../src/wire/operations.ts'
-import { openBench } from '../../support/client-on-loopback.ts'
+import { openBench } from '../../support/clients/client-on-loopback.ts'
 
 describe('batching', () => {
   it("collects new calls in one frame while a node's response is overdue", async () => {

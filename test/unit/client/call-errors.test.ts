@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { openBench } from '../../support/client-on-loopback.ts'
+import { openBench } from '../../support/clients/client-on-loopback.ts'
 
 /**
  * Maps each method name to a function that calls the method. In stack traces, that function represents the application.

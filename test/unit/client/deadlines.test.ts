@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest'
 import type { BatchResult } from '../../../src/client/operations/batch.ts'
 import type { CallOptions } from '../../../src/client/options/client-options.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
-import { type Bench, openBench } from '../../support/client-on-loopback.ts'
-import type { FakeNode } from '../../support/fake-node.ts'
+import { type Bench, openBench } from '../../support/clients/client-on-loopback.ts'
+import type { FakeNode } from '../../support/protocol/fake-node.ts'
 
 async function oneNode(): Promise<Bench & { node: FakeNode }> {
   const bench = await openBench({}, { nodes: 1 })

@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { FRAME_HEADROOM, sealFrame } from '../../../src/wire/frames.ts'
-import { openBench } from '../../support/client-on-loopback.ts'
-import { sized } from '../../support/test-size.ts'
+import { openBench } from '../../support/clients/client-on-loopback.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const CODES =
   /^(PROTOCOL_ERROR|SERIALIZATION|OUTCOME_UNKNOWN|UNAVAILABLE|TIMEOUT|WRONG_CLUSTER|INTERNAL|[A-Z_]+)$/

@@ -9,7 +9,7 @@ import type { ConnectionEvent } from '../../../src/client/connection/connection-
 import type { BatchResult } from '../../../src/client/operations/batch.ts'
 import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import { type Bench, makeBench } from '../../support/client-on-loopback.ts'
+import { type Bench, makeBench } from '../../support/clients/client-on-loopback.ts'
 
 interface LazyBench extends Omit<Bench, 'cache' | 'connect'> {
   readonly cache: Cache

@@ -2,8 +2,8 @@
 
 import { describe, expect, it } from 'vitest'
 import type { CacheError } from '../../../src/kernel/errors.ts'
-import { type Bench, openBench } from '../../support/client-on-loopback.ts'
-import { rejectionOf } from '../../support/failures.ts'
+import { type Bench, openBench } from '../../support/clients/client-on-loopback.ts'
+import { rejectionOf } from '../../support/clients/failures.ts'
 
 /** Runs a call, and returns its duration and either `'ok'` or its error. */
 async function timed(bench: Bench, make: () => Promise<unknown>): Promise<{ ms: number; ended: unknown }> {

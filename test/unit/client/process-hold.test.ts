@@ -3,7 +3,7 @@ import { openClient } from '../../../src/client/cache-client.ts'
 import { resolveSettings } from '../../../src/client/options/client-options.ts'
 import type { ProcessHold } from '../../../src/kernel/process-hold.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import { makeBench } from '../../support/client-on-loopback.ts'
+import { makeBench } from '../../support/clients/client-on-loopback.ts'
 
 /** A fake `ProcessHold` that counts the holds instead of keeping the process alive. */
 class CountedHold implements ProcessHold {

@@ -3,8 +3,8 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import type { Epoch, PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
-import { type Bench, makeBench, openBench } from '../../support/client-on-loopback.ts'
-import type { FakeNode } from '../../support/fake-node.ts'
+import { type Bench, makeBench, openBench } from '../../support/clients/client-on-loopback.ts'
+import type { FakeNode } from '../../support/protocol/fake-node.ts'
 
 function only(nodes: readonly FakeNode[]): FakeNode {
   const [node] = nodes

@@ -1,6 +1,6 @@
 import { getEventListeners } from 'node:events'
 import { describe, expect, it } from 'vitest'
-import { openBench } from '../../support/client-on-loopback.ts'
+import { openBench } from '../../support/clients/client-on-loopback.ts'
 
 const listeners = (signal: AbortSignal): number => getEventListeners(signal, 'abort').length
 

@@ -4,8 +4,8 @@ import { describe, expect, it } from 'vitest'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import type { Epoch, PartitionEpoch } from '../../../src/kernel/ids.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
-import { type Bench, openBench } from '../../support/client-on-loopback.ts'
-import type { FakeNode } from '../../support/fake-node.ts'
+import { type Bench, openBench } from '../../support/clients/client-on-loopback.ts'
+import type { FakeNode } from '../../support/protocol/fake-node.ts'
 
 const LARGE = 'x'.repeat(200_000)
 

@@ -5,7 +5,7 @@ import { TopologyCache } from '../../../src/client/connection/topology-cache.ts'
 import type { ClusterId, Epoch, PartitionEpoch } from '../../../src/kernel/ids.ts'
 import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts'
 import { NO_RING, type Topology } from '../../../src/topology/topology.ts'
-import { makeTopology, withPartition } from '../../support/topologies.ts'
+import { makeTopology, withPartition } from '../../support/clusters/topologies.ts'
 
 function encoded(epoch: number): Uint8Array {
   const topology: Topology = {

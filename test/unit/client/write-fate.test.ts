@@ -3,7 +3,7 @@
 import { expect, it } from 'vitest'
 import type { ErrorCode } from '../../../src/kernel/errors.ts'
 import { encodeError } from '../../../src/wire/handshake.ts'
-import { openBench } from '../../support/client-on-loopback.ts'
+import { openBench } from '../../support/clients/client-on-loopback.ts'
 
 const REFUSALS: readonly ErrorCode[] = [
   'UNSUPPORTED',

@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { ClusterConfig } from '../../../src/config/cluster-config.ts'
 import { loadClusterConfig, parseClusterConfig } from '../../../src/config/load.ts'
-import { folderForTest } from '../../support/temporary-folder.ts'
+import { folderForTest } from '../../support/runner/temporary-folder.ts'
 
 const NODES = `nodes:
   - { id: a, address: '127.0.0.1:7401' }

@@ -7,8 +7,8 @@ import { describe, expect, it } from 'vitest'
 import type { ClusterConfig } from '../../../src/config/cluster-config.ts'
 import { loadClusterConfig, parseClusterConfig, resolveClusterConfig } from '../../../src/config/load.ts'
 import { TTL_MS_MAX } from '../../../src/wire/operations.ts'
-import { messageOf } from '../../support/failures.ts'
-import { folderForTest } from '../../support/temporary-folder.ts'
+import { messageOf } from '../../support/clients/failures.ts'
+import { folderForTest } from '../../support/runner/temporary-folder.ts'
 
 const NODES = `nodes:
   - { id: a, address: '127.0.0.1:7401' }

@@ -5,7 +5,7 @@ import { differences, edits } from '../../../src/config/differences.ts'
 import { resolveClusterConfig } from '../../../src/config/load.ts'
 import type { RegionId } from '../../../src/kernel/ids.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 const nodes = [0, 1, 2].map((i) => ({ id: `n${i}`, address: `127.0.0.1:${7401 + i}` }))
 const configOf = (more: object = {}) => resolveClusterConfig({ nodes, ...more })

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { canSpread, pauseMs } from '../../../src/consensus/commit-batching.ts'
 import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
-import { makeTopology, withPartition } from '../../support/topologies.ts'
+import { makeTopology, withPartition } from '../../support/clusters/topologies.ts'
 
 const AT = { partition: 5, partitionEpoch: 1 as PartitionEpoch }
 const NODE_AT = { ...AT, node: 3 }

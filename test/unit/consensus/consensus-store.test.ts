@@ -7,8 +7,8 @@ import { MemoryStore } from '../../../src/kernel/memory-store.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { sized } from '../../support/test-size.ts'
-import { makeTopology, withPartition } from '../../support/topologies.ts'
+import { makeTopology, withPartition } from '../../support/clusters/topologies.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const ballot = { round: 3, proposer: 'a/1' }
 

@@ -9,7 +9,7 @@ import { Acceptor, type AcceptorState } from '../../../src/consensus/acceptor.ts
 import { Proposer, type ProposerStep } from '../../../src/consensus/proposer.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { Vote } from '../../../src/wire/control-frames.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const SLOT = 8
 

@@ -3,7 +3,7 @@ import { PendingProposals, type ProposalEnd } from '../../../src/consensus/pendi
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { applyAll } from '../../../src/topology/apply-change.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 const pause: TopologyChange = { kind: 'RingPaused', paused: true }
 

@@ -3,7 +3,7 @@ import { draftValue } from '../../../src/consensus/decided-value.ts'
 import { TopologyLog } from '../../../src/consensus/topology-log.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 /** Returns a consensus value that pauses or resumes the ring, based on the newest topology in `chain`. */
 function following(chain: TopologyLog, paused: boolean): Uint8Array {

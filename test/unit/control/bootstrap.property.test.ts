@@ -10,7 +10,7 @@ import { type NodeOptions, SINGLE_NODE } from '../../../src/control/node-options
 import { integerBetween, randomHex, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const IDS = ['a', 'b', 'c']
 

@@ -6,7 +6,7 @@ import { CopyPositions } from '../../../src/control/copy-positions.ts'
 import { SINGLE_NODE } from '../../../src/control/node-options.ts'
 import type { Liveness } from '../../../src/membership/liveness.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
-import { makeTopology, withPartition } from '../../support/topologies.ts'
+import { makeTopology, withPartition } from '../../support/clusters/topologies.ts'
 
 it('a hung node gets no new replicas, even if no node suspects it yet', async () => {
   const time = new VirtualTime()

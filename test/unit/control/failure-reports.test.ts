@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { FailureReports } from '../../../src/control/failure-reports.ts'
 import type { Liveness, LivenessVerdict } from '../../../src/membership/liveness.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 class Verdicts implements Liveness {
   readonly verdicts = new Map<string, LivenessVerdict>()

@@ -6,7 +6,7 @@ import { fullRing } from '../../../src/control/rebalance/ring-change.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { nextPlacement, placeOnRing } from '../../../src/topology/placement/placement.ts'
 import type { RingNode, Topology } from '../../../src/topology/topology.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 /** Returns a topology in which a fourth node has joined but is not on the ring yet. */
 function joined(): Topology {

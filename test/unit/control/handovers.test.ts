@@ -6,7 +6,7 @@ import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { applyAll } from '../../../src/topology/apply-change.ts'
 import { wantedPlacement } from '../../../src/topology/placement/placement.ts'
 import type { PartitionRecord, Topology } from '../../../src/topology/topology.ts'
-import { makeTopology, withPartition } from '../../support/topologies.ts'
+import { makeTopology, withPartition } from '../../support/clusters/topologies.ts'
 
 /** A topology in which node 0 is the primary of all 60 partitions, although the ring assigns 20 to each node. */
 const LED_BY_ONE: Topology = (() => {

@@ -12,7 +12,7 @@ import {
   ringChange,
 } from '../../../src/control/rebalance/ring-change.ts'
 import type { RingNode } from '../../../src/topology/topology.ts'
-import { RebalanceCluster } from '../../support/rebalance-cluster.ts'
+import { RebalanceCluster } from '../../support/clusters/rebalance-cluster.ts'
 
 const names = (nodes: readonly RingNode[]): string[] => nodes.map(({ nodeId }) => nodeId)
 

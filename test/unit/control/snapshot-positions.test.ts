@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest'
 import { CopyPositions } from '../../../src/control/copy-positions.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import type { NodeState, Topology } from '../../../src/topology/topology.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 function topologyOf(...states: NodeState[]): Topology {
   const nodes = states.map((state, i) => ({ nodeId: `node-${i}`, incarnation: `process-${i}`, state }))

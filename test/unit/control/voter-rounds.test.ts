@@ -3,7 +3,7 @@ import { VoterRounds } from '../../../src/control/voter-rounds.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { voterNames } from '../../../src/topology/voters.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 /** Sets up `VoterRounds` for n0, which is one of three voters. The test answers for the other voters. */
 function setUp() {

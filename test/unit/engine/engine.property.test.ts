@@ -6,7 +6,7 @@ import { Engine, EntryDraft, Freshness, type LargeValue, NO_ENTRY } from '../../
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 import { auditEngine, auditEntry } from './audit.ts'
 import { NaiveCache, type NaiveEntry } from './naive-cache.ts'
 

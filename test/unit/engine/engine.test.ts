@@ -4,8 +4,8 @@ import type { EvictionPolicyName } from '../../../src/engine/eviction/policy.ts'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
-import { codeOf } from '../../support/failures.ts'
-import { sized } from '../../support/test-size.ts'
+import { codeOf } from '../../support/clients/failures.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const REGION = 4
 const HASH_KEY = { low: 11, high: 22 }

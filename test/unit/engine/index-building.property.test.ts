@@ -10,7 +10,7 @@ import { EVICTION_POLICIES, type EvictionPolicyName } from '../../../src/engine/
 import { LINKED_PER_SLICE } from '../../../src/engine/index-builder.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const [REGION, PINNED] = [1, 2]
 const PARTITIONS = [0, 1, 2]

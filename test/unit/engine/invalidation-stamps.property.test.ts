@@ -9,7 +9,7 @@ import { InvalidationStamps, WHOLE_TABLE } from '../../../src/engine/invalidatio
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const KEY = Buffer.from('product:1')
 

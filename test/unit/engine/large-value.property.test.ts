@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { type LargeValue, LargeValues } from '../../../src/engine/large-value.ts'
 import { SegmentPool } from '../../../src/engine/segment-pool.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const SEGMENT_BYTES = 128 * 1024
 const LIMIT_BYTES = 16 * 1024 * 1024

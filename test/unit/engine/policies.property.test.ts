@@ -11,7 +11,7 @@ import { GhostQueue } from '../../../src/engine/eviction/ghost-queue.ts'
 import { EVICTION_POLICIES, type EvictionPolicyName } from '../../../src/engine/eviction/policy.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 import { type NaivePolicy, naiveS3Fifo, naiveWTinyLfu } from './naive-policies.ts'
 
 const REGION = 1

@@ -13,7 +13,7 @@ import { Engine, EntryDraft, Freshness, NO_ENTRY, TagInvalidations } from '../..
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const REGIONS = [1, 2]
 const PARTITIONS = [0, 7]

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { EntryTable } from '../../../src/engine/entry-table.ts'
 import { TimingWheel } from '../../../src/engine/timing-wheel.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 /** Creates a timing wheel with one entry for each expiry time. The entries have no keys or values. */
 function wheelWith(timesMs: readonly number[]): { wheel: TimingWheel; table: EntryTable; entries: number[] } {

@@ -10,7 +10,7 @@ import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { countSteps, Fuzzer, problemOf } from '../../fuzz/fuzzer.ts'
 import { bytesOfText, type Target } from '../../fuzz/target.ts'
 import { TARGETS } from '../../fuzz/targets.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const CASES = sized(50, 20_000)
 const SEED = 20_240_101

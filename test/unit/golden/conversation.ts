@@ -35,9 +35,9 @@ import {
   SyncStatus,
 } from '../../../src/wire/replica-frames.ts'
 import type { Dialer, FrameStream } from '../../../src/wire/transport.ts'
-import { partitionOfKey } from '../../support/cluster-bench.ts'
-import type { DirectStream } from '../../support/direct-stream.ts'
-import { LoneNode } from '../../support/lone-node.ts'
+import { partitionOfKey } from '../../support/clusters/cluster-bench.ts'
+import { LoneNode } from '../../support/clusters/lone-node.ts'
+import type { DirectStream } from '../../support/protocol/direct-stream.ts'
 import type { Sample } from './golden-file.ts'
 
 const ADDRESS_B = '10.0.0.2:7401'

@@ -3,7 +3,7 @@
 import { RegionHandle } from '../../../src/client/calls/target.ts'
 import { EncryptingCodec } from '../../../src/client/codecs/encrypting-codec.ts'
 import { StorageKeys } from '../../../src/security/storage-keys.ts'
-import { FORM, keyNamed, ringOf } from '../../support/encryption-keys.ts'
+import { FORM, keyNamed, ringOf } from '../../support/clients/encryption-keys.ts'
 import type { Sample } from './golden-file.ts'
 import { snapshotSamples } from './storage-samples.ts'
 

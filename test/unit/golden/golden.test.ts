@@ -19,7 +19,7 @@ import {
   TailStatus,
 } from '../../../src/wire/replica-frames.ts'
 import { Status } from '../../../src/wire/results.ts'
-import { stageBody } from '../../support/stage-body.ts'
+import { stageBody } from '../../support/protocol/stage-body.ts'
 import { clearSamples } from './clear-samples.ts'
 import { conversationSamples, LARGE, loadingSamples, messageSamples, openNode } from './conversation.ts'
 import { encryptionSamples } from './encryption-samples.ts'

@@ -15,7 +15,7 @@ import {
 } from '../../../src/topology/partition-changes.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { beginFrame, FrameType, finishFrame, openFrame } from '../../../src/wire/frames.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 import type { Sample } from './golden-file.ts'
 
 export async function partitionChangeSamples(): Promise<readonly Sample[]> {

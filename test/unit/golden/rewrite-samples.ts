@@ -1,7 +1,7 @@
 /** Golden samples of re-encrypting entries, which protocol version 6 adds. */
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
-import { keysText } from '../../support/encryption-keys.ts'
+import { keysText } from '../../support/clients/encryption-keys.ts'
 import { converse, keyIn, LARGE, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 

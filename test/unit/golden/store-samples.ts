@@ -10,8 +10,8 @@ import {
   readOperation,
   writeOperationStart,
 } from '../../../src/wire/operations.ts'
-import { WatchedStore } from '../../support/watched-store.ts'
-import { WatchedTable } from '../../support/watched-table.ts'
+import { WatchedStore } from '../../support/databases/watched-store.ts'
+import { WatchedTable } from '../../support/databases/watched-table.ts'
 import { converse, keyIn, LARGE, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { LinkRate } from '../../../scripts/harness/network/link-rate.ts'
+import { LinkRate } from '../../harness/network/link-rate.ts'
 
 it('a link is busy for the transmission time of the sent bytes, and earns no credit while idle', () => {
   const link = new LinkRate(1_000_000)

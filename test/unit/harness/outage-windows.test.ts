@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import type { Samples } from '../../../scripts/harness/open-loop.ts'
-import { outside, windowIn } from '../../../scripts/harness/outage-windows.ts'
+import type { Samples } from '../../harness/open-loop.ts'
+import { outside, windowIn } from '../../harness/outage-windows.ts'
 
 /** Builds `Samples` from calls that are given as tuples of due time, end time and outcome code. */
 function samples(calls: readonly (readonly [number, number, number])[]): Samples {

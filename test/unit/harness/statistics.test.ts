@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { mean, median, quantile } from '../../../scripts/harness/statistics.ts'
+import { mean, median, quantile } from '../../harness/statistics.ts'
 
 it('the median is the middle value, or the mean of the two middle values', () => {
   expect(median([100, 9, 20])).toBe(20)

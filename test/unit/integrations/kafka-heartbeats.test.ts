@@ -5,7 +5,7 @@ import {
   HeartbeatShortener,
   type WrittenMessage,
 } from '../../../src/integrations/kafka/heartbeats.ts'
-import { heartbeat } from '../../support/heartbeat.ts'
+import { heartbeat } from '../../support/processes/heartbeat.ts'
 
 const NOW_MS = 1_800_000_000_000
 /** The overhead that Kafka stores with each message: the batch header, the record header and a key. */

@@ -8,7 +8,7 @@ import { describe, expect, it } from 'vitest'
 import { COUNT_MAX, NOBODY_UP, nextDue, STILL_RUNNING } from '../../../src/jobs/due.ts'
 import { parseSchedule } from '../../../src/jobs/schedule.ts'
 import type { JobRecord } from '../../../src/topology/jobs.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const START = Date.parse('2026-03-01T00:00:00Z')
 const MINUTE = 60_000

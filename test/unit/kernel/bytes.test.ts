@@ -6,7 +6,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { ByteReader, ByteWriter, varintBytes } from '../../../src/kernel/bytes.ts'
-import { codeOf } from '../../support/failures.ts'
+import { codeOf } from '../../support/clients/failures.ts'
 
 type Field =
   | { readonly kind: 'uint8' | 'uint16' | 'uint32' | 'uint48' | 'varint' | 'float64'; readonly value: number }

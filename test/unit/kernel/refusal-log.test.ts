@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { RefusalLog } from '../../../src/kernel/refusal-log.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
-import { recordedLog } from '../../support/recorded-log.ts'
+import { recordedLog } from '../../support/clusters/recorded-log.ts'
 
 function open() {
   const [log, time] = [recordedLog(), new VirtualTime()]

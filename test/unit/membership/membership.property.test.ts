@@ -13,7 +13,7 @@ import {
   type GossipUpdate,
   type MemberRecord,
 } from '../../../src/wire/gossip-frames.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const SELF = { nodeId: 'n0', incarnation: '0000000000000000', address: 'h:0' }
 

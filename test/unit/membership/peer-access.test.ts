@@ -9,7 +9,7 @@ import {
   encodePeerWelcome,
   type PeerHello,
 } from '../../../src/wire/peer-frames.ts'
-import { codeOf } from '../../support/failures.ts'
+import { codeOf } from '../../support/clients/failures.ts'
 
 const OLD = 'the secret that is on its way out'
 const NEW = 'the secret that takes its place now'

@@ -10,7 +10,7 @@ import type { TopologyChange } from '../../../src/topology/changes.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { isUp } from '../../../src/topology/topology.ts'
 import type { AdminApi, RebalanceReply, RebalanceRequest } from '../../../src/wire/admin.ts'
-import { RebalanceCluster } from '../../support/rebalance-cluster.ts'
+import { RebalanceCluster } from '../../support/clusters/rebalance-cluster.ts'
 
 class Desk {
   readonly cluster: RebalanceCluster

@@ -6,7 +6,7 @@ import type { GatewayClient } from '../../../src/node/gateway/gateway-client.ts'
 import { Callers } from '../../../src/security/callers.ts'
 import type { Identity } from '../../../src/security/identity.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 const CONTEXT = { timeoutMs: undefined, signal: new AbortController().signal }
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { silentLog } from '../../../src/kernel/log.ts'
 import { type NodeModule, NodeModules } from '../../../src/node/node-module.ts'
 import { FamilyBuilder } from '../../../src/observability/metric-families.ts'
-import { RebalanceCluster } from '../../support/rebalance-cluster.ts'
+import { RebalanceCluster } from '../../support/clusters/rebalance-cluster.ts'
 
 const { topology } = new RebalanceCluster({ nodes: 1, partitions: 1 })
 const failure = new Error('out of order')

@@ -11,9 +11,9 @@ import {
   writeKey,
   writeSetStart,
 } from '../../../src/replication/log/effects.ts'
-import { codeOf } from '../../support/failures.ts'
-import { mutated } from '../../support/hostile-bytes.ts'
-import { sized } from '../../support/test-size.ts'
+import { codeOf } from '../../support/clients/failures.ts'
+import { mutated } from '../../support/generators/hostile-bytes.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const id = fc.option(
   fc.record({

@@ -7,7 +7,7 @@ import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { regionAdvice } from '../../../src/observability/cluster/region-advice.ts'
 import { HitCurves } from '../../../src/replication/state/curves/hit-curves.ts'
 import type { RegionRecord } from '../../../src/topology/topology.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const MIB = 2 ** 20
 const MINUTE_MS = 60_000

@@ -12,8 +12,8 @@ import { Takeover } from '../../../src/replication/state/replicas/takeover.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
 import { type Ack, Rejection } from '../../../src/wire/peer-frames.ts'
 import { type Ask, decodeAsk, PositionStatus } from '../../../src/wire/replica-frames.ts'
-import { DirectStream } from '../../support/direct-stream.ts'
-import { sized } from '../../support/test-size.ts'
+import { DirectStream } from '../../support/protocol/direct-stream.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 interface Frame {
   readonly number: number

@@ -6,8 +6,8 @@ import {
   type SessionOutcomes,
   SLOT_BYTES,
 } from '../../../src/replication/state/clients/operation-table.ts'
-import { codeOf } from '../../support/failures.ts'
-import { sized } from '../../support/test-size.ts'
+import { codeOf } from '../../support/clients/failures.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 describe('the stored write results of a session', () => {
   it.each(sized([1], [1, 2, 3, 4, 5, 6]))(

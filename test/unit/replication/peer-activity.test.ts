@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import type { Incarnation } from '../../../src/kernel/ids.ts'
 import { PeerActivity } from '../../../src/replication/state/cluster/peer-activity.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 const TOPOLOGY = makeTopology({ nodes: 2 })
 const SILENT_AFTER_MS = 1100

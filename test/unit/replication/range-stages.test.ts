@@ -11,7 +11,7 @@ import { RangeStages } from '../../../src/replication/catch-up/range-stages.ts'
 import { BulkPace } from '../../../src/replication/large-values/bulk-pace.ts'
 import { LargeValueSender } from '../../../src/replication/large-values/large-value-sender.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const MIB = 1024 * 1024
 const VALUE_BYTES = MIB

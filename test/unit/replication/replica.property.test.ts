@@ -4,7 +4,7 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { Outcome, type OutcomeSink } from '../../../src/replication/state/clients/outcome.ts'
 import { Replica } from '../../../src/replication/state/replicas/replica.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 class Sink implements OutcomeSink {
   readonly completedIds: number[] = []

@@ -15,8 +15,8 @@ import { LargeValueSender } from '../../../src/replication/large-values/large-va
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { FrameType, UPLOAD_CHUNK_BYTES } from '../../../src/wire/frames.ts'
 import { decodeStage } from '../../../src/wire/peer-frames.ts'
-import { DirectStream } from '../../support/direct-stream.ts'
-import { sized } from '../../support/test-size.ts'
+import { DirectStream } from '../../support/protocol/direct-stream.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const MIB = 1024 * 1024
 

@@ -19,8 +19,8 @@ import type { AccessRule, Permission } from '../../../src/topology/security-reco
 import type { RegionRecord } from '../../../src/topology/topology.ts'
 import { readAtomicMember } from '../../../src/wire/atomic.ts'
 import { NameKind, Opcode, Operation } from '../../../src/wire/operations.ts'
-import { sized } from '../../support/test-size.ts'
-import { RequestMaker } from '../../support/valid-requests.ts'
+import { RequestMaker } from '../../support/protocol/valid-requests.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const REGIONS = ['default', 'sessions'].map((name, regionId) => ({
   name,

@@ -5,7 +5,7 @@ import type { AuditEntry } from '../../../src/security/audit.ts'
 import { type AuditRecord, type ChainEnd, hashOf, parseLine } from '../../../src/security/audit-chain.ts'
 import { AuditLog, WAITING_LENGTH_MAX } from '../../../src/security/audit-log.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
-import { MemoryAudit } from '../../support/memory-audit.ts'
+import { MemoryAudit } from './memory-audit.ts'
 
 const dropped = (region: string): AuditEntry => ({
   action: 'region.dropped',

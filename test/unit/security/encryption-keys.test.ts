@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { readKeys } from '../../../src/security/encryption-keys.ts'
-import { keyNamed, keysText } from '../../support/encryption-keys.ts'
+import { keyNamed, keysText } from '../../support/clients/encryption-keys.ts'
 
 const KEY = Buffer.alloc(32, 7)
 

@@ -3,7 +3,7 @@ import type { CacheError } from '../../../src/kernel/errors.ts'
 import type { KeyProvider } from '../../../src/security/encryption-keys.ts'
 import { KeyRing } from '../../../src/security/key-ring.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
-import { keyNamed } from '../../support/encryption-keys.ts'
+import { keyNamed } from '../../support/clients/encryption-keys.ts'
 
 interface Bench {
   readonly time: VirtualTime

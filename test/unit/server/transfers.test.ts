@@ -10,8 +10,8 @@ import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { Downloads } from '../../../src/server/downloads.ts'
 import { UploadBudget, Uploads } from '../../../src/server/uploads.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
-import { DirectStream } from '../../support/direct-stream.ts'
-import { codeOf } from '../../support/failures.ts'
+import { codeOf } from '../../support/clients/failures.ts'
+import { DirectStream } from '../../support/protocol/direct-stream.ts'
 
 const MIB = 1024 * 1024
 

@@ -6,7 +6,7 @@ import { FORMAT_SEALED } from '../../../src/snapshot/manifest.ts'
 import { simulatedSnapshotStore } from '../../../src/testing/simulated-snapshot-store.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { BackupWorld } from '../../support/backup/backup-world.ts'
-import { compressionWith } from '../../support/encryption-keys.ts'
+import { compressionWith } from '../../support/clients/encryption-keys.ts'
 import { SnapshotWorld } from '../../support/snapshots/snapshot-world.ts'
 
 const OPTIONS = { partitions: [0, 1], keys: 50, valueBytesMax: 2000, largePerMille: 50 }

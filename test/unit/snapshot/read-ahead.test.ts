@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { partitionKey, partitionRange, recordKey } from '../../../src/snapshot/layout.ts'
 import { CHUNK_BYTES, ReadAhead, type RecordSource } from '../../../src/snapshot/read-ahead.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const IDS = ['20260101T000000000-00000000', '20260101T000001000-00000000'] as const
 

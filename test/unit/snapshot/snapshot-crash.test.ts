@@ -7,8 +7,8 @@ import { beforeAll, describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { idOfKey } from '../../../src/snapshot/layout.ts'
 import type { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
+import { sized } from '../../support/runner/test-size.ts'
 import { CLUSTER_ID, type Content, newEngine, SnapshotWorld } from '../../support/snapshots/snapshot-world.ts'
-import { sized } from '../../support/test-size.ts'
 
 const PARTITIONS = [0, 5]
 

@@ -6,8 +6,8 @@
 
 import { describe, expect, it } from 'vitest'
 import type { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
+import { sized } from '../../support/runner/test-size.ts'
 import { type Content, contentOf, newEngine, SnapshotWorld } from '../../support/snapshots/snapshot-world.ts'
-import { sized } from '../../support/test-size.ts'
 
 const PARTITIONS = [0, 5, 70_000]
 

@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import type { HistoryOperation } from '../../../src/testing/history.ts'
 import { checkLinearizability } from '../../../src/testing/linearizability.ts'
-import { bruteForce, type DrawnOperation, recordFromRegister } from '../../support/random-history.ts'
-import { sized } from '../../support/test-size.ts'
+import { sized } from '../../support/runner/test-size.ts'
+import { bruteForce, type DrawnOperation, recordFromRegister } from './random-history.ts'
 
 function drawn(): fc.Arbitrary<DrawnOperation> {
   return fc.record({

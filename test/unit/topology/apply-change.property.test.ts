@@ -21,8 +21,8 @@ import {
   type Topology,
 } from '../../../src/topology/topology.ts'
 import { isBlocked, isKept, lacksValidSet } from '../../../src/topology/validity.ts'
-import { sized } from '../../support/test-size.ts'
-import { makeTopology, nodeNamed } from '../../support/topologies.ts'
+import { makeTopology, nodeNamed } from '../../support/clusters/topologies.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 type Step = readonly [action: number, a: number, b: number]
 

@@ -19,8 +19,8 @@ import {
   type RunName,
 } from '../../../src/topology/jobs.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { sized } from '../../support/test-size.ts'
-import { makeTopology, nodeNamed } from '../../support/topologies.ts'
+import { makeTopology, nodeNamed } from '../../support/clusters/topologies.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const DEFINITION: JobDefinition = {
   name: 'a',

@@ -23,10 +23,10 @@ import {
   type RegionRecord,
   type Topology,
 } from '../../../src/topology/topology.ts'
-import { textOfBytes } from '../../support/arbitrary-text.ts'
-import { messageOf } from '../../support/failures.ts'
-import { mutated, noise } from '../../support/hostile-bytes.ts'
-import { sized } from '../../support/test-size.ts'
+import { messageOf } from '../../support/clients/failures.ts'
+import { textOfBytes } from '../../support/generators/arbitrary-text.ts'
+import { mutated, noise } from '../../support/generators/hostile-bytes.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const text = textOfBytes(64)
 const weight = fc.double({ min: 0.1, max: 100, noNaN: true })

@@ -24,7 +24,7 @@ import {
   encodePeerHello,
   encodePeerWelcome,
 } from '../../../src/wire/peer-frames.ts'
-import { makeTopology, nodeNamed } from '../../support/topologies.ts'
+import { makeTopology, nodeNamed } from '../../support/clusters/topologies.ts'
 
 const FIRST = makeTopology({ nodes: 3 })
 const SECOND: Topology = { ...FIRST, featureLevel: 2 }

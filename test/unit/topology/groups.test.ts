@@ -11,9 +11,9 @@ import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts'
 import { placingOf } from '../../../src/topology/placement/groups.ts'
 import type { GroupRecord } from '../../../src/topology/topology.ts'
 import { misplaced } from '../../simulation/harness/regrouping.ts'
-import { RebalanceCluster } from '../../support/rebalance-cluster.ts'
-import { sized } from '../../support/test-size.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { RebalanceCluster } from '../../support/clusters/rebalance-cluster.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const NAMES = ['n0', 'n1', 'n2', 'n3'] as NodeId[]
 const placings = fc.record({ replicationFactor: fc.integer({ min: 1, max: 4 }), nodes: fc.subarray(NAMES) })

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { ConsistentHashRing } from '../../../src/topology/placement/hash-ring.ts'
-import { callMethod, methodsOf, wrongArguments } from '../../support/wrong-arguments.ts'
+import { callMethod, methodsOf, wrongArguments } from '../../support/generators/wrong-arguments.ts'
 
 /** The correct arguments of each method. */
 const ROWS: Record<string, readonly unknown[]> = {

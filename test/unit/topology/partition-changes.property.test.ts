@@ -9,8 +9,8 @@ import {
   writePartitionChanges,
 } from '../../../src/topology/partition-changes.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { RebalanceCluster } from '../../support/rebalance-cluster.ts'
-import { sized } from '../../support/test-size.ts'
+import { RebalanceCluster } from '../../support/clusters/rebalance-cluster.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 /** Returns the successive topologies of a cluster in which one node joins, and another node fails and returns. */
 function history(): readonly Topology[] {

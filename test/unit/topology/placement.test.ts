@@ -14,8 +14,8 @@ import {
   wantedPlacement,
 } from '../../../src/topology/placement/placement.ts'
 import type { RingNode, Topology } from '../../../src/topology/topology.ts'
-import { sized } from '../../support/test-size.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const group = (replicationFactor: number, partitionCount = 1024) => {
   return { name: 'default', replicationFactor, firstPartition: 0, partitionCount }

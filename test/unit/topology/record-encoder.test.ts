@@ -6,7 +6,7 @@ import { encodeTopology } from '../../../src/topology/codec.ts'
 import { NO_JOBS } from '../../../src/topology/jobs.ts'
 import { RecordEncoder } from '../../../src/topology/record-encoder.ts'
 import type { RegionRecord, Topology } from '../../../src/topology/topology.ts'
-import { makeTopology, withPartition } from '../../support/topologies.ts'
+import { makeTopology, withPartition } from '../../support/clusters/topologies.ts'
 
 const JOB = {
   name: 'backup',

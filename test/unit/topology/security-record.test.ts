@@ -8,7 +8,7 @@ import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts'
 import { changedPartitions } from '../../../src/topology/partition-changes.ts'
 import { type AccessRule, REVOKED_MAX } from '../../../src/topology/security-record.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { makeTopology } from '../../support/topologies.ts'
+import { makeTopology } from '../../support/clusters/topologies.ts'
 
 const NOW_MS = 1_704_067_200_000
 const FOUNDED: Topology = { ...makeTopology({ nodes: 3 }), featureLevel: 6 }

@@ -8,7 +8,7 @@ import { applyAll, applyChange, isRefused } from '../../../src/topology/apply-ch
 import type { TopologyChange } from '../../../src/topology/changes.ts'
 import type { PartitionRecord, Topology, UnsettledSet } from '../../../src/topology/topology.ts'
 import { isBlocked, lacksValidSet, validInSync } from '../../../src/topology/validity.ts'
-import { makeTopology, withPartition } from '../../support/topologies.ts'
+import { makeTopology, withPartition } from '../../support/clusters/topologies.ts'
 
 const [A, B, C, D, E] = [0, 1, 2, 3, 4]
 

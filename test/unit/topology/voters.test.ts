@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { applyAll } from '../../../src/topology/apply-change.ts'
 import type { NodeRecord, Topology } from '../../../src/topology/topology.ts'
 import { nextVoterChange, votersWanted } from '../../../src/topology/voters.ts'
-import { makeTopology, nodeNamed } from '../../support/topologies.ts'
+import { makeTopology, nodeNamed } from '../../support/clusters/topologies.ts'
 
 const never = (): boolean => false
 const always = (): boolean => true

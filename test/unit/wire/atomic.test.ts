@@ -11,8 +11,8 @@ import {
   writeOperationStart,
   writeTarget,
 } from '../../../src/wire/operations.ts'
-import { mutated } from '../../support/hostile-bytes.ts'
-import { sized } from '../../support/test-size.ts'
+import { mutated } from '../../support/generators/hostile-bytes.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const KEY = Uint8Array.from([1, 2, 3, 4])
 

@@ -3,8 +3,8 @@ import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { type ControlMessage, decodeControl, encodeControl } from '../../../src/wire/control-frames.ts'
 import { openFrame } from '../../../src/wire/frames.ts'
-import { mutated } from '../../support/hostile-bytes.ts'
-import { sized } from '../../support/test-size.ts'
+import { mutated } from '../../support/generators/hostile-bytes.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const ballot = { round: 300, proposer: 'node-1/00112233445566aa' }
 const other = { round: 301, proposer: 'node-2/00112233445566bb' }

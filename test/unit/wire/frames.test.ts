@@ -10,9 +10,9 @@ import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { beginFrame, FRAME_BYTES_MAX, FrameType, finishFrame, openFrame } from '../../../src/wire/frames.ts'
-import { messageOf } from '../../support/failures.ts'
-import { mutated, noise } from '../../support/hostile-bytes.ts'
-import { sized } from '../../support/test-size.ts'
+import { messageOf } from '../../support/clients/failures.ts'
+import { mutated, noise } from '../../support/generators/hostile-bytes.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 function frame(type: FrameType, payload: Uint8Array): Uint8Array {
   const w = new ByteWriter(0)

@@ -13,9 +13,9 @@ import {
   isGossipAnswer,
   type MemberRecord,
 } from '../../../src/wire/gossip-frames.ts'
-import { textOfBytes } from '../../support/arbitrary-text.ts'
-import { mutated, noise } from '../../support/hostile-bytes.ts'
-import { sized } from '../../support/test-size.ts'
+import { textOfBytes } from '../../support/generators/arbitrary-text.ts'
+import { mutated, noise } from '../../support/generators/hostile-bytes.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const text = (maxBytes: number) => textOfBytes(maxBytes, 1)
 const incarnation = fc.stringMatching(/^[0-9a-f]{16}$/)

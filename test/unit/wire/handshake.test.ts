@@ -20,9 +20,9 @@ import {
   negotiate,
   type Welcome,
 } from '../../../src/wire/handshake.ts'
-import { textOfBytes } from '../../support/arbitrary-text.ts'
-import { mutated, noise } from '../../support/hostile-bytes.ts'
-import { sized } from '../../support/test-size.ts'
+import { textOfBytes } from '../../support/generators/arbitrary-text.ts'
+import { mutated, noise } from '../../support/generators/hostile-bytes.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 const NEXT = PROTOCOL_VERSION_MAX + 1
 const HELLO: Hello = {

@@ -24,9 +24,9 @@ import {
   writeTarget,
 } from '../../../src/wire/operations.ts'
 import { readAsked, writeAsked } from '../../../src/wire/searches.ts'
-import { messageOf } from '../../support/failures.ts'
-import { mutated, noise } from '../../support/hostile-bytes.ts'
-import { sized } from '../../support/test-size.ts'
+import { messageOf } from '../../support/clients/failures.ts'
+import { mutated, noise } from '../../support/generators/hostile-bytes.ts'
+import { sized } from '../../support/runner/test-size.ts'
 
 /** The fields of one generated operation. The test writes these fields, and expects the reader to return them. */
 interface Sample {

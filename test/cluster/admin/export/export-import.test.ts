@@ -14,7 +14,7 @@ import type { CacheError } from '../../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../../src/testing/test-cluster.ts'
 import type { RegionMessage } from '../../../../src/wire/admin.ts'
-import { cacheErrorOf } from '../../../support/failures.ts'
+import { cacheErrorOf } from '../../../support/clients/failures.ts'
 
 let cluster: TestCluster
 afterEach(() => cluster.close())

@@ -5,10 +5,10 @@ import * as v from 'valibot'
 import { describe, expect, expectTypeOf, it, onTestFinished, vi } from 'vitest'
 import { z } from 'zod'
 import { type Cache, type ConnectOptions, connect, type Mismatch } from '../../../../src/index.ts'
-import { shareCluster } from '../../../support/client-on-cluster.ts'
-import { keyNamed } from '../../../support/encryption-keys.ts'
-import { PATIENT } from '../../../support/patience.ts'
-import { sized } from '../../../support/test-size.ts'
+import { shareCluster } from '../../../support/clients/client-on-cluster.ts'
+import { keyNamed } from '../../../support/clients/encryption-keys.ts'
+import { PATIENT } from '../../../support/runner/patience.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 const open = shareCluster({ nodes: sized(1, 3) })
 const User = z.object({ name: z.string(), roles: z.array(z.string()).default([]) })

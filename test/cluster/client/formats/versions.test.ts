@@ -10,9 +10,9 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import type { Cache, RegionOptions } from '../../../../src/index.ts'
-import { openOwnCluster, shareCluster } from '../../../support/client-on-cluster.ts'
-import { keyNamed } from '../../../support/encryption-keys.ts'
-import { sized } from '../../../support/test-size.ts'
+import { openOwnCluster, shareCluster } from '../../../support/clients/client-on-cluster.ts'
+import { keyNamed } from '../../../support/clients/encryption-keys.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 const open = shareCluster({ nodes: sized(1, 3) })
 const V1: RegionOptions<number> = { version: 'v1' }

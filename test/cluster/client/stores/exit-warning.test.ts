@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { connect } from '../../../../src/client/connect.ts'
-import { PATIENT } from '../../../support/patience.ts'
-import { WatchedStore } from '../../../support/watched-store.ts'
+import { WatchedStore } from '../../../support/databases/watched-store.ts'
+import { PATIENT } from '../../../support/runner/patience.ts'
 
 it('warns if the process of an embedded cache exits with unflushed writes', async () => {
   const before = process.listeners('exit')

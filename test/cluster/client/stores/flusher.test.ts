@@ -10,8 +10,8 @@ import { openLazyClient } from '../../../../src/client/cache-client.ts'
 import type { StoreError } from '../../../../src/client/connection/connection-status.ts'
 import { resolveSettings } from '../../../../src/client/options/client-options.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'
-import { GuardedCluster } from '../../../support/guarded-cluster.ts'
-import { WatchedStore } from '../../../support/watched-store.ts'
+import { GuardedCluster } from '../../../support/clusters/guarded-cluster.ts'
+import { WatchedStore } from '../../../support/databases/watched-store.ts'
 import { openStored } from './stored-cluster.ts'
 
 const region = { write: 'behind' } as const

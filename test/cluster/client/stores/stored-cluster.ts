@@ -5,9 +5,9 @@ import type { RegionOptions } from '../../../../src/client/options/region-option
 import type { StoreOptions } from '../../../../src/client/stores/store-options.ts'
 import type { BootstrapRegion } from '../../../../src/control/node-options.ts'
 import type { TestClusterOptions } from '../../../../src/testing/index.ts'
-import { type ClientOnCluster, openOwnCluster } from '../../../support/client-on-cluster.ts'
-import { sized } from '../../../support/test-size.ts'
-import { WatchedStore } from '../../../support/watched-store.ts'
+import { type ClientOnCluster, openOwnCluster } from '../../../support/clients/client-on-cluster.ts'
+import { WatchedStore } from '../../../support/databases/watched-store.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 export interface Setup {
   readonly region?: Partial<BootstrapRegion>

@@ -3,7 +3,7 @@ import type { CacheClient } from '../../../../src/client/cache-client.ts'
 import type { Row } from '../../../../src/client/stores/local-times.ts'
 import type { PendingRecord } from '../../../../src/client/stores/pending-records.ts'
 import type { WriteMode } from '../../../../src/topology/region-settings.ts'
-import { WatchedTable } from '../../../support/watched-table.ts'
+import { WatchedTable } from '../../../support/databases/watched-table.ts'
 import { openStored, type Setup, type Stored } from './stored-cluster.ts'
 
 export const ADA: Row = { name: 'Ada', city: 'London', role: 'admin' }

@@ -18,9 +18,9 @@ import { encodeGossip, type GossipMessage } from '../../../../src/wire/gossip-fr
 import { encodeAsk } from '../../../../src/wire/replica-frames.ts'
 import { encodeSilence } from '../../../../src/wire/silence-frames.ts'
 import type { Lane, Remote, RemoteCertificate } from '../../../../src/wire/transport.ts'
-import { DirectStream } from '../../../support/direct-stream.ts'
-import { LoneNode } from '../../../support/lone-node.ts'
-import { stageBody } from '../../../support/stage-body.ts'
+import { LoneNode } from '../../../support/clusters/lone-node.ts'
+import { DirectStream } from '../../../support/protocol/direct-stream.ts'
+import { stageBody } from '../../../support/protocol/stage-body.ts'
 
 const SECRET = 'what all nodes know, and nobody else'
 const LANES: readonly Lane[] = ['operations', 'bulk', 'gossip', 'control']

@@ -9,7 +9,7 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { FolderFiles } from '../../../../src/adapters/backup/folder-files.ts'
-import { folderForTest } from '../../../support/temporary-folder.ts'
+import { folderForTest } from '../../../support/runner/temporary-folder.ts'
 
 /** Maps each folder to the entries that it had when it was last synced. */
 const synced = new Map<string, readonly string[]>()

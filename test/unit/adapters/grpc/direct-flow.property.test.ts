@@ -17,7 +17,7 @@ import * as frames from '../../../../src/adapters/grpc/direct/frames.ts'
 import { GrpcServerStream } from '../../../../src/adapters/grpc/server-stream.ts'
 import { ByteWriter } from '../../../../src/kernel/bytes.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame } from '../../../../src/wire/frames.ts'
-import { sized } from '../../../support/test-size.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 /**
  * A fake socket. Like a real socket, it reads a written buffer only at the time of sending, and overwrites the memory

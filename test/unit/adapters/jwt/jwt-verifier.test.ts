@@ -12,8 +12,8 @@ import { JwtVerifier } from '../../../../src/adapters/jwt/jwt-verifier.ts'
 import { CacheError } from '../../../../src/kernel/errors.ts'
 import { silentLog } from '../../../../src/kernel/log.ts'
 import type { SignedTokenOptions, TokenKeys } from '../../../../src/security/signed-tokens.ts'
-import { folderForSuite } from '../../../support/temporary-folder.ts'
-import { sized } from '../../../support/test-size.ts'
+import { folderForSuite } from '../../../support/runner/temporary-folder.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 const NOW_MS = 1_704_067_200_000
 const NOW_S = NOW_MS / 1000

@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs'
 import { expect, it } from 'vitest'
 import { LevelStore } from '../../../../src/adapters/level/level-store.ts'
-import { folderForTest } from '../../../support/temporary-folder.ts'
+import { folderForTest } from '../../../support/runner/temporary-folder.ts'
 
 it('the store starts a new LevelDB log file only after the previous log was flushed to table files', async () => {
   const folder = folderForTest()

@@ -7,9 +7,9 @@ import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { beforeEach, describe, expect, it, type TestContext } from 'vitest'
-import { SmallDisk } from '../../../../scripts/harness/cluster/small-disk.ts'
 import { LevelSnapshotStore } from '../../../../src/adapters/level/level-snapshot-store.ts'
-import { folderForTest } from '../../../support/temporary-folder.ts'
+import { SmallDisk } from '../../../harness/cluster/small-disk.ts'
+import { folderForTest } from '../../../support/runner/temporary-folder.ts'
 
 const MIB = 24
 const value = new Uint8Array(3000).fill(7)

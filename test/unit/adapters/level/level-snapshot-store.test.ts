@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { beforeEach, describe, expect, it, vi } from 'vitest'
 import { LevelSnapshotStore } from '../../../../src/adapters/level/level-snapshot-store.ts'
-import { folderForTest } from '../../../support/temporary-folder.ts'
-import { isFull } from '../../../support/test-size.ts'
+import { folderForTest } from '../../../support/runner/temporary-folder.ts'
+import { isFull } from '../../../support/runner/test-size.ts'
 
 const value = new Uint8Array(1000).fill(7)
 

@@ -2,7 +2,7 @@ import { chmodSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { LevelStore } from '../../../../src/adapters/level/level-store.ts'
-import { folderForTest } from '../../../support/temporary-folder.ts'
+import { folderForTest } from '../../../support/runner/temporary-folder.ts'
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
 

@@ -4,7 +4,7 @@ import { Level } from 'level'
 import { beforeAll, describe, expect, it } from 'vitest'
 import { LevelStore } from '../../../../src/adapters/level/level-store.ts'
 import { changesBehindHole } from '../../../../src/adapters/level/log-salvage.ts'
-import { folderForSuite } from '../../../support/temporary-folder.ts'
+import { folderForSuite } from '../../../support/runner/temporary-folder.ts'
 
 const BATCHES = 60
 const text = (value: Uint8Array | undefined): string | undefined => value && new TextDecoder().decode(value)

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { decryptedExport, encryptedWriter } from '../../../../src/admin/export/encrypted-export.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'
 import { StorageKeys } from '../../../../src/security/storage-keys.ts'
-import { keyNamed, ringOf } from '../../../support/encryption-keys.ts'
+import { keyNamed, ringOf } from '../../../support/clients/encryption-keys.ts'
 
 const TEXTS = ['{"key":"known"}\n', `${randomBytes(1_500_000).toString('base64')}\n`, '{"ringcache":"end"}\n']
 

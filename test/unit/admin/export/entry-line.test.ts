@@ -7,7 +7,7 @@ import { RawValue } from '../../../../src/client/codecs/raw-value.ts'
 import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
 import type { Entry } from '../../../../src/client/operations/entry.ts'
 import { Codec } from '../../../../src/wire/operations.ts'
-import { isFull, sized } from '../../../support/test-size.ts'
+import { isFull, sized } from '../../../support/runner/test-size.ts'
 
 const RAW_BYTES_MAX = 64 * 1024 * 1024
 const lines = new EntryLines()

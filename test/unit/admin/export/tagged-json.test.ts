@@ -2,7 +2,7 @@ import { deepStrictEqual } from 'node:assert/strict'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { fromTaggedJson, NO_FORM, toTaggedJson } from '../../../../src/admin/export/tagged-json.ts'
-import { sized } from '../../../support/test-size.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 function textOf(value: unknown): string {
   const json = toTaggedJson(value)

@@ -7,9 +7,9 @@ import { keyIdOf } from '../../../../src/client/codecs/encrypted-value.ts'
 import { KeyFetchNeeded } from '../../../../src/client/codecs/late-value.ts'
 import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
 import { Codec } from '../../../../src/wire/operations.ts'
-import { codecWith, FORM, keyNamed, ringOf } from '../../../support/encryption-keys.ts'
-import { thrownBy } from '../../../support/failures.ts'
-import { sized } from '../../../support/test-size.ts'
+import { codecWith, FORM, keyNamed, ringOf } from '../../../support/clients/encryption-keys.ts'
+import { thrownBy } from '../../../support/clients/failures.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 const REGION = new RegionHandle('default', 'app:')
 

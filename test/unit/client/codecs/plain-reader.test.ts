@@ -2,8 +2,8 @@ import { isDeepStrictEqual } from 'node:util'
 import fc from 'fast-check'
 import { describe, expect, it, vi } from 'vitest'
 import { NOT_PLAIN, PlainReader, type ReadElement } from '../../../../src/client/codecs/plain-reader.ts'
-import { packr } from '../../../support/msgpackr.ts'
-import { sized } from '../../../support/test-size.ts'
+import { packr } from '../../../support/protocol/msgpackr.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 const readElement: ReadElement = (bytes, start, end) => packr.unpack(bytes, { start, end })
 

@@ -5,8 +5,8 @@ import { describe, expect, it } from 'vitest'
 import { isPlain } from '../../../../src/client/codecs/plain-value.ts'
 import { NEEDS_GRAPH, NO_BUFFER_SPACE, PlainWriter } from '../../../../src/client/codecs/plain-writer.ts'
 import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
-import { packr } from '../../../support/msgpackr.ts'
-import { sized } from '../../../support/test-size.ts'
+import { packr } from '../../../support/protocol/msgpackr.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 const newWriter = (): PlainWriter => new PlainWriter((value) => packr.pack(value))
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { type Shape, Shapes } from '../../../../src/client/codecs/shapes.ts'
-import { sized } from '../../../support/test-size.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 function add(shapes: Shapes, parent: Shape, key: string): Shape | undefined {
   const bytes = Buffer.from(key)

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { decodeText, LONG_TEXT_BYTES } from '../../../../src/client/codecs/text.ts'
-import { sized } from '../../../support/test-size.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 it('a long string is decoded like `Buffer.toString` does, even with a byte order mark or invalid bytes', () => {
   const part = fc.oneof(

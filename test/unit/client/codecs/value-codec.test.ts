@@ -7,8 +7,8 @@ import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
 import { ByteWriter } from '../../../../src/kernel/bytes.ts'
 import { CacheError } from '../../../../src/kernel/errors.ts'
 import { Codec } from '../../../../src/wire/operations.ts'
-import { thrownBy } from '../../../support/failures.ts'
-import { sized } from '../../../support/test-size.ts'
+import { thrownBy } from '../../../support/clients/failures.ts'
+import { sized } from '../../../support/runner/test-size.ts'
 
 const RAW_BYTES_MAX = 16 * 1024 * 1024
 

@@ -1,0 +1,130 @@
+/**
+ * Tests commands that find their cluster through a configuration file. These commands check the cluster's name, and
+ * `cluster apply` changes the cluster to match the file.
+ */
+
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { stringify } from 'yaml'
+import type { Cache } from '../../../src/client/cache.ts'
+import { connect } from '../../../src/client/connect.ts'
+import { SeededRandom } from '../../../src/kernel/random.ts'
+import { hashOfToken, newToken } from '../../../src/security/tokens.ts'
+import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
+import { runCommand } from '../../support/processes/commands.ts'
+import { PATIENT, PATIENT_COMMAND } from '../../support/runner/patience.ts'
+import { folderForSuite } from '../../support/runner/temporary-folder.ts'
+
+const PORT = 24_710
+const ADDRESS = `127.0.0.1:${PORT}`
+const TOKENS = { admin: newToken(new SeededRandom(1)), web: newToken(new SeededRandom(2)) }
+const SHOP = {
+  name: 'shop',
+  auth: {
+    tokens: Object.entries(TOKENS).map(([name, token]) => ({
+      name,
+      hash: hashOfToken(token),
+      roles: [name],
+    })),
+  },
+  access: [{ pattern: '*', permissions: ['read', 'write'], roles: ['web'] }],
+}
+
+const folder = folderForSuite()
+let cluster: NodeCluster
+let web: Cache
+
+beforeAll(async () => {
+  cluster = await startNodeCluster(PORT, 1, SHOP)
+  web = await connect({ ...PATIENT, nodes: [ADDRESS], auth: { token: TOKENS.web } })
+  await web.set('cart', 1)
+})
+afterAll(async () => {
+  await web?.close()
+  await cluster?.close()
+})
+
+function fileWith(name: string, config: object): string {
+  const file = join(folder, `${name}.yaml`)
+  writeFileSync(file, stringify({ nodes: [{ id: 'node1', address: ADDRESS }], ...config }))
+  return file
+}
+
+function ringcache(line: string, config: object, env: object = {}) {
+  const words = [...line.split(' '), '--config', fileWith('cluster', config), ...PATIENT_COMMAND]
+  return runCommand(words, { RINGCACHE_TOKEN: TOKENS.admin, ...env })
+}
+
+describe('with the configuration of another cluster', () => {
+  const refusal = { code: 1, stderr: expect.stringContaining('cluster blog, but the cluster shop answered') }
+
+  it.each([
+    'region clear default --yes',
+    'key delete cart',
+    'region create pages',
+    'cluster recover --force --accept-loss',
+    'metrics show',
+    'status',
+  ])('%s is refused', async (line) => {
+    expect(await ringcache(line, { name: 'blog' })).toMatchObject(refusal)
+    expect(await web.get('cart')).toBe(1)
+  })
+
+  it('--address overrides the file, and RINGCACHE_ADDRESS does not', async () => {
+    expect((await ringcache(`status --address ${ADDRESS}`, { name: 'blog' })).code).toBe(0)
+    expect(await ringcache('status', { name: 'blog' }, { RINGCACHE_ADDRESS: ADDRESS })).toMatchObject(refusal)
+  })
+})
+
+it('a configuration without a name matches any cluster, but an explicit default name is checked', async () => {
+  expect((await ringcache('status', {})).code).toBe(0)
+  expect((await ringcache('status', { name: 'ringcache' })).code).toBe(1)
+})
+
+it.each(['region clear default', 'key delete --match *'])(
+  '%s names the cluster when it asks for confirmation',
+  async (line) => {
+    const { stderr } = await ringcache(line, SHOP)
+    expect(stderr).toContain('delete 1 entry from the region default of the cluster shop')
+  },
+)
+
+describe('cluster apply', () => {
+  it('makes a token read-only on an open connection, and creates and alters regions', async () => {
+    const edited = {
+      ...SHOP,
+      access: [{ pattern: '*', permissions: ['read'], roles: ['web'] }],
+      groups: { small: { partitions: 4 } },
+      regions: { default: { ttl: '1h' }, carts: { group: 'small', write: 'behind' } },
+    }
+    const steps =
+      'deny web to write, keys *\ncreate group small\nalter region default: ttlMs\ncreate region carts\n'
+    // The earlier file refers to an environment variable that is no longer set.
+    const earlier = fileWith('earlier', { ...SHOP, log: { level: `\${GONE}` } })
+    expect((await ringcache('cluster apply --dry-run', edited)).stdout).toBe(`${steps}nothing was changed\n`)
+    await web.set('cart', 1)
+    expect(await ringcache(`cluster apply --since ${earlier}`, edited)).toEqual({
+      code: 0,
+      stdout: `${steps}applied\n`,
+      stderr: '',
+    })
+    await expect(web.set('cart', 2)).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
+    expect(await web.get('cart')).toBe(1)
+    expect((await ringcache('cluster apply', edited)).stdout).toBe('there is nothing to apply\n')
+  })
+
+  it('does not contact the cluster if the only change is added nodes', async () => {
+    const nodes = [1, 2, 3].map((n) => ({ id: `node${n}`, address: `127.0.0.1:${PORT + n}` }))
+    const regions = { carts: { write: 'behind' } }
+    const line = `cluster apply --since ${fileWith('earlier', { regions })}`
+    expect(await ringcache(line, { nodes, regions })).toMatchObject({ code: 0, stderr: '' })
+  })
+
+  it('refuses a --since path that is not a configuration file', async () => {
+    expect(await ringcache(`cluster apply --since ${folder}`, SHOP)).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining('leave out --since'),
+    })
+  })
+})

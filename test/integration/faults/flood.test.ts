@@ -1,0 +1,184 @@
+/**
+ * Floods a real node from one address with connections, streams, requests whose responses are never read, and scans
+ * with slow patterns. Clients at other addresses must be able to connect and finish their operations long before the
+ * node has worked through the flood.
+ */
+
+import { platform } from 'node:os'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
+import { GrpcDialer } from '../../../src/adapters/grpc/dialer.ts'
+import { Keepalive } from '../../../src/adapters/grpc/keepalive.ts'
+import { ByteWriter } from '../../../src/kernel/bytes.ts'
+import { sealFrame } from '../../../src/wire/frames.ts'
+import { encodeHello } from '../../../src/wire/handshake.ts'
+import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
+import { partitionOfKey, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
+import { RawClient, type RawResult } from '../../support/protocol/raw-client.ts'
+import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../../support/protocol/raw-http2.ts'
+import { PATIENT, until } from '../../support/runner/patience.ts'
+
+const PORT = 7980
+const PARTITIONS = 64
+const STREAMS = 64
+const FLOODER = '127.0.0.2'
+/** Long keys that share one partition, so that each scan has to examine every key. */
+const KEYS = Array.from({ length: 1000 }, (_, i) => `{flood}${'a'.repeat(900)}${i}`)
+const HEAVY_PATTERN = `*${'a?'.repeat(400)}b`
+/**
+ * The numbers of operations that fit into one DATA frame, and the number of such frames that a stream may send before
+ * it gets an answer.
+ */
+const SCANS_PER_FRAME = 18
+const READS_PER_FRAME = 900
+const FRAMES = 4
+
+// This suite runs only on Linux, because other systems have a single loopback address.
+describe.runIf(platform() === 'linux')('a node that one address floods', () => {
+  let cluster: NodeCluster
+  const dialer = new GrpcDialer()
+  const flood: RawHttp2[] = []
+  let sessions = 0
+
+  beforeAll(async () => {
+    // Disable the keepalive. The node shares this process with the flood, so a client would mistake a stall of the
+    // process for a hung node and end its stream.
+    vi.spyOn(Keepalive.prototype, 'watch').mockImplementation(() => {})
+    cluster = await startNodeCluster(PORT, 1, {
+      memory: { limit: '1gb' },
+      replication: { partitions: PARTITIONS, backlog: '16mb' },
+      limits: { streams: STREAMS, connectionsPerAddress: 500 },
+    })
+  })
+  afterAll(async () => {
+    for (const { socket } of flood) socket.destroy()
+    dialer.close()
+    await cluster.close()
+    vi.restoreAllMocks()
+  })
+
+  async function honest(): Promise<RawClient> {
+    const session = (++sessions).toString(16).padStart(16, '0')
+    const client = new RawClient(dialer, `127.0.0.1:${PORT}`, session, 'operations', 1, PATIENT)
+    expect(await client.opened()).toBe(true)
+    return client
+  }
+
+  /** Asserts that the client can write and read back `operations` keys. */
+  async function expectServed(client: RawClient, operations: number): Promise<void> {
+    for (let i = 0; i < operations; i++) {
+      const result = await inContact(() => client.set(`honest-${i}`, text('v')))
+      expect(written(result), result.error?.message).toEqual(expect.any(Number))
+      expect(shown(await inContact(() => client.get(`honest-${i}`)))).toBe('v')
+    }
+  }
+
+  /** Opens a connection with one stream from the flooding address. */
+  async function flooding(): Promise<RawHttp2> {
+    const connection = await RawHttp2.open(PORT, FLOODER)
+    connection.answersPings = true
+    flood.push(connection)
+    connection.write(http2Frame(Http2Frame.headers, 4, 1, callHeaders('/ringcache.v1.Cache/Exchange')))
+    connection.write(data(helloMessage(++sessions)))
+    return connection
+  }
+
+  it('keeps serving clients at other addresses', async () => {
+    const early = await honest()
+    for (const key of KEYS)
+      expect(written(await inContact(() => early.set(key, text('v'))))).toBeGreaterThan(0)
+    expect(written(await inContact(() => early.set('large', new Uint8Array(60_000))))).toBeGreaterThan(0)
+
+    // Open more connections than one address is allowed, each of which requests a stream.
+    for (let i = 0; i < 600; i++) await flooding()
+    await until(() => flood.filter(({ goAway }) => goAway !== undefined).length >= 100)
+    expect(flood.filter(({ goAway }) => goAway !== undefined)).toHaveLength(100)
+    expect(flood.find(({ goAway }) => goAway !== undefined)?.goAway?.text).toContain(
+      'limits.connectionsPerAddress',
+    )
+    await until(() => (cluster.nodes[0]?.status().sessions ?? 0) >= STREAMS)
+    expect(cluster.nodes[0]?.status().sessions).toBe(STREAMS)
+    const late = await honest()
+
+    // Half of the streams request values but never read the responses. The other half sends scans.
+    const open = flood.filter(({ goAway, closed }) => goAway === undefined && !closed).slice(0, STREAMS)
+    const scanning = open.filter((_, i) => i % 2 === 1)
+    for (const connection of open) {
+      const isScanning = scanning.includes(connection)
+      if (!isScanning) connection.socket.pause()
+      for (let frame = 0; frame < FRAMES; frame++)
+        connection.write(data(isScanning ? scans(frame) : reads(frame)))
+    }
+    await expectServed(early, 50)
+    await expectServed(late, 50)
+    await expectServed(await honest(), 10)
+    // Check that most scanning streams are still waiting. A finished stream would have at least one response for each
+    // frame of scans.
+    const answered = scanning.filter(
+      ({ received }) => received.filter((type) => type === Http2Frame.data).length > FRAMES,
+    )
+    expect(answered.length).toBeLessThan(scanning.length / 2)
+  })
+})
+
+/**
+ * Repeats the call while the node reports that it has lost contact with the cluster, as a real client does. Any other
+ * error is returned. A node that has stalled for three seconds refuses all calls until it reaches the voters again,
+ * even if it is the only voter.
+ */
+async function inContact(call: () => Promise<RawResult>): Promise<RawResult> {
+  let result: RawResult | undefined
+  await until(async () => {
+    result = await call()
+    return result.error?.message.includes('has lost contact with the cluster') !== true
+  }, 20)
+  return result as RawResult
+}
+
+/** Wraps a gRPC message in an HTTP/2 DATA frame for stream 1. */
+function data(message: Uint8Array): Buffer {
+  const prefix = Buffer.alloc(5)
+  prefix.writeUInt32BE(message.length, 1)
+  return http2Frame(Http2Frame.data, 0, 1, Buffer.concat([prefix, message]))
+}
+
+function helloMessage(session: number): Uint8Array {
+  return encodeHello({
+    versionMin: 1,
+    versionMax: 1,
+    lane: 'operations',
+    session: session.toString(16).padStart(16, 'f'),
+    streamNumber: 1,
+    clusterId: '',
+    clientName: 'flood',
+    token: '',
+    timeoutMs: 1000,
+  })
+}
+
+function request(frame: number, operations: number, write: (w: ByteWriter) => void): Uint8Array {
+  const w = new ByteWriter(4096)
+  beginRequest(w, frame + 1, frame * operations, 0)
+  for (let i = 0; i < operations; i++) write(w)
+  const message = w.toBytes()
+  sealFrame(message)
+  return message
+}
+
+function reads(frame: number): Uint8Array {
+  const key = Buffer.from('large')
+  return request(frame, READS_PER_FRAME, (w) => {
+    writeOperationStart(w, Opcode.get, 0, 0)
+    writeTarget(w, 0, 0, key, 0, key.length)
+  })
+}
+
+function scans(frame: number): Uint8Array {
+  const pattern = Buffer.from(HEAVY_PATTERN)
+  const partition = partitionOfKey('{flood}', PARTITIONS)
+  return request(frame, SCANS_PER_FRAME, (w) => {
+    writeOperationStart(w, Opcode.scan, 0, 0)
+    for (const field of [0, 0, partition, 0, 100_000]) w.varint(field)
+    w.blob(pattern)
+  })
+}

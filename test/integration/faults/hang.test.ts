@@ -1,0 +1,51 @@
+/**
+ * Suspends real node processes with SIGSTOP until the other nodes declare them dead, and then resumes them. The check
+ * that each node fails only once is in simulation/failover/hangs.test.ts, because a stall of a real machine legitimately causes
+ * further failures.
+ */
+
+import { setTimeout as sleep } from 'node:timers/promises'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { type NodeProcess, type NodeProcesses, startNodeProcesses } from '../../harness/node-processes.ts'
+import { TopologyWatch } from '../../harness/topology-watch.ts'
+
+const FIRST_PORT = 7_960
+/**
+ * How long a process stays suspended after it is marked as failed, so that the other nodes also close their streams to
+ * it.
+ */
+const HELD_MS = 2_500
+
+let processes: NodeProcesses
+let watch: TopologyWatch
+
+const stateOf = (id: string): string | undefined =>
+  watch.topology.nodes.find(({ nodeId, state }) => nodeId === id && state !== 'gone')?.state
+
+async function untilWhole(): Promise<void> {
+  const states = (): unknown[] => [...processes.nodes.map(({ id }) => stateOf(id)), watch.problem()]
+  await expect.poll(states).toEqual(['active', 'active', 'active', undefined])
+}
+
+beforeAll(async () => {
+  processes = await startNodeProcesses(FIRST_PORT, 3, { log: { level: 'error' } })
+  watch = await TopologyWatch.open(processes.addresses)
+})
+
+afterAll(async () => {
+  await watch?.close()
+  await processes?.[Symbol.asyncDispose]()
+})
+
+it.each([0, 1, 2])(
+  'process %i is marked as failed while suspended, and gets its replicas back after it resumes',
+  async (at) => {
+    const { id, child } = processes.nodes[at] as NodeProcess
+    await untilWhole()
+    child.kill('SIGSTOP')
+    await expect.poll(() => stateOf(id)).toBe('failed')
+    await sleep(HELD_MS)
+    child.kill('SIGCONT')
+    await untilWhole()
+  },
+)

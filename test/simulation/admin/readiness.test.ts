@@ -1,0 +1,110 @@
+/** Tests that a node that reports itself as ready does answer calls, after every kind of restart. */
+
+import { expect, it } from 'vitest'
+import type { NodeCore } from '../../../src/node/node-core.ts'
+import { Readiness } from '../../../src/node/readiness.ts'
+import type { TestClusterOptions } from '../../../src/testing/test-cluster.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
+import { adminOf } from '../../support/clients/admin-on-cluster.ts'
+import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
+
+const KEYS = keysOf(100)
+const snapshots = { intervalMs: 300_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
+
+async function filled(options: TestClusterOptions = {}): Promise<ScriptedCluster> {
+  const cluster = await ScriptedCluster.start({ ...options, node: { snapshots, ...options.node } })
+  await cluster.fill(KEYS, 1)
+  await cluster.run(cluster.cache.close())
+  return cluster
+}
+
+function readinessOf({ nodes }: ScriptedCluster): Readiness[] {
+  return nodes.flatMap(({ core }) => (core === undefined ? [] : new Readiness(core)))
+}
+
+/** Waits until any node is ready, and then makes calls whose timeout is too short to wait for a partition. */
+async function expectCallsOnceReady(cluster: ScriptedCluster, limitMs: number): Promise<void> {
+  const all = readinessOf(cluster)
+  await cluster.waitFor(() => all.some(({ obstacle }) => obstacle === undefined), limitMs)
+  const cache = await cluster.connect({ timeout: 500 })
+  expect(await cluster.run(cache.mget(KEYS))).toEqual(KEYS.map(() => 1))
+  await cluster.run(cache.mset(KEYS.map((key) => [key, 2] as const)))
+  await cluster.waitFor(() => all.every(({ obstacle }) => obstacle === undefined))
+}
+
+it('a node that joins while all other nodes restart does not delay the partitions', async () => {
+  const cluster = await filled()
+  await cluster.stopAll()
+  cluster.addNode()
+  cluster.startAll()
+  await expectCallsOnceReady(cluster, 5000)
+})
+
+it('calls succeed once a node is ready, after one node crashed and the other nodes stopped', async () => {
+  const cluster = await filled()
+  cluster.killNode(cluster.node(1))
+  await cluster.time.advance(3000)
+  await cluster.run(Promise.all([0, 2].map((at) => cluster.stopNode(cluster.node(at)))))
+  cluster.startAll()
+  await expectCallsOnceReady(cluster, 5000)
+})
+
+it('calls succeed once a node is ready, after a restart in which one node has lost its disk', async () => {
+  const cluster = await filled()
+  await cluster.stopAll()
+  for (const [at, node] of cluster.nodes.entries())
+    cluster.startNode(node, { disk: at === 1 ? 'empty' : 'kept' })
+  await expectCallsOnceReady(cluster, 5000)
+})
+
+it('calls succeed once a node is ready, after the nodes have stopped one by one', async () => {
+  const cluster = await filled()
+  for (const node of cluster.nodes) {
+    await cluster.run(cluster.stopNode(node))
+    await cluster.time.advance(5000)
+  }
+  cluster.startAll()
+  await expectCallsOnceReady(cluster, 5000)
+})
+
+it('no node is ready while the restarted cluster waits for a node that stays down', async () => {
+  const cluster = await filled()
+  await cluster.stopAll()
+  for (const at of [0, 1]) cluster.startNode(cluster.node(at))
+  await expectCallsOnceReady(cluster, 30_000)
+})
+
+it('no node is ready before the partitions have the in-sync copies that their region requires for writes', async () => {
+  const cluster = await filled({ regions: [{ minInSync: 2 }] })
+  await cluster.stopAll()
+  const release = cluster.network.hold(({ type }) => type === FrameType.syncBegin)
+  cluster.startAll()
+  const all = readinessOf(cluster)
+  await cluster.time.advance(3000)
+  expect(all.map(({ obstacle }) => obstacle)).toEqual(all.map(() => 'some partitions do not serve yet'))
+  release()
+  await expectCallsOnceReady(cluster, 30_000)
+})
+
+it('the failure of a node does not make the others unready', async () => {
+  const cluster = await filled()
+  const readiness = new Readiness(cluster.node(0).core as NodeCore)
+  expect(readiness.obstacle).toBeUndefined()
+  cluster.killNode(cluster.node(2))
+  for (let step = 0; step < 100; step++) {
+    await cluster.time.advance(20)
+    expect(readiness.obstacle).toBeUndefined()
+  }
+})
+
+it('a cluster whose partitions all wait for an operator has started, but is not ready', async () => {
+  const cluster = await filled({ node: { onMajorityLoss: 'block' } })
+  await cluster.stopAll()
+  cluster.startAll()
+  const all = readinessOf(cluster)
+  await cluster.time.advance(5000)
+  for (const { isStarting, needsRecovery, obstacle } of all)
+    expect([isStarting, needsRecovery, obstacle]).toEqual([false, true, expect.stringContaining('lost')])
+  await cluster.run(adminOf(cluster).recover({ acceptLoss: true }))
+  await expectCallsOnceReady(cluster, 5000)
+})

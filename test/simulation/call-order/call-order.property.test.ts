@@ -1,0 +1,105 @@
+/**
+ * Tests that a burst of calls that are not awaited gets the same results as if the calls had run one after the other.
+ * This must hold even if responses are lost or the primary dies at any point in the burst.
+ */
+
+import fc from 'fast-check'
+import { expect, it } from 'vitest'
+import type { Cache } from '../../../src/client/cache.ts'
+import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
+import { isFull } from '../../support/runner/test-size.ts'
+
+/** The expected counter values of the two keys, which share one partition. */
+type Model = Map<string, number>
+/** Makes the call, and applies it to the model. @returns the call, and the result that it must have */
+type Step = (cache: Cache, key: string, model: Model) => [Promise<unknown>, unknown]
+
+const KEYS = ['{g}:a', '{g}:b']
+const FILLER = Array.from({ length: 1100 }, (_, i) => `filler:${i}`)
+const add = (model: Model, key: string) => model.set(key, (model.get(key) ?? 0) + 1).get(key)
+
+const STEPS: Readonly<Record<string, Step>> = {
+  get: (cache, key, model) => [cache.get(key), model.get(key)],
+  linearizable: (cache, key, model) => [cache.get(key, { read: 'linearizable' }), model.get(key)],
+  getEntry: (cache, key, model) => [cache.getEntry(key).then((entry) => entry?.value), model.get(key)],
+  has: (cache, key, model) => [cache.has(key), model.has(key)],
+  ttl: (cache, key, model) => [cache.ttl(key).then((ms) => ms !== undefined), model.has(key)],
+  mget: (cache, _, model) => [cache.mget(KEYS), KEYS.map((key) => model.get(key))],
+  longMget: (cache, key, model) => [cache.mget([...FILLER, key]).then((all) => all.at(-1)), model.get(key)],
+  increment: (cache, key, model) => [cache.increment(key), add(model, key)],
+  touch: (cache, key, model) => [cache.touch(key), model.has(key)],
+  delete: (cache, key, model) => [cache.delete(key), model.delete(key)],
+  longMdelete: (cache, key, model) => [cache.mdelete([...FILLER, key]), Number(model.delete(key))],
+  getAndDelete: (cache, key, model) => {
+    const value = model.get(key)
+    model.delete(key)
+    return [cache.getAndDelete(key), value]
+  },
+  countIfPresent: (cache, key, model) => [
+    cache.count(key, 1, { when: 'present' }).then((count) => count?.value),
+    model.has(key) ? add(model, key) : undefined,
+  ],
+  atomic: (cache, key, model) => {
+    const other = KEYS.find((one) => one !== key) as string
+    const isApplied = model.has(key) && add(model, other) !== undefined
+    const group = cache.atomic().check(key, 'present').increment(other)
+    return [group.execute().then(({ ok }) => ok), isApplied]
+  },
+}
+
+const FAULTS: Readonly<Record<string, (cluster: TestCluster, primary: number) => void>> = {
+  none: () => {},
+  lostAnswers: ({ network, time, nodes }) => {
+    const release = network.hold(({ to }) => to === 'app')
+    time.after(30, () => {
+      for (const { nodeId } of nodes) network.reset('app', nodeId)
+      release()
+    })
+  },
+  death: (cluster, primary) => {
+    const node = cluster.nodes[primary] as TestCluster['nodes'][number]
+    cluster.network.hold(({ from, to }) => from === node.nodeId && to === 'app')
+    cluster.time.after(3, () => cluster.killNode(node))
+  },
+}
+
+const steps = fc.record({
+  name: fc.constantFrom(...Object.keys(STEPS)),
+  key: fc.constantFrom(...KEYS),
+  pauseMs: fc.constantFrom(0, 0, 0, 0.5, 2),
+})
+
+it('a burst of reads and writes has the results of a sequence of awaited calls, even if answers are lost', async () => {
+  const property = fc.asyncProperty(
+    fc.array(steps, { minLength: 10, maxLength: 60, size: 'max' }),
+    fc.constantFrom(...Object.keys(FAULTS)),
+    fc.integer({ min: 0, max: 20 }),
+    fc.integer(),
+    async (program, fault, faultMs, seed) => {
+      const cluster = await createTestCluster({
+        seed,
+        node: { partitionCount: 1 },
+        network: { slowShare: 0 },
+      })
+      try {
+        const cache = await cluster.connect({ timeout: '30s' })
+        await cluster.run(cache.has('k'))
+        const primary = cluster.nodes.findIndex(
+          ({ core }) => core?.dataPlane?.replicator.replica(0)?.role === 'primary',
+        )
+        cluster.time.after(faultMs, () => FAULTS[fault]?.(cluster, primary))
+        const model: Model = new Map()
+        const calls: ReturnType<Step>[] = []
+        for (const { name, key, pauseMs } of program) {
+          calls.push((STEPS[name] as Step)(cache, key, model))
+          if (pauseMs > 0) await cluster.time.advance(pauseMs)
+        }
+        const results = await cluster.run(Promise.all(calls.map(([call]) => call)))
+        expect(results).toEqual(calls.map(([, expected]) => expected))
+      } finally {
+        cluster.close()
+      }
+    },
+  )
+  await fc.assert(property, { numRuns: isFull ? 400 : 20 })
+})

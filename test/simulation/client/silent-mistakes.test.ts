@@ -1,0 +1,91 @@
+/** Tests that an application's mistakes cause a warning or an error if they keep the cache from working as intended. */
+
+import { expect, it, onTestFinished, vi } from 'vitest'
+import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
+import { createTestCluster } from '../../../src/testing/test-cluster.ts'
+
+async function start(options?: ConnectOptions) {
+  const cluster = await createTestCluster({ nodes: 1, node: { partitionCount: 2 } })
+  const cache = await cluster.connect(options)
+  const warnings: string[] = []
+  const spy = vi.spyOn(process, 'emitWarning').mockImplementation((text) => void warnings.push(String(text)))
+  onTestFinished(() => {
+    spy.mockRestore()
+    cluster.close()
+  })
+  const load = (key: string, value: unknown) => cluster.run(cache.getOrSet(key, () => value))
+  return { cluster, cache, warnings, load }
+}
+
+class User {
+  name = 'Ada'
+  greet() {}
+}
+
+it('warns once for each reason why a loaded value cannot be stored', async () => {
+  const { cluster, cache, warnings, load } = await start()
+  for (const id of ['a', 'b c', 'def']) {
+    const tags = Array.from({ length: 70 + id.length }, (_, i) => `${id}${i}`)
+    await cluster.run(cache.getOrSet(`tags:${id}`, ({ set }) => [set({ tags })]))
+    await load(`function:${id}`, { [id]: () => {} })
+    await load(`promise:${id}`, [Promise.resolve()])
+  }
+  expect(warnings).toEqual(['tags:a', 'function:a', 'promise:a'].map((key) => expect.stringContaining(key)))
+})
+
+it.each(['msgpack', 'json'] as const)(
+  'warns once for each class whose instances lose their methods when serialized with %s',
+  async (serializer) => {
+    const { warnings, load } = await start({ serializer })
+    class Admin extends User {}
+    class Row {
+      createdAt = new Date()
+    }
+    for (const [i, value] of [new Row(), new User(), new User(), { list: [new Admin()] }].entries())
+      await load(`k${i}`, value)
+    expect(warnings).toEqual(['of User', 'of Admin'].map((text) => expect.stringContaining(text)))
+  },
+)
+
+it('does not warn about a class whose instances a custom serializer restores', async () => {
+  const { warnings, load } = await start({
+    serializer: { encode: () => new Uint8Array(1), decode: () => new User() },
+  })
+  await load('k', new User())
+  expect(warnings).toEqual([])
+})
+
+it.each<ConnectOptions>([{}, { nearCache: true }])(
+  'refuses getOrSet on the key of a rate limit, and leaves the limit intact, with %j',
+  async (options) => {
+    const { cluster, cache, load } = await start(options)
+    const limit = (window: number) => cluster.run(cache.rateLimit('k', { limit: 5, window }))
+    for (const window of [60_000, 90_000]) {
+      await limit(window)
+      await cluster.run(cache.get('k'))
+      await expect(load('k', 1)).rejects.toMatchObject({ code: 'WRONG_TYPE' })
+    }
+    expect(await limit(60_000)).toMatchObject({ remaining: 3 })
+    await load('bytes', new Uint8Array(40))
+    expect(await load('bytes', 1)).toEqual(new Uint8Array(40))
+  },
+)
+
+it('suggests cluster.run in a warning if the process is about to exit while a call is pending', async () => {
+  const { cluster, cache, warnings } = await start()
+  const [runOutOfWork] = process.listeners('beforeExit')
+  await cluster.run(cache.get('k'))
+  runOutOfWork?.(0)
+  warnings.length = 0
+  cache.get('k').catch(() => {})
+  runOutOfWork?.(0)
+  expect(warnings).toEqual([expect.stringContaining('cluster.run')])
+})
+
+it('advances virtual time by a duration with a unit, and refuses other text', async () => {
+  const { time } = (await start()).cluster
+  const startMs = time.monotonicMs()
+  await time.advance('1h')
+  expect(time.monotonicMs() - startMs).toBeCloseTo(3_600_000)
+  expect(() => time.advance('soon' as '1h')).toThrow(expect.objectContaining({ code: 'INVALID_ARGUMENT' }))
+})

@@ -1,0 +1,148 @@
+/**
+ * Tests guarantees from docs/guide/guarantees.md as an application sees them. docs/internals/testing.md lists the tests
+ * of the remaining guarantees.
+ */
+
+import { describe, expect, it } from 'vitest'
+import { AdminService } from '../../../src/node/admin/admin-service.ts'
+import type { NodeCore } from '../../../src/node/node-core.ts'
+import type { TestNode } from '../../../src/testing/test-cluster.ts'
+import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
+
+const BRIEF = { timeout: '2s' } as const
+/**
+ * Starts five nodes, of which three hold the only partition. The voters keep their majority even if two of these
+ * replicas fail.
+ */
+const fiveNodes = (onMajorityLoss: 'serve' | 'block' = 'serve') =>
+  ScriptedCluster.start({
+    nodes: 5,
+    node: { partitionCount: 1, onMajorityLoss },
+    regions: [{}, { name: 'strict', minInSync: 2 }],
+  })
+
+function adminOf(node: TestNode): AdminService {
+  const { admin: control, ports, options } = node.core as NodeCore
+  return new AdminService({ ...ports, control, nodeId: options.nodeId })
+}
+
+describe('a write', () => {
+  it('with durability all waits until a hung follower has left the in-sync set, unlike a quorum write', async () => {
+    const cluster = await fiveNodes()
+    const [, , hung] = cluster.replicas()
+    hung.host.pause()
+    const startMs = cluster.time.monotonicMs()
+    const all = cluster.cache.set('all', 1, { durability: 'all' })
+    await cluster.run(cluster.cache.set('quorum', 1))
+    expect(cluster.replicas()).toContain(hung)
+    await cluster.run(all)
+    expect(cluster.replicas()).not.toContain(hung)
+    expect(cluster.time.monotonicMs() - startMs).toBeLessThan(1500)
+  })
+
+  it('is acknowledged by the last replica alone, unless minInSync asks for two', async () => {
+    const cluster = await fiveNodes()
+    const [primary, ...followers] = cluster.replicas()
+    for (const follower of followers) {
+      cluster.killNode(follower)
+      await cluster.time.advance(1000)
+    }
+    expect(cluster.replicas()).toEqual([primary])
+    const strict = cluster.cache.region('strict')
+    for (const durability of ['quorum', 'all'] as const) {
+      await cluster.run(cluster.cache.set(durability, 1, { ...BRIEF, durability }))
+      await expect(cluster.run(strict.set(durability, 1, { ...BRIEF, durability }))).rejects.toMatchObject({
+        code: 'NOT_ENOUGH_REPLICAS',
+      })
+    }
+    await cluster.run(strict.set('one', 1, { durability: 'one' }))
+    expect(await cluster.run(strict.keys())).toEqual(['one'])
+  })
+})
+
+it('a region that is switched to linearizable reads confirms each read with a follower', async () => {
+  const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
+  const [primary, ...followers] = cluster.replicas()
+  await cluster.run(adminOf(primary).alterRegion({ name: 'default', settings: { read: 'linearizable' } }))
+  await cluster.time.advance(1000)
+  for (const { nodeId } of followers) cluster.network.cut(nodeId, primary.nodeId)
+  const soon = { timeout: '200ms' } as const
+  expect(await cluster.run(cluster.cache.get('key', { ...soon, read: 'primary' }))).toBeUndefined()
+  await expect(cluster.run(cluster.cache.get('key', soon))).rejects.toMatchObject({ code: 'TIMEOUT' })
+})
+
+it.for([
+  [3, 1000],
+  [1, 3000],
+] as const)(
+  'an isolated primary of a partition with %i copies refuses reads without allowStale after %i ms',
+  async ([replicationFactor, boundMs]) => {
+    const cluster = await ScriptedCluster.start({ node: { partitionCount: 1, replicationFactor } })
+    const reader = await cluster.connect({ retry: () => false })
+    await cluster.run(reader.set('key', 'old'))
+    const [primary] = cluster.replicas()
+    for (const { nodeId } of cluster.nodes.filter((node) => node !== primary))
+      for (const near of [primary.nodeId, 'app']) {
+        cluster.network.cut(near, nodeId)
+        cluster.network.cut(nodeId, near)
+      }
+    await cluster.time.advance(boundMs)
+    await expect(cluster.run(reader.get('key'))).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+    expect(await cluster.run(reader.get('key', { allowStale: true }))).toBe('old')
+  },
+)
+
+it.for([
+  [3, [0, 1]],
+  [2, [0]],
+  [2, [1]],
+] as const)(
+  'a cluster of %i nodes that loses the nodes %j serves nothing until a lost node returns',
+  async ([nodes, lost]) => {
+    const cluster = await ScriptedCluster.start({ nodes })
+    const keys = keysOf(40)
+    await cluster.fill(keys, 1, { durability: 'all' })
+    for (const at of lost) cluster.killNode(cluster.node(at))
+    await cluster.time.advance(3000)
+    const calls = keys.flatMap((key) => [cluster.cache.get(key, BRIEF), cluster.cache.set(key, 2, BRIEF)])
+    const ends = await cluster.run(Promise.allSettled(calls))
+    expect(ends.filter(({ status }) => status === 'fulfilled')).toEqual([])
+    cluster.startNode(cluster.node(lost[0]))
+    expect(new Set(await cluster.read(keys))).toEqual(new Set([1]))
+    await cluster.fill(keys, 3)
+  },
+)
+
+describe('a partition that loses its primary and a follower at once', () => {
+  async function crashed(onMajorityLoss: 'serve' | 'block') {
+    const cluster = await fiveNodes(onMajorityLoss)
+    await cluster.fill(['key'], 1, { durability: 'all' })
+    const [primary, follower, survivor] = cluster.replicas()
+    for (const node of [primary, follower]) cluster.killNode(node)
+    return { cluster, survivor }
+  }
+
+  it('continues from the surviving replica if onMajorityLoss is serve', async () => {
+    const { cluster } = await crashed('serve')
+    expect(await cluster.read(['key'])).toEqual([1])
+  })
+
+  it('waits for an operator if onMajorityLoss is block', async () => {
+    const { cluster, survivor } = await crashed('block')
+    await cluster.time.advance(15_000)
+    await expect(cluster.run(cluster.cache.get('key', BRIEF))).rejects.toMatchObject({ outcome: 'none' })
+    expect(await cluster.run(adminOf(survivor).recover())).toMatchObject({ partitions: 1 })
+    expect(await cluster.read(['key'])).toEqual([1])
+  })
+
+  it('serves again once both nodes return with their data in memory, if onMajorityLoss is block', async () => {
+    const cluster = await fiveNodes('block')
+    await cluster.fill(['key'], 1)
+    const hung = cluster.replicas().slice(0, 2)
+    for (const { host } of hung) host.pause()
+    await cluster.time.advance(15_000)
+    await expect(cluster.run(cluster.cache.get('key', BRIEF))).rejects.toMatchObject({ outcome: 'none' })
+    for (const { host } of hung) host.resume()
+    expect(await cluster.read(['key'])).toEqual([1])
+  })
+})

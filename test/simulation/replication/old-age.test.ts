@@ -1,0 +1,153 @@
+/**
+ * Tests that clients that have made many writes, and clusters that have lost nodes, behave like new clients and
+ * clusters.
+ */
+
+import { expect, it, onTestFinished } from 'vitest'
+import { CacheError } from '../../../src/kernel/errors.ts'
+import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
+import {
+  Flag,
+  Opcode,
+  writeOperationId,
+  writeOperationStart,
+  writeTarget,
+} from '../../../src/wire/operations.ts'
+import { Status } from '../../../src/wire/results.ts'
+import { ClusterBench, text } from '../../support/clusters/cluster-bench.ts'
+import type { RawClient } from '../../support/protocol/raw-client.ts'
+import { sized } from '../../support/runner/test-size.ts'
+import { departed } from '../harness/departed.ts'
+import { unhealed } from '../harness/healing.ts'
+import { addRemovedNode, ageClient, LONG_IDLE_MS, MANY_WRITES, writeInFailover } from '../harness/old-age.ts'
+
+async function startBench(): Promise<ClusterBench> {
+  const bench = await ClusterBench.start({ network: { slowShare: 0 } })
+  onTestFinished(() => bench.cluster.close())
+  return bench
+}
+
+function tablesOf({ nodes }: TestCluster) {
+  return nodes.flatMap(({ core }) => core?.dataPlane?.replicator.operations ?? [])
+}
+
+/**
+ * Sends the first node the retry of an increment that was originally addressed to another node.
+ * @returns the result, or NaN if the node refuses the increment
+ */
+async function retry(
+  bench: ClusterBench,
+  client: RawClient,
+  session: number,
+  counter: number,
+): Promise<number> {
+  const key = text(bench.keyOf(0))
+  const { status, reader } = await bench.run(
+    client.request((w) => {
+      writeOperationStart(w, Opcode.increment, Flag.session, 0)
+      writeTarget(w, 0, 0, key, 0, key.length)
+      writeOperationId(w, counter, String(session).padStart(16, '0'))
+      w.float64(1)
+      w.float64(0)
+    }),
+  )
+  return status === Status.ok ? reader.float64() : Number.NaN
+}
+
+it.each(sized([MANY_WRITES], [60_000, 132_000, MANY_WRITES]))(
+  'after %i writes and a long pause, writes in a failover succeed and need little memory',
+  async (writes) => {
+    const { cluster } = await startBench()
+    const cache = await cluster.connect({ timeout: 20_000 })
+    ageClient(cache, writes)
+    await cluster.time.advance(LONG_IDLE_MS)
+    expect(tablesOf(cluster).map((table) => table.sessionCount)).toEqual([0, 0, 0])
+    expect(await writeInFailover(cluster, cache)).toEqual([])
+    expect(tablesOf(cluster).map((table) => table.heldBytes < 10_000)).toEqual([true, true])
+  },
+)
+
+it('retries from an expired session take effect once in any order, and all replicas get its watermark', async () => {
+  const bench = await startBench()
+  const client = await bench.client(0)
+  const counters = [0, -1, 4, -65_535, 65_535].map((distance) => 2 ** 40 + distance)
+  // The first attempt makes the node ask its peers whether it may assume a watermark.
+  expect(await retry(bench, client, 1, 2 ** 40)).toBeNaN()
+  await bench.cluster.time.advance(100)
+  const results: number[] = []
+  for (const counter of [...counters, ...counters]) results.push(await retry(bench, client, 1, counter))
+  expect(results).toEqual([1, 2, 3, 4, 5, 1, 2, 3, 4, 5])
+  for (const table of tablesOf(bench.cluster)) expect(table.session(0, 1).watermark).toBe(2 ** 40 - 65_536)
+})
+
+it('no watermark is assumed for a counter that fits the window without one', async () => {
+  const bench = await startBench()
+  const client = await bench.client(0)
+  // The retry of another session makes the node ask its peers, so that it could assume a watermark afterwards.
+  await retry(bench, client, 2, MANY_WRITES)
+  await bench.cluster.time.advance(100)
+  const count = await retry(bench, client, 1, 131_071)
+  expect((await retry(bench, client, 1, 1)) - count).toBe(1)
+})
+
+it('no watermark is assumed until the last node of an older release has been upgraded', async () => {
+  const bench = await startBench()
+  const { cluster } = bench
+  const client = await bench.client(0)
+  const retryTwice = async () => {
+    await retry(bench, client, 1, MANY_WRITES)
+    await cluster.time.advance(100)
+    return retry(bench, client, 1, MANY_WRITES)
+  }
+  bench
+    .node(2)
+    .core?.control.calls.serve('assumed-watermarks', () =>
+      Promise.reject(new CacheError('UNSUPPORTED', 'an older release')),
+    )
+  expect(await retryTwice()).toBeNaN()
+  for (const table of tablesOf(cluster)) expect(table.session(0, 1).watermark).toBe(0)
+  cluster.killNode(bench.node(2))
+  cluster.startNode(bench.node(2))
+  await cluster.time.advance(5000)
+  expect(await retryTwice()).toBe(1)
+})
+
+it('followers accept a log record whose client session has expired on all nodes during an outage', async () => {
+  const bench = await startBench()
+  const { cluster } = bench
+  const client = await bench.client(0)
+  for (const from of cluster.nodes)
+    for (const to of cluster.nodes) cluster.network.cut(from.nodeId, to.nodeId)
+  client.firstIncomplete = MANY_WRITES
+  await bench.run(client.increment(bench.keyOf(0), 1, { counter: MANY_WRITES }))
+  await cluster.time.advance(LONG_IDLE_MS)
+  for (const from of cluster.nodes)
+    for (const to of cluster.nodes) cluster.network.reset(from.nodeId, to.nodeId)
+  cluster.network.healAll()
+  await cluster.waitFor(() => unhealed(cluster).length === 0, 60_000)
+  const holders = tablesOf(cluster).filter((table) => [...table.all()].some((one) => one.find(MANY_WRITES)))
+  expect(holders).toHaveLength(2)
+})
+
+it('the limit on sessions that retry through one stream counts only recently used sessions', async () => {
+  const bench = await startBench()
+  const client = await bench.client(0)
+  for (let session = 1; session <= 64; session++) await retry(bench, client, session, 1)
+  expect(await retry(bench, client, 65, 1)).toBeNaN()
+  await bench.cluster.time.advance(65_000)
+  expect(await retry(bench, client, 65, 1)).toBe(65)
+})
+
+it("nodes keep no state of a removed node, and do not retain a closed client's session for a failed node", async () => {
+  const snapshots = { intervalMs: 300_000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
+  const cluster = await createTestCluster({ nodes: 4, node: { snapshots }, network: { slowShare: 0 } })
+  onTestFinished(() => cluster.close())
+  await addRemovedNode(cluster, 'crash')
+  for (const node of cluster.nodes.slice(3)) cluster.killNode(node)
+  const cache = await cluster.connect({ timeout: 20_000 })
+  await cluster.run(Promise.all(Array.from({ length: 20 }, (_, i) => cache.set(`key-${i}`, i))))
+  await cluster.run(cache.close())
+  await cluster.time.advance(LONG_IDLE_MS)
+  for (const { core } of cluster.nodes.slice(0, sized(2, 3)))
+    expect(core?.dataPlane && departed(core.dataPlane, core)).toEqual([])
+})

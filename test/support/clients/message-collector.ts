@@ -1,0 +1,21 @@
+import { MessageReader } from '../../../src/adapters/grpc/message-reader.ts'
+
+/** Parses gRPC messages from chunks of bytes, and keeps a `slice` of each message. */
+export class MessageCollector extends MessageReader {
+  readonly messages: Uint8Array[] = []
+  /** Reading pauses at this number of messages. */
+  countMax: number = Number.POSITIVE_INFINITY
+
+  /** @returns the position up to which the chunk was read */
+  push(chunk: Uint8Array, start = 0, end: number = chunk.length): number {
+    return this.readMessages(chunk, start, end)
+  }
+
+  protected isReading(): boolean {
+    return this.messages.length < this.countMax
+  }
+
+  protected receiveMessage(bytes: Uint8Array, start: number, end: number): void {
+    this.messages.push(bytes.slice(start, end))
+  }
+}

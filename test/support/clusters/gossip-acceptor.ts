@@ -1,0 +1,31 @@
+/** Accepts the gossip streams of a process that does nothing but gossip. A node does this in its `PeerSession`. */
+
+import { ByteReader } from '../../../src/kernel/bytes.ts'
+import { toCacheError } from '../../../src/kernel/errors.ts'
+import type { Gossip } from '../../../src/membership/gossip.ts'
+import { encodeError } from '../../../src/wire/handshake.ts'
+import { decodePeerHello } from '../../../src/wire/peer-frames.ts'
+import type { FrameHandler, FrameStream } from '../../../src/wire/transport.ts'
+
+export function acceptGossip(gossip: Gossip, stream: FrameStream): FrameHandler {
+  let adopted: FrameHandler | undefined
+  let isRefused = false
+  return {
+    frame(body) {
+      if (isRefused) return
+      try {
+        if (adopted === undefined) adopted = gossip.adopt(stream, decodePeerHello(new ByteReader(body, 1)))
+        else adopted.frame(body)
+      } catch (error) {
+        isRefused = true
+        const { code, message } = toCacheError(error)
+        stream.send(encodeError(code, message))
+        stream.close()
+      }
+    },
+    drained() {},
+    closed(error) {
+      adopted?.closed(error)
+    },
+  }
+}

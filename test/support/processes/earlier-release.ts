@@ -1,0 +1,109 @@
+/**
+ * Builds earlier releases of this repository, for tests of rolling upgrades. Each release is extracted from git and
+ * built once, into a folder that git ignores. test/support/processes/build-releases.ts builds all releases in advance, so that no
+ * build competes with a test for CPU time.
+ */
+
+import { spawnSync } from 'node:child_process'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+
+/**
+ * The commits of the releases in docs/reference/compatibility.md. Each release costs a build, so each differs from the
+ * others in some feature.
+ */
+export const RELEASES = {
+  /** A release with neither feature levels nor TLS. */
+  first: 'a558e5e',
+  /** A release that invalidates tags without invalidation stamps. */
+  withoutMarks: '4118814',
+  /** A release at feature level 7, which has sites and stores for existing tables. */
+  atLevel7: '69b17bb',
+  /** A release without the direct path, the transport that bypasses node:http2. */
+  withoutDirectPath: '1e9fb64',
+  /** Version 1.0.0, from which users upgrade. */
+  last: '1b9b76b',
+} as const
+
+export type Release = (typeof RELEASES)[keyof typeof RELEASES]
+
+interface LockedPackage {
+  readonly version?: string
+  readonly dev?: boolean
+}
+
+const ROOT = fileURLToPath(new URL('../../..', import.meta.url))
+const BUILDS = join(ROOT, '.ringcache', 'releases')
+const COMPILER = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc')
+/**
+ * Compiler flags that skip type checks and declarations. A release was type-checked when it was committed, and no test
+ * reads its declarations.
+ */
+const ONLY_JAVASCRIPT = ['--noCheck', '--declaration', 'false', '--isolatedDeclarations', 'false']
+const ONLY_TO_RUN = ['--omit=dev', '--ignore-scripts', '--prefer-offline', '--no-audit', '--no-fund']
+
+/** Returns whether the local git history contains the commit. A shallow clone or a source archive does not. */
+export function hasCommit(commit: Release): boolean {
+  return spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: ROOT }).status === 0
+}
+
+export function isBuilt(commit: Release): boolean {
+  return existsSync(join(BUILDS, commit))
+}
+
+/**
+ * Builds the release unless it is already built. Several processes may build at once: each uses its own temporary
+ * folder, and the first finished build becomes the release.
+ * @returns the folder of the checkout, with its `dist`.
+ */
+export function buildRelease(commit: Release): string {
+  const folder = join(BUILDS, commit)
+  if (isBuilt(commit)) return folder
+  mkdirSync(BUILDS, { recursive: true })
+  const draft = mkdtempSync(`${folder}.`)
+  try {
+    buildIn(draft, commit)
+    renameSync(draft, folder)
+  } catch (error) {
+    if (!isBuilt(commit)) throw error
+  } finally {
+    rmSync(draft, { recursive: true, force: true })
+  }
+  return folder
+}
+
+/**
+ * Builds only the ECMAScript modules of a release. Development dependencies are resolved from this checkout, which is
+ * an ancestor of `folder`.
+ */
+function buildIn(folder: string, commit: Release): void {
+  const archive = join(folder, 'files.tar')
+  run('git', ['archive', '--format=tar', '-o', archive, commit], ROOT)
+  run('tar', ['-xf', 'files.tar'], folder)
+  rmSync(archive)
+  if (hasPackagesOf(folder)) symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'), 'junction')
+  else run('npm', ['ci', '--prefix', folder, ...ONLY_TO_RUN], folder)
+  run(process.execPath, [COMPILER, '-p', 'tsconfig.build.json', ...ONLY_JAVASCRIPT], folder)
+  const bundler = join(folder, 'scripts', 'build-lib.mjs')
+  if (existsSync(bundler)) run(process.execPath, [bundler], folder)
+}
+
+/** Returns whether this checkout has every runtime dependency of the release, in exactly the release's version. */
+function hasPackagesOf(release: string): boolean {
+  const own = packagesOf(ROOT)
+  return Object.entries(packagesOf(release)).every(
+    ([path, { version, dev }]) => path === '' || dev === true || own[path]?.version === version,
+  )
+}
+
+function packagesOf(folder: string): Record<string, LockedPackage> {
+  return JSON.parse(readFileSync(join(folder, 'package-lock.json'), 'utf8')).packages
+}
+
+function run(command: string, args: readonly string[], cwd: string): void {
+  const { status, error, stdout, stderr } = spawnSync(command, args, { cwd, encoding: 'utf8' })
+  // Include stdout in the error, because the compiler writes its errors there.
+  if (status !== 0)
+    throw new Error(`${command} ${args.join(' ')} failed: ${error?.message ?? stdout + stderr}`)
+}

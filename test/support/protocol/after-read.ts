@@ -1,0 +1,23 @@
+import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
+
+/**
+ * Adds `tryAfterRead` to a simulated host, behaving as on a real node with little input. Tasks scheduled this way run
+ * before the tasks of `endOfTurn`.
+ */
+export function runTasksAfterReads(host: SimulatedHost): void {
+  const receive = host.receive.bind(host)
+  let accepted: (() => void)[] | undefined
+  host.receive = (read) =>
+    receive(() => {
+      const { life } = host
+      const tasks: (() => void)[] = []
+      accepted = tasks
+      try {
+        read()
+      } finally {
+        accepted = undefined
+      }
+      for (const task of tasks) if (host.life === life) task()
+    })
+  Object.assign(host, { tryAfterRead: (task: () => void) => accepted?.push(task) !== undefined })
+}

@@ -1,0 +1,13 @@
+/** Builds the body of a STAGE frame as one contiguous buffer, which is how the receiver sees it. */
+
+import { FRAME_HEADROOM, joinFrame } from '../../../src/wire/frames.ts'
+import { encodeStageHead } from '../../../src/wire/peer-frames.ts'
+
+export function stageBody(
+  stageId: number,
+  totalBytes: number,
+  offset: number,
+  chunk: Uint8Array,
+): Uint8Array {
+  return joinFrame(encodeStageHead(stageId, totalBytes, offset, chunk.length), [chunk]).slice(FRAME_HEADROOM)
+}

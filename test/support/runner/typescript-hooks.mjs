@@ -1,0 +1,39 @@
+/**
+ * Module hooks that load TypeScript files by stripping their types. Each result is cached on disk under the hash of its
+ * source, so a file is compiled once for all processes. Unlike tsx, these hooks add nothing to the code.
+ */
+
+import { createHash } from 'node:crypto'
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+
+const CACHE = fileURLToPath(new URL('../../../.ringcache/modules', import.meta.url))
+const OPTIONS = {
+  loader: 'ts',
+  format: 'esm',
+  target: 'node20.19',
+  sourcemap: 'inline',
+  sourcesContent: false,
+  tsconfigRaw: { compilerOptions: { verbatimModuleSyntax: true } },
+}
+const COMPILER = JSON.stringify([createRequire(import.meta.url)('esbuild/package.json').version, OPTIONS])
+
+export async function load(url, context, nextLoad) {
+  if (!url.startsWith('file:') || !new URL(url).pathname.endsWith('.ts')) return nextLoad(url, context)
+  return { format: 'module', source: await compiled(fileURLToPath(url)), shortCircuit: true }
+}
+
+async function compiled(file) {
+  const source = readFileSync(file, 'utf8')
+  const kept = join(CACHE, createHash('sha256').update(`${COMPILER}\0${file}\0${source}`).digest('hex'))
+  if (existsSync(kept)) return readFileSync(kept, 'utf8')
+  const { transform } = await import('esbuild')
+  const { code } = await transform(source, { ...OPTIONS, sourcefile: file })
+  // Writes to a temporary file and renames it, so that another process never reads a partial file.
+  mkdirSync(CACHE, { recursive: true })
+  writeFileSync(`${kept}.${process.pid}`, code)
+  renameSync(`${kept}.${process.pid}`, kept)
+  return code
+}
