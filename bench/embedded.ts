@@ -29,7 +29,7 @@ const VALUES: Readonly<Record<string, (i: number) => unknown>> = {
 const KINDS: readonly string[] = [...Object.keys(VALUES), 'missing']
 const ROUND_SECONDS = 0.25
 /** The number of reads between two checks of the clock. */
-const STEP = 1000
+const READS_PER_CLOCK_CHECK = 1000
 
 interface Subject {
   readonly name: string
@@ -86,8 +86,9 @@ async function nsPerRead(subject: Subject, names: readonly string[]): Promise<nu
   let reads = 0
   let elapsedMs = 0
   while (elapsedMs < 1000 * ROUND_SECONDS) {
-    for (let i = 0; i < STEP; i++) await subject.get(names[(reads + i) % names.length] as string)
-    reads += STEP
+    for (let i = 0; i < READS_PER_CLOCK_CHECK; i++)
+      await subject.get(names[(reads + i) % names.length] as string)
+    reads += READS_PER_CLOCK_CHECK
     elapsedMs = nowMs() - startMs
   }
   return (elapsedMs * 1e6) / reads

@@ -55,7 +55,7 @@ interface Cost {
 
 const ROUND_MS = 50
 /** The number of values to process between two checks of the clock. */
-const STEP = 200
+const VALUES_PER_CLOCK_CHECK = 200
 const REGION = new RegionHandle('default', '')
 const KEY = 'user:12345'
 
@@ -178,8 +178,8 @@ function microseconds(work: () => unknown): number {
   let count = 0
   let spentMs = 0
   while (spentMs < ROUND_MS) {
-    for (let i = 0; i < STEP; i++) work()
-    count += STEP
+    for (let i = 0; i < VALUES_PER_CLOCK_CHECK; i++) work()
+    count += VALUES_PER_CLOCK_CHECK
     spentMs = nowMs() - startMs
   }
   return (1000 * spentMs) / count

@@ -40,7 +40,7 @@ import { CLIENT, type FailoverTarget } from './failover/target.ts'
 const DRIVER_PROCESS = fileURLToPath(new URL('./failover/driver-process.ts', import.meta.url))
 const KEYS = 200
 const TAKEOVER_TIMEOUT_MS = 60_000
-const WHOLE_TIMEOUT_MS = 600_000
+const RECOVERY_TIMEOUT_MS = 600_000
 const REDIS_NODE_TIMEOUT_MS: Readonly<Record<Exclude<TargetName, 'ringcache'>, number>> = {
   redis: 15_000,
   'redis-2s': 2_000,
@@ -153,7 +153,7 @@ async function inject(
     }
     case 'stop': {
       target.pause(node)
-      await held(takenOver, options.holdMs)
+      await waitForTakeover(takenOver, options.holdMs)
       target.resume(node)
       break
     }
@@ -162,7 +162,7 @@ async function inject(
       for (const other of others)
         await Promise.all([target.network.cut(node, other), target.network.cut(other, node)])
       atMs = nowMs()
-      await held(takenOver, options.holdMs)
+      await waitForTakeover(takenOver, options.holdMs)
       for (const other of others)
         await Promise.all([target.network.heal(node, other), target.network.heal(other, node)])
       break
@@ -170,7 +170,7 @@ async function inject(
   }
   let problem: string | undefined
   try {
-    await waiter(WHOLE_TIMEOUT_MS)('the cluster is whole again', () => target.isWhole())
+    await waiter(RECOVERY_TIMEOUT_MS)('the cluster is whole again', () => target.isWhole())
     await sleep(1_000)
   } catch (error) {
     // Record the error instead of throwing it, so that the samples collected so far are still reported.
@@ -180,7 +180,7 @@ async function inject(
 }
 
 /** Holds a fault until another node has taken over, and for at least `holdMs`. */
-async function held(takenOver: () => Promise<boolean>, holdMs: number): Promise<void> {
+async function waitForTakeover(takenOver: () => Promise<boolean>, holdMs: number): Promise<void> {
   await Promise.all([sleep(holdMs), waiter(TAKEOVER_TIMEOUT_MS)('another node took over', takenOver)])
 }
 

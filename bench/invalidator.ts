@@ -73,7 +73,7 @@ async function lagsOf(cache: Cache, pool: pg.Pool, commits: number): Promise<num
   )
   const sentMs = new Map<string, number>()
   const lags: number[] = []
-  const { promise: done, resolve, reject } = settling()
+  const { promise: done, resolve, reject } = createDeferred()
   afterInvalidations(cache, (tags) => {
     for (const tag of tags) {
       const since = sentMs.get(tag)
@@ -105,7 +105,7 @@ function afterInvalidations(cache: Cache, listener: (tags: readonly string[]) =>
   Object.assign(cache, { region: observed })
 }
 
-function settling(): { promise: Promise<void>; resolve: () => void; reject: (error: unknown) => void } {
+function createDeferred(): { promise: Promise<void>; resolve: () => void; reject: (error: unknown) => void } {
   let settle = { resolve: (): void => {}, reject: (_error: unknown): void => {} }
   const promise = new Promise<void>((resolve, reject) => {
     settle = { resolve, reject }

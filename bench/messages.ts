@@ -31,9 +31,9 @@ const HELP = `npm run bench -- messages [options]
 `
 
 const CHANNELS = Array.from({ length: 12 }, (_, i) => `channel:${i}`)
-const UNDER_WAY = 512
+const MESSAGES_IN_FLIGHT = 512
 /** How long to wait for outstanding deliveries after the last message is published. */
-const REST_MS = 500
+const DRAIN_MS = 500
 
 interface System {
   readonly name: string
@@ -108,13 +108,13 @@ async function measure(
       await system.publish(CHANNELS[sent++ % CHANNELS.length] as string, message)
       // Pause while the subscribers lag far behind. Otherwise the benchmark would measure message loss instead of
       // throughput.
-      while (sent * subscribers - received() > 20 * UNDER_WAY * subscribers) await sleep(1)
+      while (sent * subscribers - received() > 20 * MESSAGES_IN_FLIGHT * subscribers) await sleep(1)
     }
   }
-  await Promise.all(Array.from({ length: UNDER_WAY }, lane))
+  await Promise.all(Array.from({ length: MESSAGES_IN_FLIGHT }, lane))
   const elapsedMs = performance.now() - startMs
   const serverCores = (cpuUsOf(system.pids) - cpuBefore) / 1000 / elapsedMs
-  await sleep(REST_MS)
+  await sleep(DRAIN_MS)
   return {
     system: system.name,
     perSecond: (1000 * sent) / elapsedMs,

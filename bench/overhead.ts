@@ -10,7 +10,7 @@ import { once } from 'node:events'
 import { type CommandLine, UsageError } from '../test/harness/command-line.ts'
 import { mean, median } from '../test/harness/statistics.ts'
 import { runCommand } from './command.ts'
-import type { Ask, Turn } from './overhead/client-process.ts'
+import type { Turn, TurnRequestMs } from './overhead/client-process.ts'
 import { THIS_BUILD } from './peers/build.ts'
 import { cpuUsOf } from './peers/process-usage.ts'
 import { missingRingcache, startRingcache } from './peers/servers/ringcache.ts'
@@ -35,7 +35,7 @@ interface Figures {
   readonly nodesUs: number
 }
 
-const TURN_MS: Ask = 100
+const TURN_MS: TurnRequestMs = 100
 /** The time that V8 needs to optimize the code of four processes on two cores. */
 const WARMUP_SECONDS = 10
 const PORTS_APART = 10

@@ -35,7 +35,7 @@ const DRIVER_PROCESS = fileURLToPath(new URL('./rebalance/driver-process.ts', im
 const NODES = 3
 const MORE_NODES = 2
 const UPDATE_SHARE = 0.05
-const MAX_SECONDS = 5
+const SATURATION_SECONDS = 5
 const WARMUP_SECONDS = 3
 const MEMORY_PER_ENTRY_BYTES = 300
 const MEMORY_BASE_BYTES = 512 * 2 ** 20
@@ -93,7 +93,7 @@ async function measureIn(folder: string, options: RebalanceBenchOptions): Promis
   let maxPerSecond: number | undefined
   if (options.perSecond === undefined) {
     const { concurrency } = options
-    const { callsPerSecond } = await driver.call('saturate', { seconds: MAX_SECONDS, concurrency })
+    const { callsPerSecond } = await driver.call('saturate', { seconds: SATURATION_SECONDS, concurrency })
     maxPerSecond = callsPerSecond
     say(`at most ${Math.round(callsPerSecond)} calls per second`)
   }

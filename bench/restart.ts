@@ -34,7 +34,7 @@ import { TopologyWatch } from '../test/harness/topology-watch.ts'
 import { runCommand } from './command.ts'
 import type { DriverMethods, LoadSamples, PhaseSamples } from './rebalance/messages.ts'
 import { parseOptions, type RestartBenchOptions, USAGE } from './restart/options.ts'
-import { brokenStarts, measureStarts, renderStarts } from './restart/starts.ts'
+import { exceededStartLimits, measureStarts, renderStarts } from './restart/starts.ts'
 
 const DRIVER_PROCESS = fileURLToPath(new URL('./rebalance/driver-process.ts', import.meta.url))
 const NODES = 3
@@ -79,7 +79,7 @@ async function measure(options: RestartBenchOptions): Promise<number> {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-restart-'))
   try {
     const starts = options.rounds === 0 ? [] : await measureStarts(folder, options)
-    const broken = brokenStarts(starts)
+    const broken = exceededStartLimits(starts)
     if (starts.length > 0) {
       for (const line of renderStarts(starts, options.startEntries)) console.log(line)
       console.log(broken.length === 0 ? 'all limits hold' : `limits that do not hold: ${broken.join('; ')}`)

@@ -5,7 +5,7 @@
 
 import { writeFileSync } from 'node:fs'
 import { NODES_MAX } from '../src/kernel/ids.ts'
-import { measureTraffic, type Occasion, type Traffic } from '../test/harness/cluster-traffic.ts'
+import { measureTraffic, type Traffic, type TrafficScenario } from '../test/harness/cluster-traffic.ts'
 import { type CommandLine, wholeNumberOf } from '../test/harness/command-line.ts'
 import { runCommand } from './command.ts'
 
@@ -24,7 +24,7 @@ interface Options {
   readonly json: string | undefined
 }
 
-const TITLES: Readonly<Record<Occasion, string>> = {
+const TITLES: Readonly<Record<TrafficScenario, string>> = {
   idle: 'idle, per second',
   tag: 'tag invalidation',
   kill: 'killed node',
@@ -50,7 +50,7 @@ function parse(given: CommandLine): Options {
 }
 
 async function measure({ sizes, seed, showsFrames, json }: Options): Promise<number> {
-  const results: (Traffic & { nodes: number; occasion: Occasion })[] = []
+  const results: (Traffic & { nodes: number; occasion: TrafficScenario })[] = []
   console.log(
     '| nodes | event | messages per node | kB per node | messages of the busiest node | virtual ms |',
   )

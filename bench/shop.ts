@@ -12,7 +12,7 @@ import { runCommand } from './command.ts'
 import { warnIfBusy } from './peers/process-usage.ts'
 import { requireFreePorts } from './peers/servers/process.ts'
 import { compare } from './shop/comparison.ts'
-import { clockOf } from './shop/meter.ts'
+import { formatDuration } from './shop/meter.ts'
 import { parseOptions, type ShopBenchOptions, USAGE } from './shop/options.ts'
 import { type PeerResult, runPeer } from './shop/peer-run.ts'
 import { planOf } from './shop/plan.ts'
@@ -62,8 +62,8 @@ async function withFailures(options: ShopBenchOptions, folder: string): Promise<
   const plan = planOf(options, folder)
   await requireFreePorts([...plan.nodePorts, ...plan.shopPorts, ...plan.redisPorts])
   const peerMs = options.peerCopies.length * plan.comparedMs
-  const peerTime = peerMs > 0 ? `${clockOf(peerMs)} on BentoCache and ` : ''
-  console.error(`${peerTime}${clockOf(plan.endMs)} on ringcache, after filling each cache`)
+  const peerTime = peerMs > 0 ? `${formatDuration(peerMs)} on BentoCache and ` : ''
+  console.error(`${peerTime}${formatDuration(plan.endMs)} on ringcache, after filling each cache`)
   const peers: PeerResult[] = []
   for (const copies of options.peerCopies) peers.push(await runPeer(plan, copies))
   const ringcache = await runRingcache(plan)

@@ -27,7 +27,7 @@ nodes:
     zone: c
     dataDir: /app/data
 
-# This number balances up to 14 nodes. It is fixed when the cluster first starts.
+# 64 partitions spread the keys evenly over up to 14 nodes. The number is fixed when the cluster first starts.
 replication:
   partitions: 64
 

@@ -9,7 +9,7 @@ insecure: true
 nodes:
   - { id: node1, address: 'node1:7401', listen: '0.0.0.0:7401' }
 
-# This number balances up to 14 nodes. It is fixed when the cluster first starts.
+# 64 partitions spread the keys evenly over up to 14 nodes. The number is fixed when the cluster first starts.
 replication:
   partitions: 64
 

@@ -72,7 +72,7 @@ export function redisClient(address: string, { ca, hasReplicas, isPipelined }: R
   const options = ca === undefined ? {} : { tls: { ca } }
   const reads = new Redis(`redis://${address}`, { ...options, enableAutoPipelining: isPipelined })
   const replicated = new ReplicatedWrites(address, options)
-  const writes = !hasReplicas ? plainWrites(reads) : isPipelined ? joinedWrites(replicated) : replicated
+  const writes = !hasReplicas ? plainWrites(reads) : isPipelined ? batchedWrites(replicated) : replicated
   return {
     get: (key) => reads.getBuffer(key),
     mget: (keys) => reads.mgetBuffer(keys),
@@ -102,7 +102,7 @@ export function shardedClient(shards: readonly Client[]): Client {
 }
 
 /** Batches the writes of one event-loop turn into one pipeline with one `WAIT`, as an application could do by hand. */
-function joinedWrites(writes: Writes): Writes {
+function batchedWrites(writes: Writes): Writes {
   const waiting: RedisCommand[] = []
   let sent: Promise<unknown>
   return {

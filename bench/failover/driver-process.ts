@@ -53,7 +53,7 @@ class Driver {
       )
       this.#client = new RedisClient(redis)
     }
-    for (const key of settings.keys) await patiently(() => this.#require(this.#client).set(key, 'first'))
+    for (const key of settings.keys) await withRetries(() => this.#require(this.#client).set(key, 'first'))
     return null
   }
 
@@ -130,7 +130,7 @@ class RedisClient implements Client {
 }
 
 /** Runs `call` with retries, because replicas may not be connected yet in a cluster that has just started. */
-async function patiently(call: () => Promise<unknown>): Promise<void> {
+async function withRetries(call: () => Promise<unknown>): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
       await call()

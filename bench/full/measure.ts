@@ -22,7 +22,7 @@ const COPIES = 3
 const SESSIONS = 900
 const ROUNDS = 10
 const SAMPLE_MS = 100
-const UNEVEN = 1.25
+const IMBALANCE_MAX = 1.25
 /**
  * The total size of the values in flight, which determines the concurrency. The size is enough to fill the frames, but
  * stays within a node's limit for uploads.
@@ -102,5 +102,5 @@ export async function measure({ limitsBytes, valueBytes, fills, firstPort }: Ful
       `hit ratio ${(100 * measured).toFixed(1)} %, one ideal LRU of the same capacity ${(100 * ideal).toFixed(1)} %`,
     )
   }
-  return left === SESSIONS && refused === 0 && unevenness <= UNEVEN ? 0 : 1
+  return left === SESSIONS && refused === 0 && unevenness <= IMBALANCE_MAX ? 0 : 1
 }

@@ -10,7 +10,7 @@ import { makeDataSet, type UserRecord } from '../peers/records.ts'
 import { zipf } from '../peers/workload.ts'
 
 /** The parent's request to run one time slice. The number is the slice's length in milliseconds. */
-export type Ask = number
+export type TurnRequestMs = number
 export interface Turn {
   readonly calls: number
   readonly ms: number
@@ -49,13 +49,13 @@ async function work(untilMs: number): Promise<void> {
   }
 }
 
-async function turn(ms: Ask): Promise<void> {
+async function turn(ms: TurnRequestMs): Promise<void> {
   const [startMs, before, cpu] = [nowMs(), calls, process.cpuUsage()]
   await Promise.all(Array.from({ length: CONCURRENCY }, () => work(startMs + ms)))
   const { user, system } = process.cpuUsage(cpu)
   process.send?.({ calls: calls - before, ms: nowMs() - startMs, cpuUs: user + system } satisfies Turn)
 }
 
-process.on('message', (ms: Ask) => void turn(ms))
+process.on('message', (ms: TurnRequestMs) => void turn(ms))
 process.once('disconnect', () => process.exit())
 process.send?.('ready')

@@ -25,7 +25,7 @@ export async function findAvailable(peers: readonly PeerName[], install: boolean
   const available: PeerName[] = []
   const skipped: Record<string, string> = {}
   for (const peer of peers) {
-    const reason = whyNot(peer, installProblem)
+    const reason = reasonToSkip(peer, installProblem)
     if (reason === undefined) available.push(peer)
     else skipped[peer] = reason
   }
@@ -37,7 +37,7 @@ function lacksLibrary(peer: PeerName): boolean {
   return library !== undefined && libraryVersion(library) === undefined
 }
 
-function whyNot(peer: PeerName, installProblem: string | undefined): string | undefined {
+function reasonToSkip(peer: PeerName, installProblem: string | undefined): string | undefined {
   const { library, servers } = PEERS[peer]
   if (servers === 'ringcache' || servers === 'ringcache-coherent') return missingRingcache()
   if (servers === 'ringcache-build') {

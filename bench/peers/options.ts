@@ -49,7 +49,7 @@ export interface PeersOptions {
 
 const OTHERS = PEER_NAMES.filter((name) => name !== 'ringcache' && name !== 'ringcache-build')
 /** The peers that are not variants of ringcache. */
-const FOREIGN = OTHERS.filter((name) => !name.startsWith('ringcache'))
+const THIRD_PARTY_PEERS = OTHERS.filter((name) => !name.startsWith('ringcache'))
 const SINGLE_CONCURRENCY = [1, 32, 256, 1024] as const
 const BATCH_CONCURRENCY = [1, 8] as const
 
@@ -87,7 +87,7 @@ export function parseOptions(given: CommandLine): PeersOptions {
     chosen ?? (quick ? (['B', 'mget100'] as const) : [...WORKLOAD_NAMES, ...SPECIAL_WORKLOADS])
   const against = isYcsb
     ? [...new Set(YCSB_ROWS.map(({ peer }) => peer))]
-    : (given.someOf('against', OTHERS) ?? (given.has('build') ? [] : FOREIGN))
+    : (given.someOf('against', OTHERS) ?? (given.has('build') ? [] : THIRD_PARTY_PEERS))
   const build = given.path('build')
   const concurrency = given.list('concurrency')?.map((text) => wholeNumberOf(text, 'concurrency', 1, 65_536))
   const seconds = given.number('seconds', quick ? 0.5 : 3, 0.05, 3_600)

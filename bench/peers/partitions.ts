@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { mainOf } from '../../test/harness/launch.ts'
 
-const OMITTED_PARTITIONS = 1024
+const DEFAULT_PARTITIONS = 1024
 
 /** Returns the number of partitions that `ringcache init` of the given build configures. */
 export function initialPartitions(build: string): number {
@@ -14,7 +14,7 @@ export function initialPartitions(build: string): number {
   try {
     execFileSync(process.execPath, [mainOf(build), 'init'], { cwd: folder })
     const [, count] = /partitions: (\d+)/.exec(readFileSync(join(folder, 'cluster.yaml'), 'utf8')) ?? []
-    return Number(count ?? OMITTED_PARTITIONS)
+    return Number(count ?? DEFAULT_PARTITIONS)
   } finally {
     rmSync(folder, { recursive: true })
   }

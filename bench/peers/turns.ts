@@ -20,17 +20,17 @@ export class Turns {
   next(): Promise<void> {
     return new Promise((resolve) => {
       this.#waiting.push(resolve)
-      this.#goOn()
+      this.#startNextTurn()
     })
   }
 
   /** Removes a driver that has exited from the rotation. */
   leave(): void {
     this.#drivers--
-    this.#goOn()
+    this.#startNextTurn()
   }
 
-  #goOn(): void {
+  #startNextTurn(): void {
     if (this.#waiting.length >= this.#drivers) this.#waiting.shift()?.()
   }
 }

@@ -23,7 +23,7 @@ const OBSERVE_MS = 25
 const ASK_MS = 250
 const ADMIN_TIMEOUT_MS = 5_000
 /** The message that a primary logs when it must restart copying a replica (src/replication/catch-up/sync-source.ts). */
-const BEGUN_ANEW = 'a learner is to be brought up anew'
+const COPY_RESTARTED_MESSAGE = 'a learner is to be brought up anew'
 
 /** The maximum duration and the minimum copy rate that a rebalance must meet. */
 export type MoveLimits = Pick<MoveFigures, 'secondsMax' | 'megabytesPerSecondMin'>
@@ -147,7 +147,7 @@ export class MovingCluster implements AsyncDisposable {
       ...limits,
       moved: this.#holdings.moved,
       ideal,
-      begunAnew: this.#countBegunAnew() - this.#begunAnew,
+      begunAnew: this.#countRestartedCopies() - this.#begunAnew,
       imbalance: imbalanceOf(loads),
       loads,
       check: check.output,
@@ -168,14 +168,16 @@ export class MovingCluster implements AsyncDisposable {
   #begin(): void {
     this.#startedMs = nowMs()
     this.#holdings.restart()
-    this.#begunAnew = this.#countBegunAnew()
+    this.#begunAnew = this.#countRestartedCopies()
   }
 
-  #countBegunAnew(): number {
+  #countRestartedCopies(): number {
     const nodes = [...this.#cluster.nodes, ...this.#cluster.spares]
     return nodes.reduce((sum, { id }) => {
       const file = join(this.#folder, `${id}.log`)
-      return sum + (existsSync(file) ? readFileSync(file, 'utf8').split(BEGUN_ANEW).length - 1 : 0)
+      return (
+        sum + (existsSync(file) ? readFileSync(file, 'utf8').split(COPY_RESTARTED_MESSAGE).length - 1 : 0)
+      )
     }, 0)
   }
 }

@@ -97,7 +97,7 @@ export function renderStarts(figures: readonly StartFigure[], entries: number): 
 }
 
 /** Returns a description of each startup time whose median exceeds its limit. */
-export function brokenStarts(figures: readonly StartFigure[]): string[] {
+export function exceededStartLimits(figures: readonly StartFigure[]): string[] {
   return figures.flatMap(({ name, seconds, limitSeconds = Number.POSITIVE_INFINITY }) =>
     median(seconds) <= limitSeconds ? [] : [`${name}: ${median(seconds).toFixed(2)} s`],
   )

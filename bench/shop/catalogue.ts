@@ -33,7 +33,7 @@ const WARM_UP_SHARE = 0.45
 export function catalogueFor(memoryBytes: number, traceFile: string | undefined): Catalogue {
   const pageBytes = meanPageBytes()
   const products = Math.ceil((TIMES_THE_MEMORY * memoryBytes) / pageBytes)
-  const views = traceFile === undefined ? zipfViews(products) : widened(readTrace(traceFile), products)
+  const views = traceFile === undefined ? zipfViews(products) : stretchTrace(readTrace(traceFile), products)
   const latest = new Set<number>()
   for (let at = views.length - 1; at >= 0 && latest.size < WARM_UP_SHARE * products; at--)
     latest.add(views[at] as number)
@@ -68,7 +68,7 @@ function zipfViews(products: number): Uint32Array {
  * trace are interleaved, each mapped to its own set of products. The copies start at evenly spaced offsets, so that all
  * parts of the result are statistically similar.
  */
-function widened(trace: Uint32Array, products: number): Uint32Array {
+function stretchTrace(trace: Uint32Array, products: number): Uint32Array {
   const keys = trace.reduce((highest, key) => Math.max(highest, key), 0) + 1
   const copies = Math.ceil(products / keys)
   const views = Uint32Array.from({ length: copies * trace.length }, (_, at) => {

@@ -13,7 +13,7 @@
 import { LatencyHistogram } from '../peers/latency-histogram.ts'
 import type { Catalogue } from './catalogue.ts'
 import { type Answer, HttpConnection, type HttpRequest } from './http-connection.ts'
-import { Witness } from './witness.ts'
+import { FaultDetector } from './witness.ts'
 
 export const BROWSERS = 32
 /** A round of the workload consists of 90 page views, 2 customer visits and 1 price change. */
@@ -36,7 +36,7 @@ interface Customer {
 type Browser = (request: HttpRequest, status: number) => Promise<Answer>
 
 export class Customers {
-  readonly witness: Witness = new Witness()
+  readonly witness: FaultDetector = new FaultDetector()
   readonly latencies: LatencyHistogram = new LatencyHistogram()
   /**
    * The log of accesses to the page cache. A page view is recorded as the product id, and a price change as the negated

@@ -6,7 +6,7 @@ import { LRUCache } from 'lru-cache'
  * A section of the access history in which the cache has a constant capacity of `pages`. The section ends before the
  * index `end`.
  */
-export interface Era {
+export interface CapacityPeriod {
   readonly end: number
   readonly pages: number
 }
@@ -16,7 +16,11 @@ export interface Era {
  * @param history the accesses, with the product id for a view and the negated id for a price change
  * @param from the index at which counting begins; earlier accesses only fill the cache
  */
-export function idealHitRatio(history: readonly number[], from: number, eras: readonly Era[]): number {
+export function idealHitRatio(
+  history: readonly number[],
+  from: number,
+  eras: readonly CapacityPeriod[],
+): number {
   const cache = new LRUCache<number, true>({ max: Math.max(...eras.map(({ pages }) => pages)) + 1 })
   let hits = 0
   let views = 0

@@ -110,7 +110,7 @@ export class Meter implements Disposable {
 }
 
 /** Formats a duration as `m:ss`. */
-export function clockOf(ms: number): string {
+export function formatDuration(ms: number): string {
   const seconds = Math.max(0, Math.round(ms / 1000))
   return `${Math.floor(seconds / 60)}:${String(seconds % 60).padStart(2, '0')}`
 }

@@ -6,7 +6,7 @@
 
 import { startReplicatedRedis } from '../peers/servers/replicated-redis.ts'
 import { Customers } from './customers.ts'
-import { clockOf, type Figures, Meter } from './meter.ts'
+import { type Figures, formatDuration, Meter } from './meter.ts'
 import type { PeerCopies } from './options.ts'
 import type { Plan } from './plan.ts'
 import { Shops, type Subject } from './shops.ts'
@@ -50,7 +50,7 @@ export async function runPeer(plan: Plan, copies: PeerCopies): Promise<PeerResul
   await using shops = new Shops(plan.shopPorts)
   await using peer = await startPeer(plan, copies, shops)
   const customers = new Customers(shops.ports, catalogue, plan.customers)
-  const progress = (): string => `${clockOf(comparedMs - meter.elapsedMs)} left`
+  const progress = (): string => `${formatDuration(comparedMs - meter.elapsedMs)} left`
   using meter: Meter = new Meter({
     name: nameOf(copies),
     shops,

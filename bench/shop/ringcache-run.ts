@@ -9,7 +9,7 @@ import { rssBytesOf } from '../peers/process-usage.ts'
 import { ShopCluster } from './cluster.ts'
 import { Customers } from './customers.ts'
 import { idealHitRatio } from './ideal-lru.ts'
-import { clockOf, type Figures, Meter } from './meter.ts'
+import { type Figures, formatDuration, Meter } from './meter.ts'
 import type { Plan } from './plan.ts'
 import { Shops } from './shops.ts'
 import type { Fault } from './witness.ts'
@@ -58,7 +58,7 @@ export async function runRingcache(plan: Plan): Promise<RingcacheResult> {
   const customers = new Customers(shops.ports, catalogue, plan.customers)
   const progress = (): string => {
     const resident = samples.at(-1)?.residentBytes.map((bytes) => Math.round(bytes / 2 ** 20))
-    return `${samples.at(-1)?.pages} pages, nodes ${resident?.join('/')} MiB, ${clockOf(plan.endMs - meter.elapsedMs)} left`
+    return `${samples.at(-1)?.pages} pages, nodes ${resident?.join('/')} MiB, ${formatDuration(plan.endMs - meter.elapsedMs)} left`
   }
   const serverPids = (): number[] => cluster.nodes.filter(({ isRunning }) => isRunning).map(({ pid }) => pid)
   using meter: Meter = new Meter({ name: 'ringcache', shops, customers, serverPids, progress })
@@ -81,7 +81,7 @@ export async function runRingcache(plan: Plan): Promise<RingcacheResult> {
   const event = async (name: string, step: () => Promise<void>): Promise<void> => {
     const startMs = meter.elapsedMs
     await step()
-    events.push(`${name} from ${clockOf(startMs)} to ${clockOf(meter.elapsedMs)}`)
+    events.push(`${name} from ${formatDuration(startMs)} to ${formatDuration(meter.elapsedMs)}`)
     console.error(`ringcache: ${events.at(-1)}`)
   }
 

@@ -10,7 +10,7 @@ export type Fault = (typeof FAULTS)[number]
 
 const EXAMPLES_PER_FAULT = 5
 
-export class Witness {
+export class FaultDetector {
   readonly faults: Record<Fault, number> = {
     'outdated price': 0,
     'lost session': 0,

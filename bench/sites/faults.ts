@@ -9,7 +9,7 @@ import { nowMs } from '../../test/harness/monotonic.ts'
 import { Churn } from '../../test/harness/sites/churn.ts'
 import { SITE_NAMES, type TwoSites } from '../../test/harness/sites/two-sites.ts'
 import { measureLag } from './lag.ts'
-import { type Run, spread, whole } from './run.ts'
+import { formatPercentiles, type Run, whole } from './run.ts'
 
 const MEBIBYTE = 2 ** 20
 /** With this load, each site writes three times as much in 60 s as its synchronizer's queue can hold. */
@@ -40,7 +40,7 @@ export async function kafkaFaults(run: Run): Promise<void> {
     await using sites = await run.startSites({ kafka: { brokers: broker.brokers, topic } })
     await sites.synchronize()
     await cutAndKill(run, sites)
-    await survive(run, sites, 'a killed broker', async () => {
+    await checkUnderFault(run, sites, 'a killed broker', async () => {
       await broker.kill()
       await broker.start()
     })
@@ -52,19 +52,24 @@ export async function kafkaFaults(run: Run): Promise<void> {
 
 async function cutAndKill(run: Run, sites: TwoSites): Promise<void> {
   const { cutSeconds } = run.options
-  await survive(run, sites, `a cut of ${cutSeconds} s`, async () => {
+  await checkUnderFault(run, sites, `a cut of ${cutSeconds} s`, async () => {
     run.say(`the link is cut for ${cutSeconds} s`)
     sites.setCut(true)
     await sleep(1000 * cutSeconds)
     sites.setCut(false)
   })
-  await survive(run, sites, 'a killed synchronizer', async () => {
+  await checkUnderFault(run, sites, 'a killed synchronizer', async () => {
     await sites.killSynchronizer('us')
     await sites.startSynchronizer('us')
   })
 }
 
-async function survive(run: Run, sites: TwoSites, name: string, fault: () => Promise<void>): Promise<void> {
+async function checkUnderFault(
+  run: Run,
+  sites: TwoSites,
+  name: string,
+  fault: () => Promise<void>,
+): Promise<void> {
   const before = await sites.counts()
   const idle = await largestMemory(sites)
   const peak = { ...idle }
@@ -108,7 +113,7 @@ async function survive(run: Run, sites: TwoSites, name: string, fault: () => Pro
 async function checkRecovered(run: Run, sites: TwoSites): Promise<void> {
   const { sets, arrived, lagsMs } = await measureLag(sites, 'afterwards', LAG_RATE, 3)
   run.check(arrived >= 0.99 * sets, `afterwards ${whole(arrived)} of ${whole(sets)} sets arrived as values`)
-  run.say(`their lag: ${spread(lagsMs)}`)
+  run.say(`their lag: ${formatPercentiles(lagsMs)}`)
 }
 
 async function largestMemory(sites: TwoSites): Promise<{ keptBytes: number; residentBytes: number }> {

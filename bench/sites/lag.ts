@@ -5,7 +5,7 @@ import { nowMs } from '../../test/harness/monotonic.ts'
 import { OpenLoop } from '../../test/harness/open-loop.ts'
 import { otherSite, SITE_NAMES, type SiteName, type TwoSites } from '../../test/harness/sites/two-sites.ts'
 import { quantile } from '../../test/harness/statistics.ts'
-import { LAG_MARGIN_MS, type Run, spread, throughput, VALUE, whole } from './run.ts'
+import { formatPercentiles, LAG_MARGIN_MS, type Run, throughput, VALUE, whole } from './run.ts'
 
 export interface Lags {
   readonly sets: number
@@ -38,7 +38,10 @@ export async function lag(run: Run): Promise<void> {
   const bytesBefore = sites.linkBytes
   const { sets, arrived, lagsMs } = await measureLag(sites, 'set', rate, loadSeconds)
   const limitMs = delayMs + LAG_MARGIN_MS
-  run.check(quantile(lagsMs, 0.99) <= limitMs, `lag: ${spread(lagsMs)} (target: p99 at most ${limitMs} ms)`)
+  run.check(
+    quantile(lagsMs, 0.99) <= limitMs,
+    `lag: ${formatPercentiles(lagsMs)} (target: p99 at most ${limitMs} ms)`,
+  )
   run.check(
     arrived >= 0.99 * sets,
     `${whole(arrived)} of ${whole(sets)} sets arrived as values (target: 99 %)`,

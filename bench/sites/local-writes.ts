@@ -8,7 +8,7 @@ import { connect } from '../../src/client/connect.ts'
 import { nowMs } from '../../test/harness/monotonic.ts'
 import { startNodeProcesses } from '../../test/harness/node-processes.ts'
 import { median, quantile } from '../../test/harness/statistics.ts'
-import { CONFIG, type Run, spread, throughput, VALUE, whole } from './run.ts'
+import { CONFIG, formatPercentiles, type Run, throughput, VALUE, whole } from './run.ts'
 
 const WRITE_MS = 2_000
 const SLOW_DELAY_MS = 1_000
@@ -39,7 +39,7 @@ export async function localWrites(run: Run): Promise<void> {
   }
 
   await latencies(linked)
-  run.say(`a set without sites: ${spread(await latencies(plain), 2)}`)
+  run.say(`a set without sites: ${formatPercentiles(await latencies(plain), 2)}`)
   const states = {
     up: () => {},
     [`slow (${SLOW_DELAY_MS} ms)`]: () => sites.delay(SLOW_DELAY_MS),
@@ -50,7 +50,7 @@ export async function localWrites(run: Run): Promise<void> {
     const tookMs = await latencies(linked)
     run.check(
       quantile(tookMs, 0.99) < delayMs / 2,
-      `a set with the link ${state}: ${spread(tookMs, 2)} (target: p99 below half the delay)`,
+      `a set with the link ${state}: ${formatPercentiles(tookMs, 2)} (target: p99 below half the delay)`,
     )
   }
 }

@@ -69,7 +69,7 @@ export async function throughput(cache: Cache, forMs: number): Promise<number> {
   return (1000 * calls) / (nowMs() - startMs)
 }
 
-export function spread(valuesMs: readonly number[], digits = 0): string {
+export function formatPercentiles(valuesMs: readonly number[], digits = 0): string {
   const at = (share: number): string => quantile(valuesMs, share).toFixed(digits)
   return `p50 ${at(0.5)} ms, p99 ${at(0.99)} ms, longest ${at(1)} ms`
 }

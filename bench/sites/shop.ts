@@ -5,7 +5,7 @@ import { nowMs } from '../../test/harness/monotonic.ts'
 import { startTwoShops, type TwoShops } from '../../test/harness/sites/two-shops.ts'
 import { otherSite } from '../../test/harness/sites/two-sites.ts'
 import { quantile } from '../../test/harness/statistics.ts'
-import { LAG_MARGIN_MS, type Run, spread } from './run.ts'
+import { formatPercentiles, LAG_MARGIN_MS, type Run } from './run.ts'
 
 const WARM_UP_CHANGES = 4
 const CHANGES = 50
@@ -25,7 +25,7 @@ export async function shop(run: Run): Promise<void> {
     run.check(
       quantile(tookMs, 0.99) <= limitMs,
       `a page that ${isInBoth ? 'both sites had' : 'only the other site had'} showed its new price there after ` +
-        `${spread(tookMs)} (target: p99 at most ${limitMs} ms)`,
+        `${formatPercentiles(tookMs)} (target: p99 at most ${limitMs} ms)`,
     )
   }
 }

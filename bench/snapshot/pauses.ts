@@ -20,7 +20,7 @@ export class Pauses {
   readonly #observer: PerformanceObserver
 
   constructor() {
-    this.#timer = setInterval(() => this.#look(), TIMER_MS)
+    this.#timer = setInterval(() => this.#sample(), TIMER_MS)
     this.#observer = new PerformanceObserver((list) => {
       for (const { duration } of list.getEntries()) this.#longestGcMs = Math.max(this.#longestGcMs, duration)
     })
@@ -28,13 +28,13 @@ export class Pauses {
   }
 
   stop(): PauseFigures {
-    this.#look()
+    this.#sample()
     clearInterval(this.#timer)
     this.#observer.disconnect()
     return { longestMs: this.#longestMs, over5Ms: this.#over5Ms, longestGcMs: this.#longestGcMs }
   }
 
-  #look(): void {
+  #sample(): void {
     const nowMs = performance.now()
     const pauseMs = nowMs - this.#lastMs - TIMER_MS
     if (pauseMs > 5) this.#over5Ms++

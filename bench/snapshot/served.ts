@@ -95,7 +95,7 @@ export async function measureServed(options: ServedOptions): Promise<ServedFigur
     })
     const perSecond = Math.round(options.load * callsPerSecond)
     console.error(`at most ${Math.round(callsPerSecond)} calls per second, ${perSecond} are asked for`)
-    const writers = cluster.nodes.map((node) => new Writer(node, folder))
+    const writers = cluster.nodes.map((node) => new SnapshotWatcher(node, folder))
     if (writers.some((writer) => writer.state !== 'waiting'))
       throw new Error('a node wrote a snapshot before the load began: give a longer --interval')
     await driver.call('open', { perSecond, phase: 'warm-up' })
@@ -125,7 +125,7 @@ export async function measureServed(options: ServedOptions): Promise<ServedFigur
 }
 
 /** Tracks whether a node is writing its snapshot, by watching the node's snapshot files and log. */
-class Writer {
+class SnapshotWatcher {
   readonly #snapshots: string
   readonly #log: string
   readonly #bytesBefore: number

@@ -20,10 +20,10 @@ const TEXT_FILE = /\.(?:ts|mjs|cjs|js|json|jsonc|md|ya?ml|proto|sh|grit)$|(?:^|\
 
 /** Returns the problems of the project at `root`, one line each. */
 export function docProblems(root: string): string[] {
-  const files = committedFiles(root)
+  const files = projectFiles(root)
   const documents = files.filter((file) => file.endsWith('.md'))
   return [
-    ...outdated(root),
+    ...outdatedDocs(root),
     ...documents.flatMap((file) => brokenLinks(root, file)),
     ...errorCodeProblems(root),
     ...contentsProblems(root, documents),
@@ -32,7 +32,7 @@ export function docProblems(root: string): string[] {
 }
 
 /** Returns the files that git tracks, plus untracked files that are not ignored. */
-function committedFiles(root: string): string[] {
+function projectFiles(root: string): string[] {
   const output = execFileSync('git', ['ls-files', '--cached', '--others', '--exclude-standard', '-z'], {
     cwd: root,
     encoding: 'utf8',
@@ -40,7 +40,7 @@ function committedFiles(root: string): string[] {
   return output.split('\0').filter((file) => file !== '' && existsSync(join(root, file)))
 }
 
-function outdated(root: string): string[] {
+function outdatedDocs(root: string): string[] {
   return [...generatedDocs()]
     .filter(
       ({ path, text }) => !existsSync(join(root, path)) || readFileSync(join(root, path), 'utf8') !== text,

@@ -34,7 +34,7 @@ export function licenceProblems(root: string): string[] {
   return Object.entries(packages).flatMap(([path, entry]) => {
     if (path === '' || entry.link === true) return []
     const name = nameOf(path)
-    const licence = entry.license ?? licenceOfBuilds(packages, name)
+    const licence = entry.license ?? licenceOfParent(packages, name)
     const [use, allowed] =
       entry.dev === true ? (['development', DEVELOPMENT] as const) : (['production', PRODUCTION] as const)
     if (licence !== undefined && isAllowed(licence, allowed)) return []
@@ -53,7 +53,7 @@ function nameOf(path: string): string {
  * Returns the licence of the package that lists `name` as an optional dependency. npm records no licence for builds for
  * other platforms that the registry did not serve, but such builds share the licence of their parent package.
  */
-function licenceOfBuilds(packages: Readonly<Record<string, LockEntry>>, name: string): string | undefined {
+function licenceOfParent(packages: Readonly<Record<string, LockEntry>>, name: string): string | undefined {
   return Object.values(packages).find((entry) => entry.optionalDependencies?.[name] !== undefined)?.license
 }
 

@@ -33,7 +33,7 @@ const DECLARATIONS = [
 ]
 
 /** Runs a script from node_modules. If the script fails, its output is returned as the problem. */
-function tool(script: string, ...args: string[]): Promise<string[]> {
+function runTool(script: string, ...args: string[]): Promise<string[]> {
   const path = join(root, 'node_modules', script)
   return new Promise((resolve) => {
     execFile(process.execPath, [path, ...args], { cwd: root, maxBuffer: 1 << 26 }, (error, stdout, stderr) =>
@@ -46,14 +46,14 @@ const steps: readonly Step[] = [
   {
     name: 'lint',
     what: 'format and lint rules (biome; `npm run format` mends most)',
-    run: () => tool('@biomejs/biome/bin/biome', 'check', '--error-on-warnings', '.'),
+    run: () => runTool('@biomejs/biome/bin/biome', 'check', '--error-on-warnings', '.'),
   },
   {
     name: 'types',
     what: 'types (tsc)',
     run: async () => [
-      ...(await tool('typescript/bin/tsc', '-p', '.', ...DECLARATIONS)),
-      ...(await tool('typescript/bin/tsc', '-p', 'src/dashboard')),
+      ...(await runTool('typescript/bin/tsc', '-p', '.', ...DECLARATIONS)),
+      ...(await runTool('typescript/bin/tsc', '-p', 'src/dashboard')),
     ],
   },
   {
@@ -61,7 +61,7 @@ const steps: readonly Step[] = [
     what: 'which layer imports which (dependency-cruiser)',
     run: () => layerProblems(checkLayers(root)),
   },
-  { name: 'dead', what: 'unused files, exports and packages (knip)', run: () => tool('knip/bin/knip.js') },
+  { name: 'dead', what: 'unused files, exports and packages (knip)', run: () => runTool('knip/bin/knip.js') },
   {
     name: 'suites',
     what: 'each test belongs to one suite of .ci/run',

@@ -195,7 +195,7 @@ function membersOf(declaration: Declaration): Member[] {
       !(member.name && ts.isPrivateIdentifier(member.name)) &&
       !hasModifier(member, ts.SyntaxKind.PrivateKeyword) &&
       !ts.isSetAccessor(member) &&
-      !(ts.isConstructorDeclaration(member) && isOfClient(declaration)) &&
+      !(ts.isConstructorDeclaration(member) && isClientDeclaration(declaration)) &&
       !(
         ts.isMethodDeclaration(member) &&
         member.body &&
@@ -208,7 +208,7 @@ function membersOf(declaration: Declaration): Member[] {
  * Returns whether the declaration belongs to the cache client or the admin client. Their constructors are not
  * documented, because the clients create the instances themselves and the package exports only the types.
  */
-function isOfClient(declaration: Declaration): boolean {
+function isClientDeclaration(declaration: Declaration): boolean {
   return /^src\/(client|admin)\//.test(pathOf(declaration))
 }
 

@@ -51,7 +51,7 @@ import {
   rebalance,
 } from './moves.ts'
 import { type AdminEvents, NodeWatch } from './node-watch.ts'
-import { Patience } from './patience.ts'
+import { WaitMonitor } from './patience.ts'
 import { AdminRegions } from './regions.ts'
 import { AdminSites } from './sites/admin-sites.ts'
 import { type ClusterStatus, clusterStatus } from './status.ts'
@@ -187,7 +187,7 @@ export class Admin {
     checkOptionTypes(options, 'checkSafe')
     warnOfUnknown(options, WAIT_OPTIONS, 'checkSafe')
     const ask = (): Promise<ClusterSafeReply> => this.#link.nodes.any().clusterSafe({})
-    const patience = new Patience(this.#link, options.signal)
+    const patience = new WaitMonitor(this.#link, options.signal)
     for (let answer = await ask(); ; answer = await patience.ask(ask)) {
       if (answer.safe || !options.wait) return answer
       options.onProgress?.(answer, patience.causes)

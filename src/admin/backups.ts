@@ -52,7 +52,7 @@ const START_AGAIN_MS = 1000
  * The error codes which mean that the node running the backup is gone. INVALID_ARGUMENT means that another node
  * answered and does not know the run.
  */
-const GONE: readonly ErrorCode[] = ['INVALID_ARGUMENT', 'UNAVAILABLE', 'NOT_READY', 'TIMEOUT']
+const RUN_LOST_CODES: readonly ErrorCode[] = ['INVALID_ARGUMENT', 'UNAVAILABLE', 'NOT_READY', 'TIMEOUT']
 
 export class AdminBackups {
   readonly #link: AdminLink
@@ -149,7 +149,7 @@ export class AdminBackups {
       // If the very first start request fails, report its error, because no run exists yet that another node could
       // continue.
       const isFirst = runId === '' && !isAnother
-      if (!isFirst && error instanceof CacheError && GONE.includes(error.code) && !signal?.aborted)
+      if (!isFirst && error instanceof CacheError && RUN_LOST_CODES.includes(error.code) && !signal?.aborted)
         return undefined
       throw error
     }

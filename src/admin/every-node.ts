@@ -29,7 +29,7 @@ export interface Answers<Reply> {
 type Request<Method extends keyof AdminApi> = Parameters<AdminApi[Method]>[0]
 type Reply<Method extends keyof AdminApi> = Awaited<ReturnType<AdminApi[Method]>>
 
-const SILENCE: readonly ErrorCode[] = ['UNAVAILABLE', 'TIMEOUT', 'NOT_READY']
+const NO_ANSWER_CODES: readonly ErrorCode[] = ['UNAVAILABLE', 'TIMEOUT', 'NOT_READY']
 /**
  * The time in milliseconds within which a node must answer at its advertised address. After that, the user-supplied
  * addresses are tried.
@@ -92,9 +92,9 @@ export class EveryNode {
    */
   async find(): Promise<readonly AskedNode[]> {
     await this.list().catch((error: unknown) => {
-      if (!SILENCE.includes(toCacheError(error).code)) throw error
+      if (!NO_ANSWER_CODES.includes(toCacheError(error).code)) throw error
     })
-    return this.#asked()
+    return this.#nodesToAsk()
   }
 
   /** Finds the nodes, and sends each the same request. */
@@ -132,7 +132,7 @@ export class EveryNode {
     const missing: SilentNode[] = []
     let refusal: CacheError | undefined
     await Promise.all(
-      this.#asked().map(async (node) => {
+      this.#nodesToAsk().map(async (node) => {
         const request = requestFor(node)
         if (request === undefined) return
         try {
@@ -140,7 +140,7 @@ export class EveryNode {
           answers.push((await this.#call(address, method, request, timeoutMs)) as Reply<Method>)
         } catch (error) {
           const failure = toCacheError(error)
-          if (!SILENCE.includes(failure.code)) refusal ??= failure
+          if (!NO_ANSWER_CODES.includes(failure.code)) refusal ??= failure
           missing.push({ ...node, reason: failure.message })
         }
       }),
@@ -154,13 +154,15 @@ export class EveryNode {
     this.#channels.clear()
   }
 
-  #asked(): readonly AskedNode[] {
+  #nodesToAsk(): readonly AskedNode[] {
     if (this.#members.length === 0) return this.#addresses.map((address) => ({ nodeId: '', address }))
     return this.#members.map(({ nodeId, address }) => ({ nodeId, address }))
   }
 
   async #routeTo(node: AskedNode, timeoutMs: number): Promise<string> {
-    const others = this.#addresses.filter((given) => this.#asked().every(({ address }) => address !== given))
+    const others = this.#addresses.filter((given) =>
+      this.#nodesToAsk().every(({ address }) => address !== given),
+    )
     if (others.length === 0) return node.address
     const known = this.#routes.get(node.address)
     if (known === undefined) return this.#locate(node, others, timeoutMs)
@@ -202,7 +204,7 @@ export class EveryNode {
       return reply
     } catch (error) {
       if (this.#isClosed) throw closedError()
-      if (SILENCE.includes(toCacheError(error).code)) this.#silent.add(address)
+      if (NO_ANSWER_CODES.includes(toCacheError(error).code)) this.#silent.add(address)
       throw error
     }
   }

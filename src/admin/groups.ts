@@ -7,7 +7,7 @@ import { PARTITIONS_MAX } from '../topology/record-codec.ts'
 import type { GroupMessage } from '../wire/admin.ts'
 import { checkOptions } from './arguments.ts'
 import { type AdminLink, checkList, WAIT_OPTIONS, type WaitOptions } from './link.ts'
-import { Patience } from './patience.ts'
+import { WaitMonitor } from './patience.ts'
 
 export interface GroupChanges {
   /**
@@ -62,7 +62,7 @@ export class AdminGroups {
       ...placingOf(changes ?? {}),
       allNodes: changes?.nodes === 'all',
     })
-    const patience = new Patience(this.#link, options.signal)
+    const patience = new WaitMonitor(this.#link, options.signal)
     while (options.wait && group.partitionsLeft > 0) {
       if (group.obstacle !== '')
         throw new CacheError(

@@ -13,7 +13,7 @@ import type {
 } from '../wire/admin.ts'
 import { checkOptions, checkOptionTypes } from './arguments.ts'
 import type { AdminLink, WaitOptions } from './link.ts'
-import { Patience } from './patience.ts'
+import { WaitMonitor } from './patience.ts'
 
 export interface ScheduleChanges {
   /** A cron expression, such as `'0 3 * * *'`, or `'never'`. */
@@ -75,7 +75,7 @@ export class AdminJobs {
     const api = this.#link.nodes.any()
     const atMs = await start(api, name, startOptions)
     // The loop below needs no deadline, because the job has its own time limit.
-    const patience = new Patience(this.#link, signal)
+    const patience = new WaitMonitor(this.#link, signal)
     for (;;) {
       // Read the open runs before the history, so that a run that ends between the two calls is still found.
       const open = (await patience.ask(() => api.listJobs({}))).runs.find((run) => run.job === name)

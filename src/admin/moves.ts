@@ -13,7 +13,7 @@ import type {
 } from '../wire/admin.ts'
 import { checkOptions } from './arguments.ts'
 import { type AdminLink, WAIT_OPTIONS, type WaitOptions } from './link.ts'
-import { Patience } from './patience.ts'
+import { WaitMonitor } from './patience.ts'
 
 export interface RebalanceOptions extends WaitOptions<ProgressMessage> {
   /** If true, the call only reports what would move. */
@@ -46,7 +46,7 @@ export async function rebalance(link: AdminLink, options: RebalanceOptions): Pro
   checkOptions(options, ['dryRun', 'includeDrained', ...WAIT_OPTIONS], 'rebalance')
   const { dryRun = false, includeDrained = false, wait = false } = options
   const api = link.nodes.any()
-  const patience = new Patience(link, options.signal)
+  const patience = new WaitMonitor(link, options.signal)
   let reply = await api.rebalance({ action: dryRun ? 'DRY_RUN' : 'START', includeDrained })
   while (wait && !dryRun && reply.progress.state === 'running') {
     await patience.requireMovable()
@@ -68,7 +68,7 @@ export async function leave(
   const { undo = false, force = false, wait = false } = options
   const api = link.nodes.any()
   await api[call]({ nodeId, undo, force })
-  const patience = new Patience(link, options.signal)
+  const patience = new WaitMonitor(link, options.signal)
   for (let undoneCount = 0; ; ) {
     const node = (await patience.ask(() => api.listNodes({}))).nodes.find(
       (one) => one.nodeId === String(nodeId),
@@ -106,7 +106,7 @@ export async function failover(
   if (typeof request.from !== 'string' || typeof request.to !== 'string')
     throw invalidArgument("name each node by its id or address, such as failoverNode('node1', 'node2')")
   checkOptions(options, WAIT_OPTIONS, 'a failover')
-  const patience = new Patience(link, options.signal)
+  const patience = new WaitMonitor(link, options.signal)
   const before = await link.nodes.list()
   const api = link.nodes.any()
   let reply = await api.failoverNode(request)

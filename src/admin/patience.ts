@@ -24,7 +24,7 @@ const STALLED_MS = 15 * 60_000
 const RESTART_MS = 10_000
 const RETRY_MS = 500
 /** The cluster check findings that may resolve without an operator. For example, a missing node may be restarting. */
-const PASSING: readonly string[] = [
+const TRANSIENT_FINDINGS: readonly string[] = [
   'partitions-blocked',
   'partitions-learning',
   'partitions-unsettled',
@@ -47,10 +47,10 @@ export const DANGERS: readonly string[] = [
  * The findings that are reported as causes of delay even while the progress counters change. The counters can keep
  * changing although a node pauses repeatedly, or although some moves wait for a failed node.
  */
-const CAUSES_IN_MOTION: readonly string[] = [...DANGERS, 'node-unsteady', 'moves-need-node']
+const CAUSES_DESPITE_PROGRESS: readonly string[] = [...DANGERS, 'node-unsteady', 'moves-need-node']
 /** The findings that are reported as causes when the work makes no progress. */
 const CAUSES: readonly string[] = [
-  ...CAUSES_IN_MOTION,
+  ...CAUSES_DESPITE_PROGRESS,
   'voters-lost',
   'nodes-failed',
   'nodes-silent',
@@ -60,7 +60,7 @@ const CAUSES: readonly string[] = [
   'moves-waiting',
 ]
 
-export class Patience {
+export class WaitMonitor {
   readonly #link: AdminLink
   readonly #signal: AbortSignal | undefined
   #state: string | undefined
@@ -81,7 +81,7 @@ export class Patience {
   get causes(): string[] {
     const isStill = this.#link.clock.monotonicMs() - this.#movedMs >= CAUSES_MS
     return this.#findings
-      .filter(({ code }) => (isStill ? CAUSES : CAUSES_IN_MOTION).includes(code))
+      .filter(({ code }) => (isStill ? CAUSES : CAUSES_DESPITE_PROGRESS).includes(code))
       .map(({ message }) => message)
       .filter((message) => this.#state?.includes(message) !== true)
   }
@@ -164,7 +164,7 @@ export class Patience {
 
   async #check(state: string, stalledMs: number): Promise<void> {
     const { findings } = await this.ask(() => this.#link.nodes.any().clusterCheck({}))
-    const mayPass = findings.some(({ code }) => PASSING.includes(code))
+    const mayPass = findings.some(({ code }) => TRANSIENT_FINDINGS.includes(code))
     if (mayPass && stalledMs < STALLED_MS) return
     const why = mayPass
       ? `nothing has changed for ${Math.floor(stalledMs / 60_000)} minutes`

@@ -5,7 +5,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { BackupStore } from '../snapshot/backup-store.ts'
-import { expendable } from '../snapshot/retention.ts'
+import { deletableSnapshots } from '../snapshot/retention.ts'
 import {
   type BackupBeginning,
   beginningName,
@@ -41,7 +41,7 @@ export async function listBackups(store: BackupStore, signal?: AbortSignal): Pro
   for await (const { name: object, bytes, modifiedMs } of store.list('', callOptions(signal))) {
     const slash = object.indexOf('/')
     // Ignore objects that do not belong to a backup.
-    if (slash < 0 || !isOurs(object.slice(slash + 1))) continue
+    if (slash < 0 || !isBackupObject(object.slice(slash + 1))) continue
     const name = object.slice(0, slash)
     const one = found.get(name) ?? { name, hasManifest: false, bytes: 0, oldestMs: modifiedMs, newestMs: 0 }
     one.bytes += bytes
@@ -74,7 +74,7 @@ export async function deleteBackup(store: BackupStore, name: string, signal?: Ab
   checkBackupName(name)
   const objects: string[] = []
   for await (const { name: object } of store.list(`${name}/`, callOptions(signal)))
-    if (isOurs(object.slice(name.length + 1))) objects.push(object)
+    if (isBackupObject(object.slice(name.length + 1))) objects.push(object)
   if (objects.length === 0)
     throw invalidArgument(
       `there is no backup ${name} in ${store.where}: \`backup list\` shows the existing ones`,
@@ -110,7 +110,7 @@ export async function pruneBackups(
   const abandoned = own.filter(
     ({ state, finishedMs }) => state === 'incomplete' && nowMs - finishedMs > INCOMPLETE_FOR_MS,
   )
-  const names = [...expendable(complete, retention, nowMs), ...abandoned.map(({ name }) => name)]
+  const names = [...deletableSnapshots(complete, retention, nowMs), ...abandoned.map(({ name }) => name)]
   for (const name of names) await deleteBackup(store, name, signal)
   return names
 }
@@ -151,6 +151,6 @@ async function describe(
 }
 
 /** Returns whether an object belongs to a backup. `rest` is the object's name after the leading `<backup name>/`. */
-function isOurs(rest: string): boolean {
+function isBackupObject(rest: string): boolean {
   return rest === MANIFEST || rest === 'begun.json' || /^parts\/[^/]+\.(data|json)$/.test(rest)
 }

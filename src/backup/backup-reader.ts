@@ -96,7 +96,7 @@ export class BackupReader {
     for (const { summary } of record.partitions) {
       const { partition, entries, rawBytes } = summary
       if (!used.has(partition)) continue
-      const chain = new SnapshotChain(view, compression, [standIn(record)])
+      const chain = new SnapshotChain(view, compression, [snapshotManifestOf(record)])
       const read: ReadPartition = async (sink, options = {}) => {
         const reader = new PartitionReader(chain, partition, sink, { pace, ...options })
         const found = await reader.read()
@@ -194,7 +194,7 @@ export function callOptions(signal: AbortSignal | undefined): { readonly signal?
 }
 
 /** Builds a snapshot manifest for a part, so that the part can be read like a full snapshot of its partitions. */
-function standIn({
+function snapshotManifestOf({
   name,
   node,
   clusterId,

@@ -84,7 +84,7 @@ export class BackupRun {
   readonly #parts = new Map<string, FoundPart>()
   readonly #covered = new Set<number>()
   /** The names of reported parts whose metadata has not been read yet. */
-  readonly #named = new Set<string>()
+  readonly #unreadParts = new Set<string>()
   #partitionsDone = 0
   #movedMs = 0
   #movedBytes = -1
@@ -120,7 +120,7 @@ export class BackupRun {
     const { clock, scheduler, random, log, parts: ports } = this.#ports
     checkBackupName(name)
     const finished = await findManifest(this.#store, name, signal)
-    if (finished !== undefined) return this.#unlessOther(finished, resume)
+    if (finished !== undefined) return this.#acceptExistingBackup(finished, resume)
     const beginning = await this.#begin()
     await this.#findParts(beginning)
     const workers = new PartWorkers({
@@ -131,7 +131,7 @@ export class BackupRun {
       clock,
       log,
       nextTask: () => randomHex(random, 16),
-      stored: (part) => this.#named.add(part),
+      stored: (part) => this.#unreadParts.add(part),
     })
     const begunMs = clock.monotonicMs()
     this.#movedMs = begunMs
@@ -154,7 +154,7 @@ export class BackupRun {
     return this.#finish(beginning)
   }
 
-  #unlessOther(manifest: BackupManifest, resume: boolean): BackupManifest {
+  #acceptExistingBackup(manifest: BackupManifest, resume: boolean): BackupManifest {
     if (resume && manifest.clusterId === this.#ports.topology().clusterId) return manifest
     throw invalidArgument(
       `the backup ${manifest.name} already exists in ${this.#store.where}: choose another name, or delete it first`,
@@ -213,13 +213,13 @@ export class BackupRun {
     const { signal } = this.#options
     const prefix = partsPrefix(beginning.name)
     for await (const { name } of this.#store.list(prefix, callOptions(signal)))
-      if (name.endsWith('.json')) this.#named.add(name.slice(prefix.length, -'.json'.length))
+      if (name.endsWith('.json')) this.#unreadParts.add(name.slice(prefix.length, -'.json'.length))
     await this.#readNamed(beginning)
   }
 
   async #readNamed(beginning: BackupBeginning): Promise<void> {
-    for (const part of this.#named) {
-      this.#named.delete(part)
+    for (const part of this.#unreadParts) {
+      this.#unreadParts.delete(part)
       if (!this.#parts.has(part)) await this.#readPart(part, beginning)
     }
   }

@@ -112,16 +112,16 @@ export class PartAgent {
     this.#task = task
     this.#renew(task)
     this.#write(task, request).then(
-      () => this.#over(task, 'done'),
+      () => this.#finishTask(task, 'done'),
       (error: unknown) => {
         task.error = toCacheError(error)
-        this.#over(task, 'failed')
+        this.#finishTask(task, 'failed')
       },
     )
     return task
   }
 
-  #over(task: Task, state: Task['state']): void {
+  #finishTask(task: Task, state: Task['state']): void {
     task.state = state
     task.progress = undefined
     task.lease?.cancel()

@@ -133,16 +133,16 @@ export class PartStream implements SnapshotStore {
       chunk.write(key, at + FRAME_HEAD_BYTES, 'latin1')
       chunk.set(value, at + FRAME_HEAD_BYTES + key.length)
       at += FRAME_HEAD_BYTES + key.length + value.length
-      if (key.endsWith('/~') && key !== `${this.#id}/~`) this.#whole(key, value, this.#bytes + at)
+      if (key.endsWith('/~') && key !== `${this.#id}/~`) this.#completePartition(key, value, this.#bytes + at)
     }
     this.#bytes += bytes
     return chunk
   }
 
   /** Records a partition as complete, once its summary has been written. */
-  #whole(key: string, value: Uint8Array, end: number): void {
+  #completePartition(key: string, value: Uint8Array, end: number): void {
     const whole = decodeSummary(unsealed(key, openRecord(key, value), this.#opener).body)
-    const summary = this.#opener === undefined ? whole : withoutTraces(whole)
+    const summary = this.#opener === undefined ? whole : withoutTagsAndHashes(whole)
     const { partition, termsFrom } = summary
     const at = this.#offsets.get(partitionKey(this.#id, partition)) as number
     const terms = this.#offsets.get(recordKey(this.#id, partition, termsFrom)) ?? at
@@ -156,7 +156,7 @@ export class PartStream implements SnapshotStore {
  * Removes the tags and hashes from a summary, because they would reveal information about encrypted entries. The
  * encrypted summary inside the part still has them.
  */
-function withoutTraces({ invalidations: _, ...rest }: PartitionSummary): PartitionSummary {
+function withoutTagsAndHashes({ invalidations: _, ...rest }: PartitionSummary): PartitionSummary {
   return { ...rest, digest: [], described: [] }
 }
 

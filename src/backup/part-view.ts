@@ -146,13 +146,13 @@ export class PartView implements SnapshotStore {
     const to = Math.min(from + WINDOW_BYTES, this.#record.bytes)
     const buffer = this.#spare ?? new Uint8Array(Math.min(WINDOW_BYTES, this.#record.bytes))
     this.#spare = undefined
-    const bytes = this.#whole(from, to, buffer.subarray(0, to - from))
+    const bytes = this.#readRange(from, to, buffer.subarray(0, to - from))
     // Prevent an unhandled rejection. The code that later awaits this window receives the error.
     bytes.catch(() => {})
     return { from, to, buffer, bytes }
   }
 
-  async #whole(from: number, to: number, bytes: Uint8Array): Promise<Uint8Array> {
+  async #readRange(from: number, to: number, bytes: Uint8Array): Promise<Uint8Array> {
     let at = 0
     for await (const piece of this.#store.get(this.#object, { from, to, ...this.#calls })) {
       bytes.set(piece.subarray(0, bytes.length - at), at)

@@ -140,7 +140,7 @@ export class PartWorkers {
       this.lastError = toCacheError(error)
       worker.silentSinceMs ??= nowMs
       // If the task never began, drop it without waiting for SILENCE_MS, so that its partitions can be requested again.
-      if (isNew || nowMs - worker.silentSinceMs > SILENCE_MS) this.#over(worker, nowMs, true)
+      if (isNew || nowMs - worker.silentSinceMs > SILENCE_MS) this.#endTask(worker, nowMs, true)
       return
     }
     for (const part of reply.parts) {
@@ -167,7 +167,7 @@ export class PartWorkers {
       if (reply.state === 'failed') this.#countFailure(worker.nodeId, error)
     }
     worker.reply = reply.state === 'done' ? reply : worker.reply
-    this.#over(worker, nowMs, reply.state !== 'done' || worker.seen.size === 0)
+    this.#endTask(worker, nowMs, reply.state !== 'done' || worker.seen.size === 0)
   }
 
   /**
@@ -180,7 +180,7 @@ export class PartWorkers {
     if (NOT_RETRIED.includes(error.code) || failures >= FAILURES_MAX) throw error
   }
 
-  #over(worker: Worker, nowMs: number, waits: boolean): void {
+  #endTask(worker: Worker, nowMs: number, waits: boolean): void {
     const { nodeId, reply } = worker
     this.#workers.delete(nodeId)
     if (reply?.state === 'done') {

@@ -133,7 +133,7 @@ export class RestoreRun {
   readonly #options: RunOptions<RestoreProgress>
   readonly #regions = new Map<number, RegionTally>()
   /** The ids of the backup's regions that are backed by a database in this cluster. Their entries are not restored. */
-  readonly #copiesOfRows = new Set<number>()
+  readonly #databaseRegionIds = new Set<number>()
   readonly #differences: string[] = []
   readonly #damaged: string[] = []
   readonly #refusals = new Set<string>()
@@ -182,7 +182,7 @@ export class RestoreRun {
         await this.#settled(0)
         this.#done(partition)
       },
-      (problem) => this.#met(problem),
+      (problem) => this.#handleDamage(problem),
     )
     await this.#settled(0)
     if (!this.#spec.dryRun && this.#target.losses() !== losses)
@@ -220,7 +220,7 @@ export class RestoreRun {
       this.#regions.set(regionId, { ...tally, created: there === undefined && tally.wanted })
       if (!tally.wanted) continue
       if ((there ?? region).write !== undefined) {
-        this.#copiesOfRows.add(regionId)
+        this.#databaseRegionIds.add(regionId)
         this.#differences.push(
           `region ${name}: its entries are not restored, because its database may have newer rows`,
         )
@@ -246,7 +246,7 @@ export class RestoreRun {
         if (region === undefined) return undefined
         const { set, bytes } = entry
         this.#write(region, entry, bytes.slice(set.valueStart, set.valueEnd))
-        return this.#room()
+        return this.#waitIfFull()
       },
       large: async (entry, pieces) => {
         const region = this.#wanted(entry)
@@ -257,7 +257,7 @@ export class RestoreRun {
         const transfer = new AbortController()
         try {
           // Reserve memory only for a value that reaches IN_FLIGHT_BYTES_MAX, since that limit already covers smaller
-          // values. The reservation lasts until the write ends, because `#room` waits for it.
+          // values. The reservation lasts until the write ends, because `#waitIfFull` waits for it.
           if (bytes >= IN_FLIGHT_BYTES_MAX) await this.#target.awaitMemory?.(transfer.signal, bytes)
           const value = new Uint8Array(bytes)
           let at = 0
@@ -266,7 +266,7 @@ export class RestoreRun {
             at += piece.length
           }
           this.#start(region, { ...kept, value })
-          await this.#room()
+          await this.#waitIfFull()
         } finally {
           transfer.abort()
         }
@@ -283,7 +283,7 @@ export class RestoreRun {
       prefix.length === 0 ||
       (set.keyEnd - set.keyStart >= prefix.length &&
         prefix.every((byte, i) => bytes[set.keyStart + i] === byte))
-    if (region?.wanted === true && hasPrefix && !this.#copiesOfRows.has(set.regionId)) return region
+    if (region?.wanted === true && hasPrefix && !this.#databaseRegionIds.has(set.regionId)) return region
     this.#counts.passedOver++
     return undefined
   }
@@ -331,7 +331,7 @@ export class RestoreRun {
   /**
    * Returns a promise to await if too many writes are in flight, or undefined if the next entry can be written at once.
    */
-  #room(): Promise<void> | undefined {
+  #waitIfFull(): Promise<void> | undefined {
     if (this.#error !== undefined) throw this.#error
     if (this.#inFlight < IN_FLIGHT_MAX && this.#inFlightBytes < IN_FLIGHT_BYTES_MAX) return undefined
     return this.#settled(IN_FLIGHT_MAX / 2, IN_FLIGHT_BYTES_MAX / 2)
@@ -347,7 +347,7 @@ export class RestoreRun {
     throwIfAborted(this.#options.signal)
   }
 
-  #met({ error }: BackupProblem): void {
+  #handleDamage({ error }: BackupProblem): void {
     if (!this.#spec.skipDamaged) throw error
     this.#damaged.push(error.message)
   }

@@ -51,7 +51,7 @@ export class VerifyRun {
     await this.#reader.each(
       async (partition, read) => {
         throwIfAborted(this.#options.signal)
-        const found = await read(NOBODY, { everything: true })
+        const found = await read(DISCARDING_SINK, { everything: true })
         partitions++
         entries += found.entries
         storedBytes += found.storedBytes
@@ -99,4 +99,4 @@ export class VerifyRun {
   }
 }
 
-const NOBODY: EntrySink = { small: () => {}, large: async () => {} }
+const DISCARDING_SINK: EntrySink = { small: () => {}, large: async () => {} }

@@ -9,7 +9,7 @@ import { sleep } from '../kernel/sleep.ts'
 import { EXIT } from './exit-codes.ts'
 
 /** Delay before a restart, in milliseconds. */
-export const AGAIN_AFTER_MS = 1000
+export const RESTART_DELAY_MS = 1000
 
 export interface RunningNode {
   /** Resolves with the reason when the node cannot continue. */
@@ -58,7 +58,7 @@ export class NodeRun {
       await node.close().catch(report)
       if (this.#stopping) return
       this.#node = undefined
-      await sleep(scheduler, AGAIN_AFTER_MS)
+      await sleep(scheduler, RESTART_DELAY_MS)
     }
   }
 

@@ -17,7 +17,7 @@ import { DEFAULT_GROUP } from './groups.ts'
 
 export type Applied = Pick<ClusterConfig, 'access' | 'regions' | 'groups'>
 
-export interface Used {
+export interface LiveSettings {
   readonly rules: readonly AccessRuleMessage[]
   readonly regions: readonly RegionMessage[]
   readonly groups: readonly { readonly name: string; readonly factor: number }[]
@@ -39,7 +39,7 @@ const FIXED = ['group', ...FIXED_SETTINGS]
  * @throws CacheError CONFIGURATION if the file changes an immutable setting of a region, or requires more in-sync
  * replicas than the region's group has
  */
-export function planOf(wanted: Applied, used: Used, earlier?: Applied): Step[] {
+export function planOf(wanted: Applied, used: LiveSettings, earlier?: Applied): Step[] {
   const regions = wanted.regions.flatMap((region) => regionSteps(region, used, earlier))
   const groups = wanted.groups
     .filter(({ name }) => used.groups.every((group) => group.name !== name))
@@ -47,7 +47,7 @@ export function planOf(wanted: Applied, used: Used, earlier?: Applied): Step[] {
   return [...accessSteps(wanted, used, earlier), ...groups, ...regions]
 }
 
-function accessSteps({ access }: Applied, { rules }: Used, earlier: Applied | undefined): Step[] {
+function accessSteps({ access }: Applied, { rules }: LiveSettings, earlier: Applied | undefined): Step[] {
   // Keep the cluster's rules if the file has no rules, because removing them all would let every caller do everything.
   if (access.length === 0) return []
   const before = earlier?.access ?? rules
@@ -60,7 +60,11 @@ function accessSteps({ access }: Applied, { rules }: Used, earlier: Applied | un
   ]
 }
 
-function regionSteps(region: RegionConfig, { regions, groups }: Used, earlier: Applied | undefined): Step[] {
+function regionSteps(
+  region: RegionConfig,
+  { regions, groups }: LiveSettings,
+  earlier: Applied | undefined,
+): Step[] {
   const { name, group = DEFAULT_GROUP, sites: _, ...settings } = region
   const used = regions.find((one) => one.name === name)
   const before = earlier?.regions.find((one) => one.name === name)

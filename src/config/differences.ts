@@ -13,11 +13,11 @@ import {
   CHANGEABLE_SETTINGS,
   DEFAULT_SETTINGS,
   FIXED_SETTINGS,
+  formatSetting,
   type RegionSettings,
   SETTINGS,
   type SettingName,
   settingOf,
-  typedValue,
 } from '../topology/region-settings.ts'
 import { isLinked, type SiteSettings } from '../topology/sites.ts'
 import type { NewGroup, Topology } from '../topology/topology.ts'
@@ -76,7 +76,7 @@ export function differences(
  */
 export function edits(config: ClusterConfig, started: ClusterConfig, nodeId: string): Difference[] {
   const own = ({ nodes }: ClusterConfig): unknown => nodes.find(({ id }) => id === nodeId)
-  const [now, before] = [asWritten(config), asWritten(started)]
+  const [now, before] = [withoutDerivedDefaults(config), withoutDerivedDefaults(started)]
   const edited: string[] = READ_AT_START.filter((name) => !isDeepStrictEqual(now[name], before[name]))
   if (REPLICATION_AT_START.some((name) => config.replication[name] !== started.replication[name]))
     edited.push('replication')
@@ -93,7 +93,7 @@ export function edits(config: ClusterConfig, started: ClusterConfig, nodeId: str
  * Blanks `streamsMax` if it is the default derived from the memory limit, so that a change of that limit is not also
  * reported as an edit of `limits`.
  */
-function asWritten(config: ClusterConfig): ClusterConfig {
+function withoutDerivedDefaults(config: ClusterConfig): ClusterConfig {
   const { limits, memory } = config
   if (limits.streamsMax !== streamsFor(memory.limitBytes)) return config
   return { ...config, limits: { ...limits, streamsMax: 0 } }
@@ -212,7 +212,7 @@ function flagsFrom(
   return names.flatMap((name) => {
     const value = settingOf(after, name)
     if (value === settingOf(before, name)) return []
-    return value === true ? SETTINGS[name].flag : `${SETTINGS[name].flag} ${typedValue(name, value)}`
+    return value === true ? SETTINGS[name].flag : `${SETTINGS[name].flag} ${formatSetting(name, value)}`
   })
 }
 

@@ -18,7 +18,7 @@ const BYTE_ORDER_MARKS: readonly (readonly [encoding: string, ...mark: number[]]
 
 export function decodeText(bytes: Uint8Array): DecodedText {
   const marked = BYTE_ORDER_MARKS.find(([, ...mark]) => mark.every((byte, i) => bytes[i] === byte))
-  const encoding = marked?.[0] ?? unmarked(bytes)
+  const encoding = marked?.[0] ?? guessEncoding(bytes)
   try {
     return { text: new TextDecoder(encoding, { fatal: true }).decode(bytes) }
   } catch {
@@ -31,7 +31,7 @@ export function decodeText(bytes: Uint8Array): DecodedText {
  * Detects the encoding of a file without a byte-order mark. A configuration is mostly ASCII, and in UTF-16 every second
  * byte of ASCII text is 0.
  */
-function unmarked(bytes: Uint8Array): string {
+function guessEncoding(bytes: Uint8Array): string {
   const zeros = [0, 0] as [number, number]
   for (const [i, byte] of bytes.entries()) if (byte === 0) zeros[i % 2 === 0 ? 0 : 1]++
   const [even, odd] = zeros

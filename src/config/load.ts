@@ -46,9 +46,9 @@ const FILE_BYTES_MAX = 1024 * 1024
  */
 export async function loadClusterConfig(
   path: string,
-  surroundings: Surroundings = ofThisProcess(),
+  surroundings: Surroundings = currentSurroundings(),
 ): Promise<ClusterConfig> {
-  return at(path, parse(decodeText(await readBytes(path)), basename(path), surroundings))
+  return resolvePathsAgainst(path, parse(decodeText(await readBytes(path)), basename(path), surroundings))
 }
 
 /**
@@ -56,10 +56,10 @@ export async function loadClusterConfig(
  * @throws CacheError CONFIGURATION that names each mistake
  */
 export function parseClusterConfigAt(text: string, path: string): ClusterConfig {
-  return at(path, parse({ text }, basename(path), ofThisProcess()))
+  return resolvePathsAgainst(path, parse({ text }, basename(path), currentSurroundings()))
 }
 
-function at(path: string, config: ClusterConfig): ClusterConfig {
+function resolvePathsAgainst(path: string, config: ClusterConfig): ClusterConfig {
   const folder = dirname(resolve(path))
   return withPaths(config, (one) => resolve(folder, one))
 }
@@ -71,7 +71,7 @@ function at(path: string, config: ClusterConfig): ClusterConfig {
 export function parseClusterConfig(
   text: string,
   fileName: string,
-  surroundings: Surroundings = ofThisProcess(),
+  surroundings: Surroundings = currentSurroundings(),
 ): ClusterConfig {
   return parse({ text }, fileName, surroundings)
 }
@@ -84,12 +84,12 @@ export function parseClusterConfig(
 export function resolveClusterConfig(
   value: unknown,
   name = 'configuration',
-  surroundings: Surroundings = ofThisProcess(),
+  surroundings: Surroundings = currentSurroundings(),
 ): ClusterConfig {
   return validate(objectSource(value, name), surroundings)
 }
 
-export function ofThisProcess(nodeCount?: number): Surroundings {
+export function currentSurroundings(nodeCount?: number): Surroundings {
   // Read the cgroup memory limit (version 1 or 2). A result of 0 or a huge number means that there is no limit.
   const limit = process.constrainedMemory() || Number.POSITIVE_INFINITY
   return { variables: process.env, home: homedir(), memoryBytes: Math.min(limit, totalmem()), nodeCount }

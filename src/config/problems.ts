@@ -65,7 +65,7 @@ export function problemText(problem: Problem, written: WrittenOption): string {
   if (written.variable !== undefined && (found !== undefined || concealed !== undefined))
     return `${name} is ${written.variable}, whose value is invalid${concealed ?? message}`
   if (isSecret(found))
-    return `${name} is a string that is not shown because it may be a secret${message}${repeats(hint, found) ? '' : hint}`
+    return `${name} is a string that is not shown because it may be a secret${message}${quotesPartOf(hint, found) ? '' : hint}`
   if (needsQuotes === true) {
     const text = written.plain ?? String(found)
     return `${name} is ${text}${message}. Put it in quotes: '${text}'`
@@ -74,7 +74,7 @@ export function problemText(problem: Problem, written: WrittenOption): string {
 }
 
 /** Returns whether `message` quotes a part of `text`. */
-export function repeats(message: string, text: string): boolean {
+export function quotesPartOf(message: string, text: string): boolean {
   for (let at = 0; at + PART_LENGTH <= Math.min(text.length, PARTS_END); at++)
     if (message.includes(text.slice(at, at + PART_LENGTH))) return true
   return false

@@ -5,12 +5,12 @@
 import { settingsFrom } from '../topology/region-checks.ts'
 import {
   type EvictionPolicyName,
+  formatSetting,
   type NewRegion,
   REGION_SETTINGS,
   type RegionSettings,
   SETTINGS,
   type SettingName,
-  typedValue,
 } from '../topology/region-settings.ts'
 import { choice, duration, flag, type Kind, name, orNone, size, wholeNumber } from './kinds.ts'
 import { inherited, named, optional, type Schema, section } from './option.ts'
@@ -72,6 +72,6 @@ function kindOf(setting: SettingName): Kind<unknown> {
   const amount =
     kind === 'count'
       ? wholeNumber(min, max)
-      : { size, duration }[kind](typedValue(setting, min), typedValue(setting, max))
+      : { size, duration }[kind](formatSetting(setting, min), formatSetting(setting, max))
   return isLimit ? orNone(amount, kind === 'duration' ? 'never' : undefined) : amount
 }

@@ -19,7 +19,7 @@ import {
 } from 'yaml'
 import type { DecodedText } from './encoding.ts'
 import { AMBIGUOUS_NUMBER } from './kinds.ts'
-import { type OptionPath, repeats, type WrittenOption } from './problems.ts'
+import { type OptionPath, quotesPartOf, type WrittenOption } from './problems.ts'
 import { type SyntaxMistake, syntaxMistakes } from './syntax.ts'
 import { substitute, type Variables } from './variables.ts'
 
@@ -32,7 +32,7 @@ export interface Source {
 
 /** The maximum number of uses of a YAML anchor, so that a small file cannot expand to a huge value. */
 const ALIASES_MAX = 10_000
-const LOST = '\ufffd'
+const REPLACEMENT_CHARACTER = '\ufffd'
 /** Captures the value of a secret option in a line, unless the value is a reference to an environment variable. */
 const SECRET_VALUE = /\b(?:secret|previousSecret|secretFile|hash)["']?:(?!\s*["']?\$\{\w+[}:])(.*)/
 
@@ -89,7 +89,7 @@ export function yamlSource(
 function withoutSecret({ offset, message }: SyntaxMistake, text: string): string {
   const [line = ''] = text.slice(text.lastIndexOf('\n', offset - 1) + 1).split('\n', 1)
   const [, value = ''] = SECRET_VALUE.exec(line) ?? []
-  if (!repeats(message, value.replace(/\s#.*/, ''))) return message
+  if (!quotesPartOf(message, value.replace(/\s#.*/, ''))) return message
   return 'this line has a syntax error, and is not shown because it contains a secret. Put the secret in single quotes or in an environment variable'
 }
 
@@ -105,11 +105,13 @@ function undecoded(
   visit(document, {
     Scalar(_, { range }) {
       const [start, end] = range ?? [0, 0]
-      const index = text.slice(start, end).indexOf(LOST)
+      const index = text.slice(start, end).indexOf(REPLACEMENT_CHARACTER)
       if (index >= 0) found.push({ offset: start + index, message })
     },
   })
-  return found.length > 0 || others.length === 0 ? found : [{ offset: text.indexOf(LOST), message }]
+  return found.length > 0 || others.length === 0
+    ? found
+    : [{ offset: text.indexOf(REPLACEMENT_CHARACTER), message }]
 }
 
 /**

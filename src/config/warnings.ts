@@ -77,7 +77,7 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
 }
 
 function pathWarnings(path: OptionPath, found: string | undefined): Problem[] {
-  const message = found === undefined ? undefined : suspicion(found)
+  const message = found === undefined ? undefined : pathWarningText(found)
   return message === undefined ? [] : [{ path, found, message }]
 }
 
@@ -85,7 +85,7 @@ function pathWarnings(path: OptionPath, found: string | undefined): Problem[] {
  * Returns a message that says why a path is probably a mistake and what to write instead, or undefined if the path
  * looks fine.
  */
-function suspicion(path: string): string | undefined {
+function pathWarningText(path: string): string | undefined {
   const [, posix, windows] = SHELL_VARIABLE.exec(path) ?? []
   const variable = posix ?? windows
   if (variable !== undefined)

@@ -41,7 +41,7 @@ export function pauseMs(topology: Topology, change: TopologyChange): number {
  * is not urgent, and that a request to a node which has not applied the change yet is retried. A handover does not
  * qualify, because once the old primary has applied it, the partition is blocked until the new primary applies it too.
  */
-export function canSpread(change: TopologyChange): boolean {
+export function canApplyGradually(change: TopologyChange): boolean {
   return change.kind === 'RingChanged' || isStep(change)
 }
 

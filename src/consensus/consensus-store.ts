@@ -74,8 +74,9 @@ export class ConsensusStore {
     ])
     let diskId = disk === undefined ? undefined : new TextDecoder().decode(disk)
     const kept = {
-      topology: record === undefined ? undefined : readable('topology', () => decodeRecord(record, changes)),
-      acceptor: slot === undefined ? undefined : readable('vote', () => decodeSlot(slot)),
+      topology:
+        record === undefined ? undefined : decodeStored('topology', () => decodeRecord(record, changes)),
+      acceptor: slot === undefined ? undefined : decodeStored('vote', () => decodeSlot(slot)),
     }
     if (diskId === undefined) {
       diskId = randomHex(random, 32)
@@ -186,7 +187,7 @@ function decodeRecord(
   return topology
 }
 
-function readable<T>(what: string, read: () => T): T {
+function decodeStored<T>(what: string, read: () => T): T {
   try {
     return read()
   } catch (cause) {

@@ -10,7 +10,7 @@
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { applyAll, applyChange, isRefused } from '../topology/apply-change.ts'
-import { CHANGES, encodeChanges, TRANSFORMS_MAX } from '../topology/change-codec.ts'
+import { CHANGE_LIST_MAX, CHANGES, encodeChanges } from '../topology/change-codec.ts'
 import type { TopologyChange } from '../topology/changes.ts'
 import type { Topology } from '../topology/topology.ts'
 import { mayLoseVote } from '../topology/voters.ts'
@@ -40,7 +40,7 @@ export function draftValue(
   changes: readonly TopologyChange[],
   hash: (record: Topology) => string = (record) => new RecordHasher().hash(record),
 ): Draft {
-  const first = changes.slice(0, TRANSFORMS_MAX)
+  const first = changes.slice(0, CHANGE_LIST_MAX)
   // Refuse disallowed voter removals here, before they are proposed. `applyChange` cannot refuse them, because earlier
   // releases commit such changes, and all nodes must compute the same record.
   const refused: TopologyChange[] = first.filter(

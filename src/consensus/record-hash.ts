@@ -53,7 +53,7 @@ export class RecordHasher {
     const parts = HEAD_PARTS.map((name) => this.#partHash(name, topology))
     if (isSupported(topology, 'security')) parts.push(this.#partHash('security', topology))
     if (topology.alerts !== undefined) parts.push(this.#partHash('alerts', topology))
-    this.#follow(topology.partitions)
+    this.#updatePartitionHashes(topology.partitions)
     const w = this.#w
     w.clear()
     w.varint(level)
@@ -79,7 +79,7 @@ export class RecordHasher {
   }
 
   /** Updates the sum of the partition hashes, rehashing only the partition records that have changed. */
-  #follow(partitions: readonly PartitionRecord[]): void {
+  #updatePartitionHashes(partitions: readonly PartitionRecord[]): void {
     if (partitions.length !== this.#partitions.length) {
       this.#lows = new Uint32Array(partitions.length)
       this.#highs = new Uint32Array(partitions.length)

@@ -114,7 +114,7 @@ export class TopologyConsensus {
   }
 
   /** Whether this node can persist its votes. False while writes to the disk fail. */
-  get isSound(): boolean {
+  get canPersistVotes(): boolean {
     return !this.#diskFailed
   }
 

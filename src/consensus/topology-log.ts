@@ -25,7 +25,7 @@ export interface LearnedValue {
  * - `gap`: earlier epochs are missing.
  * - `contradiction`: the value produces a different record on this node than on its proposer.
  */
-export type Learning = 'learned' | 'known' | 'gap' | 'contradiction'
+export type LearnResult = 'learned' | 'known' | 'gap' | 'contradiction'
 
 /** The result of applying a consensus value to the current topology record. */
 interface Applied {
@@ -101,7 +101,7 @@ export class TopologyLog {
    * Applies the value that was decided for `slot`, if that slot is the next epoch.
    * @throws CacheError PROTOCOL_ERROR if the value is malformed
    */
-  learn(slot: number, bytes: Uint8Array): Learning {
+  learn(slot: number, bytes: Uint8Array): LearnResult {
     const topology = this.#topology
     if (topology === undefined || slot > this.epoch + 1) return 'gap'
     if (slot <= this.epoch) return 'known'

@@ -21,7 +21,7 @@ import { CacheError, toCacheError } from '../kernel/errors.ts'
 import { SELF_FENCING_AFTER_MS } from '../kernel/failure-times.ts'
 import type { Log } from '../kernel/log.ts'
 import type { Random } from '../kernel/random.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import type { Liveness } from '../membership/liveness.ts'
 import type { PeerAccess } from '../membership/peer-access.ts'
@@ -214,14 +214,14 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       this.copyPositions,
       {
         isLinked: (nodeId) => this.#links.to(nodeId) !== undefined,
-        isHung: keeps(ports.brokenRules, 'silent-gets-no-learners') ? ports.isHung : () => false,
+        isHung: isRuleEnabled(ports.brokenRules, 'silent-gets-no-learners') ? ports.isHung : () => false,
         runs: (process) => this.diskOf(process) !== undefined,
         phases: this.#phases,
       },
       (process) => this.#levelsOf(process),
     )
     this.#failures = new FailureReports(ports.liveness, failureTimes(options).contradictionMs)
-    this.#matchesIncarnation = keeps(ports.brokenRules, 'restart-is-another-node')
+    this.#matchesIncarnation = isRuleEnabled(ports.brokenRules, 'restart-is-another-node')
   }
 
   /** Reads the disk and connects to the others. Returns at once. */
@@ -562,7 +562,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
         ? links
         : contactedLinks(links, {
             voters: topology.voters,
-            ownVote: this.#consensus?.isSound === true ? this.#consensus.voter : undefined,
+            ownVote: this.#consensus?.canPersistVotes === true ? this.#consensus.voter : undefined,
             liveness,
             rotation:
               isIdle?.() === true && rounds.answered === rounds.begun - 1 ? self + rounds.begun : undefined,

@@ -4,7 +4,7 @@
  * topology record instead. A node writes its first record to disk before it uses it.
  */
 
-import { canSpread } from '../consensus/commit-batching.ts'
+import { canApplyGradually } from '../consensus/commit-batching.ts'
 import type { ConsensusStore } from '../consensus/consensus-store.ts'
 import { decodeValue } from '../consensus/decided-value.ts'
 import type { TopologyLog } from '../consensus/topology-log.ts'
@@ -189,7 +189,7 @@ export class TopologyFeed {
   }
 
   #mayStagger(value: Uint8Array): boolean {
-    return decodeValue(value).changes.every(canSpread)
+    return decodeValue(value).changes.every(canApplyGradually)
   }
 
   #notifyNext(pauseMs: number): void {

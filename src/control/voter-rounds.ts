@@ -17,7 +17,7 @@ export interface VoterRoundsPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly topologyLog: Pick<TopologyLog, 'topology'>
-  /** This node's state as a voter, which counts only if `isSound` is true. Undefined until the disk is open. */
+  /** This node's state as a voter, which counts only if `canPersistVotes` is true. Undefined until the disk is open. */
   consensus(): Pick<TopologyConsensus, 'isSound' | 'voter' | 'highestAccepted'> | undefined
   /** Sends to the voters, and to whoever else should answer. */
   send(message: ControlMessage): void
@@ -51,7 +51,7 @@ export class VoterRounds {
     if (soleVoter === undefined) return this.#contact.contactMs
     const localVoter = this.#ports.consensus()
     const isAlone =
-      localVoter?.isSound === true &&
+      localVoter?.canPersistVotes === true &&
       localVoter.voter === soleVoter.voter &&
       localVoter.highestAccepted <= soleVoter.epoch
     return isAlone ? this.#ports.clock.monotonicMs() : this.#contact.contactMs
@@ -90,7 +90,7 @@ export class VoterRounds {
     const round = this.#contact.begin(nowMs)
     send({ kind: 'contact', round, epoch: topology.epoch })
     const localVoter = consensus()
-    if (localVoter?.isSound === true)
+    if (localVoter?.canPersistVotes === true)
       this.recordAnswer({
         round,
         voter: localVoter.voter,

@@ -76,7 +76,7 @@ export class Catalog {
   }
 
   /** Unregisters the partition's number, so that the number can be added again. The slot stays in use. */
-  giveUp(p: Partition): void {
+  unregisterPartition(p: Partition): void {
     this.#partitionByNumber[p.number] = undefined
   }
 

@@ -45,7 +45,7 @@ export class Clears {
   }
 
   /** Immediately removes all entries whose keys have the prefix, and returns their number. */
-  atOnce(partition: number, regionId: number, prefix: Uint8Array = NOTHING): number {
+  removeImmediately(partition: number, regionId: number, prefix: Uint8Array = NOTHING): number {
     const matching = this.#matching(partition, regionId, prefix, 0, prefix.length)
     for (const e of matching) this.#writer.remove(e)
     return matching.length

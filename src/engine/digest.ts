@@ -20,19 +20,19 @@ export function toggleDigest(
   sequenceHigh: number,
 ): void {
   const at = (hash >>> 26) << 1
-  const when = moment(epoch, sequenceLow, sequenceHigh)
+  const when = versionHash(epoch, sequenceLow, sequenceHigh)
   digest[at] = (digest[at] as number) ^ lowWord(hash, when)
   digest[at + 1] = (digest[at + 1] as number) ^ highWord(hash, when, epoch)
 }
 
 /** Writes the 64 bits that one entry contributes to its digest bucket to `into`, as two unsigned words. */
 export function digestTerm(hash: number, epoch: number, sequence: number, into: Uint32Array): void {
-  const when = moment(epoch, sequence >>> 0, Math.floor(sequence / 0x1_0000_0000))
+  const when = versionHash(epoch, sequence >>> 0, Math.floor(sequence / 0x1_0000_0000))
   into[0] = lowWord(hash, when)
   into[1] = highWord(hash, when, epoch)
 }
 
-function moment(epoch: number, sequenceLow: number, sequenceHigh: number): number {
+function versionHash(epoch: number, sequenceLow: number, sequenceHigh: number): number {
   return mix32(sequenceLow ^ Math.imul(epoch, 0x9e3779b1) ^ Math.imul(sequenceHigh, 0x85ebca77))
 }
 

@@ -240,7 +240,7 @@ export class Engine extends EntryReader {
     const p = this.catalog.partition(partition)
     if (!this.#drain(p, entriesMax)) return false
     this.entryTags.filters.set(partition, undefined)
-    this.catalog.giveUp(p)
+    this.catalog.unregisterPartition(p)
     return true
   }
 
@@ -250,7 +250,7 @@ export class Engine extends EntryReader {
     this.setPrimary(partition, false)
     p.watchers = undefined
     this.entryTags.filters.set(partition, undefined)
-    this.catalog.giveUp(p)
+    this.catalog.unregisterPartition(p)
     if (p.entries <= DISCARDED_AT_ONCE) this.#drain(p, Number.POSITIVE_INFINITY)
     else this.#discarded.add(p)
   }

@@ -42,7 +42,7 @@ import { isClearedBy, type PendingClear } from './tag-invalidations.ts'
  */
 const ENTRY_OVERHEAD_BYTES = 24
 /**
- * `shownMs` rounds the clock offset to a multiple of this step. Without rounding, the reported times of an entry would
+ * `toWallClockMs` rounds the clock offset to a multiple of this step. Without rounding, the reported times of an entry would
  * differ from one read to the next.
  */
 const SHOWN_STEP_MS = 100
@@ -73,7 +73,7 @@ export class EntryReader {
     this.entryTags = storage.entryTags
   }
 
-  /** Sets the wall clock that `shownMs` uses. Call this method regularly, because the wall clock may jump. */
+  /** Sets the wall clock that `toWallClockMs` uses. Call this method regularly, because the wall clock may jump. */
   setWallClock(wallMs: number, monotonicMs: number): void {
     this.#wallOffsetMs = wallMs - monotonicMs
   }
@@ -82,7 +82,7 @@ export class EntryReader {
    * Converts a time from the clock of the entry's partition to this node's wall clock, accurate to 50 ms. A time of 0
    * is returned unchanged.
    */
-  shownMs(e: EntryIndex, timeMs: number): number {
+  toWallClockMs(e: EntryIndex, timeMs: number): number {
     if (timeMs === 0 || Number.isNaN(this.#wallOffsetMs)) return timeMs
     const { clock } = this.catalog.partitionOf(e)
     const steps = Math.round((this.#wallOffsetMs - clock.offsetMs) / SHOWN_STEP_MS)
@@ -262,7 +262,7 @@ export class EntryReader {
   }
 
   /** Appends the entry's encoded tags to `writer`, without the role tags that restrict access. */
-  copyShownTags(e: EntryIndex, writer: ByteWriter): void {
+  copyTagsWithoutRoles(e: EntryIndex, writer: ByteWriter): void {
     if (!this.entryTags.hasReserved) {
       this.copyTags(e, writer)
       return

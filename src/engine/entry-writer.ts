@@ -129,14 +129,14 @@ export class EntryWriter {
     this.#table.setExpiresAtMs(e, draft.expiresAtMs)
     this.#table.setValueVersion(e, draft.valueEpoch, draft.valueSequence)
     this.#table.setStamp(e, draft.stamp)
-    this.#invalidationStamps.stamped(draft.stamp)
+    this.#invalidationStamps.observeStamp(draft.stamp)
     if (p.primary) {
       this.#link(region, e, cost)
       if (region.entryBytesMax > 0 && keyBytes + (large?.totalBytes ?? valueBytes) > region.entryBytesMax)
         region.refuse(e)
     }
     if (draft.tagCount > 0 && this.#entryTags.add(p, e).isFull) this.#tags.renewSoon(p)
-    this.#log.pay(words)
+    this.#log.compactAfterAppend(words)
     return e
   }
 

@@ -17,7 +17,7 @@ import type { Catalog } from './catalog.ts'
 import type { EntryReader } from './entry-reader.ts'
 import { type EntryIndex, type EntryTable, NIL, UNLINKED } from './entry-table.ts'
 import type { EntryTags } from './entry-tags.ts'
-import type { Helps } from './eviction/policy.ts'
+import type { IsUsefulVictim } from './eviction/policy.ts'
 import { HASH_END, type KeyIndex } from './key-index.ts'
 import type { Partition } from './partition.ts'
 import type { Region } from './region.ts'
@@ -35,7 +35,7 @@ export interface IndexBuilderParts {
 /** The number of entries that one slice of work visits. A slice may exceed this number by one page of the key index. */
 export const LINKED_PER_SLICE: number = 2048
 /** The maximum number of entries that one search for a victim skips because this node is no longer their primary. */
-const PASSED_PER_VICTIM = 256
+const SKIPPED_PER_VICTIM = 256
 
 export class IndexBuilder {
   readonly #parts: IndexBuilderParts
@@ -96,14 +96,14 @@ export class IndexBuilder {
   }
 
   /** Returns the entry that the region's policy would evict next from this node's primary partitions, or NIL. */
-  victim(region: Region, helps: Helps | undefined): EntryIndex {
+  victim(region: Region, helps: IsUsefulVictim | undefined): EntryIndex {
     if (!this.isIdle && !region.hasInherited && !this.#hasVictimLinked) {
       // Link some of the existing entries first. Otherwise the policy might have only the newest entries to choose
       // from.
       this.#hasVictimLinked = true
       this.slice((p) => p.primary && region.storedEntries(p.slot) > 0)
     }
-    for (let passed = 0; passed < PASSED_PER_VICTIM; passed++) {
+    for (let passed = 0; passed < SKIPPED_PER_VICTIM; passed++) {
       const e = region.victim(helps)
       if (e === NIL) break
       if (this.isIdle || this.#parts.catalog.partitionOf(e).primary) return e

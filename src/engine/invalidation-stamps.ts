@@ -23,7 +23,7 @@ import { CacheError } from '../kernel/errors.ts'
 import { type HashKey, halfSipHash } from '../kernel/hash.ts'
 import { KEY_BYTES_MAX } from '../kernel/key.ts'
 import type { MemoryAccount } from '../kernel/memory-account.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import { Freshness } from './freshness.ts'
 
 /** The exclusive upper bound of invalidation stamps and write stamps. */
@@ -81,9 +81,9 @@ export class InvalidationStamps {
   constructor(hashKey: HashKey, memory: MemoryAccount, brokenRules?: BrokenRules) {
     this.#hashKey = hashKey
     this.#memory = memory
-    this.#keepsFloors = keeps(brokenRules, 'mark-floor')
-    this.#endsEarliest = keeps(brokenRules, 'earliest-stale-end')
-    this.#relays = keeps(brokenRules, 'marks-relayed')
+    this.#keepsFloors = isRuleEnabled(brokenRules, 'mark-floor')
+    this.#endsEarliest = isRuleEnabled(brokenRules, 'earliest-stale-end')
+    this.#relays = isRuleEnabled(brokenRules, 'marks-relayed')
   }
 
   /** The highest known stamp, which becomes the write stamp of new entries. It is 0 until a tag is invalidated. */
@@ -101,7 +101,7 @@ export class InvalidationStamps {
   }
 
   /** Raises `highest` to the write stamp of an entry that this node stores, if that stamp is higher. */
-  stamped(stamp: number): void {
+  observeStamp(stamp: number): void {
     if (stamp > this.#highest) this.#highest = stamp
   }
 
@@ -221,7 +221,7 @@ export class InvalidationStamps {
 
   /** Merges one row into the table, and returns whether the table changed. */
   #merge(hash: number, last: number, gone: number, endMs: number, floor: number, nowMs: number): boolean {
-    this.stamped(last)
+    this.observeStamp(last)
     if (this.#hashes.length === 0) this.#grow()
     const isHigherFloor = floor > this.#floor(hash)
     if (isHigherFloor) {

@@ -126,7 +126,7 @@ export class MemoryLog {
     }
     let budget = LAST_RESORT_SEGMENTS * this.#segmentWords
     while (budget > 0) {
-      const worked = this.#hasGain ? this.compact(Math.min(budget, this.#segmentWords)) : 0
+      const worked = this.#isWorthCompacting ? this.compact(Math.min(budget, this.#segmentWords)) : 0
       const segment = this.#openSegment(this.#pool.take())
       if (segment !== NO_SEGMENT) {
         this.#setHead(segment)
@@ -165,7 +165,11 @@ export class MemoryLog {
    * Compacts until memory is no longer full. This method serves callers that must allocate even if there is no room.
    */
   reclaim(): void {
-    for (let left = LAST_RESORT_SEGMENTS; left > 0 && this.#hasGain && !this.#pool.memory.makeRoom(1); left--)
+    for (
+      let left = LAST_RESORT_SEGMENTS;
+      left > 0 && this.#isWorthCompacting && !this.#pool.memory.makeRoom(1);
+      left--
+    )
       this.compact(this.#segmentWords)
   }
 
@@ -173,7 +177,7 @@ export class MemoryLog {
    * Whether enough records are dead to make emergency compaction worthwhile. If not, writes are refused without
    * compacting, because the cost would recur for every write.
    */
-  get #hasGain(): boolean {
+  get #isWorthCompacting(): boolean {
     return this.#deadWords() > (this.#used * LAST_RESORT_DEAD_SHARE + 1) * this.#segmentWords
   }
 
@@ -192,12 +196,12 @@ export class MemoryLog {
   }
 
   /** Runs an amount of compaction proportional to an append of `count` words, if compaction is due. */
-  pay(count: number): void {
+  compactAfterAppend(count: number): void {
     if (this.needsCompaction) this.compact(count * PAY_FACTOR + PAY_WORDS)
   }
 
   get needsCompaction(): boolean {
-    if (this.#pool.isExhausted && this.#hasGain) return true
+    if (this.#pool.isExhausted && this.#isWorthCompacting) return true
     const share = this.#pool.memory.level === 'normal' ? DEAD_SHARE : DEAD_SHARE_PRESSED
     return this.#deadWords() > (this.#used * share + 2) * this.#segmentWords
   }

@@ -23,7 +23,7 @@ export class PartitionClock {
    * The monotonic time at which the clock was last known to be correct. NaN means that the clock is only an estimate,
    * until the primary sends a time.
    */
-  #leaseMs: number = Number.NaN
+  #confirmedAtMs: number = Number.NaN
 
   /** The partition's time minus this node's monotonic time. */
   get offsetMs(): number {
@@ -40,32 +40,32 @@ export class PartitionClock {
 
   /** The latest time that the clock is known to have reached, or 0 if the clock is only an estimate. */
   get reachedMs(): number {
-    return Number.isNaN(this.#leaseMs) ? 0 : this.#leaseMs + this.#offsetMs
+    return Number.isNaN(this.#confirmedAtMs) ? 0 : this.#confirmedAtMs + this.#offsetMs
   }
 
   /** Sets the clock to an estimated time, which a time from the primary will override. */
   guess(timeMs: number, monotonicMs: number): void {
     this.#offsetMs = timeMs - monotonicMs
-    this.#leaseMs = Number.NaN
+    this.#confirmedAtMs = Number.NaN
   }
 
   /** Marks the clock's current time as correct, because this node is the primary. */
   lead(monotonicMs: number): void {
-    this.#leaseMs = monotonicMs
+    this.#confirmedAtMs = monotonicMs
   }
 
   /** Sets the clock to the exact time that the primary has reported. */
   follow(timeMs: number, monotonicMs: number): void {
     this.#offsetMs = timeMs - monotonicMs
-    this.#leaseMs = monotonicMs
+    this.#confirmedAtMs = monotonicMs
   }
 
   /** Adjusts the clock to a report that the primary's time is at least `timeMs`. */
   observeTime(timeMs: number, monotonicMs: number): void {
     const offsetMs = timeMs - monotonicMs
-    const driftMs = (monotonicMs - this.#leaseMs) * DRIFT
+    const driftMs = (monotonicMs - this.#confirmedAtMs) * DRIFT
     this.#offsetMs = Number.isNaN(driftMs) ? offsetMs : Math.max(offsetMs, this.#offsetMs - driftMs)
-    this.#leaseMs = monotonicMs
+    this.#confirmedAtMs = monotonicMs
   }
 
   /**
@@ -75,7 +75,7 @@ export class PartitionClock {
   reach(timeMs: number, monotonicMs: number): void {
     if (timeMs === 0) return
     const offsetMs = timeMs - monotonicMs
-    this.#offsetMs = Number.isNaN(this.#leaseMs) ? offsetMs : Math.max(this.#offsetMs, offsetMs)
-    this.#leaseMs = monotonicMs
+    this.#offsetMs = Number.isNaN(this.#confirmedAtMs) ? offsetMs : Math.max(this.#offsetMs, offsetMs)
+    this.#confirmedAtMs = monotonicMs
   }
 }

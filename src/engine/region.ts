@@ -12,7 +12,7 @@ import { LruPolicy } from './eviction/lru.ts'
 import type {
   EvictionPolicy,
   EvictionPolicyName,
-  Helps,
+  IsUsefulVictim,
   PolicyParts,
   ReplaceablePolicy,
 } from './eviction/policy.ts'
@@ -156,7 +156,7 @@ export class Region {
   }
 
   /** Returns the entry to evict next, or NIL if there is no candidate. */
-  victim(helps: Helps | undefined): EntryIndex {
+  victim(helps: IsUsefulVictim | undefined): EntryIndex {
     return this.#oversized?.values().next().value ?? this.policy.victim(helps)
   }
 

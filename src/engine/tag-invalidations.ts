@@ -74,7 +74,7 @@ const HISTORY_TAGS_MIN = 16
 const COLUMNS = 4
 const NO_END_MS = Number.MAX_SAFE_INTEGER
 /** The value that is stored for a tag whose hash is 0, because 0 marks a free row. */
-const ZERO = 1
+const ZERO_HASH_SUBSTITUTE = 1
 
 export class TagInvalidations {
   pending: PendingInvalidation[] = []
@@ -184,7 +184,7 @@ export class TagInvalidations {
     const row = this.#find(tagHash)
     if (this.#rows[row] === 0) {
       this.#count++
-      this.#rows[row] = tagHash || ZERO
+      this.#rows[row] = tagHash || ZERO_HASH_SUBSTITUTE
       this.#rows[row + 2] = 0
     }
     this.#rows[row + 1] = timeMs
@@ -199,7 +199,7 @@ export class TagInvalidations {
     const rows = this.#rows
     const mask = rows.length / COLUMNS - 1
     if (mask < 0) return -1
-    const wanted = tagHash || ZERO
+    const wanted = tagHash || ZERO_HASH_SUBSTITUTE
     for (let at = wanted & mask; ; at = (at + 1) & mask) {
       const held = rows[at * COLUMNS]
       if (held === wanted || held === 0) return at * COLUMNS

@@ -88,7 +88,7 @@ export class RingcacheBus {
    */
   async publish(channel: string, payload: unknown): Promise<void> {
     const cache = await this.#source.cache()
-    const messages = parts(payload as Change).map((part) => ({ busId: this.#id, payload: part }))
+    const messages = splitChange(payload as Change).map((part) => ({ busId: this.#id, payload: part }))
     await Promise.all(messages.map((message) => cache.publish(channel, message)))
   }
 
@@ -206,7 +206,7 @@ function copyOf(change: Change): Change {
 }
 
 /** Splits a change of many keys, so that each part fits into a message. */
-function parts(change: Change): Change[] {
+function splitChange(change: Change): Change[] {
   const split: Change[] = []
   let keys: string[] = []
   let length = 0

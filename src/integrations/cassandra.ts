@@ -74,7 +74,7 @@ const VALUE_BYTES_MAX = 15 * 1024 * 1024
  * multi-partition batches above 50 KiB.
  */
 const REQUESTS_MAX = 64
-const OF_THE_TABLE: readonly string[] = ['keyspace', 'table', 'consistency']
+const TABLE_OPTIONS: readonly string[] = ['keyspace', 'table', 'consistency']
 
 /**
  * Creates a store backed by a Cassandra table. The store connects on its first call.
@@ -92,13 +92,13 @@ export function cassandraStore<V = unknown>(options: CassandraStoreOptions): Cas
       `cassandraStore: consistency is ${String(consistency)}; give one of ${Object.keys(LEVELS).join(', ')}, because at other levels a load can miss a write`,
     )
   if (typeof client?.execute === 'function' && contactPoints === undefined) {
-    warnOfUnknown(options, ['client', ...OF_THE_TABLE], 'cassandraStore with a client')
+    warnOfUnknown(options, ['client', ...TABLE_OPTIONS], 'cassandraStore with a client')
     return new TableStore(options, client)
   }
   if (client === undefined && Array.isArray(contactPoints) && contactPoints.length > 0 && localDataCenter) {
     warnOfUnknown(
       options,
-      ['contactPoints', 'localDataCenter', 'credentials', ...OF_THE_TABLE],
+      ['contactPoints', 'localDataCenter', 'credentials', ...TABLE_OPTIONS],
       'cassandraStore',
     )
     warnOfUnknown(credentials, ['username', 'password'], 'cassandraStore: credentials')

@@ -109,12 +109,12 @@ export class RingcacheStore extends Store {
   override get<S = SessionData>(sid: string, callback: (error: unknown, session?: S | null) => void): void
   override get(sid: string, callback: (error: unknown, session?: SessionData | null) => void): void
   override get(sid: string, callback: (error: unknown, session?: SessionData | null) => void): void {
-    report(this.#get(sid), callback)
+    settleCallback(this.#get(sid), callback)
   }
 
   /** Saves what this request has changed. Does nothing if the session was destroyed or has expired. */
   override set(sid: string, session: SessionData, callback?: Callback): void {
-    report(this.#save(sid, session), callback)
+    settleCallback(this.#save(sid, session), callback)
   }
 
   /**
@@ -122,17 +122,17 @@ export class RingcacheStore extends Store {
    * Fails with the code `ENOENT` if the session was destroyed or regenerated, or has expired.
    */
   compareAndSet(sid: string, expectedGeneration: string, session: object, callback?: Callback): void {
-    report(this.#replace(sid, expectedGeneration, session), callback)
+    settleCallback(this.#replace(sid, expectedGeneration, session), callback)
   }
 
   /** Restarts the session's time to live. Does nothing if the session was destroyed or has expired. */
   override touch(sid: string, session: SessionData, callback?: Callback): void {
-    report(this.#touch(sid, session), callback)
+    settleCallback(this.#touch(sid, session), callback)
   }
 
   /** Destroys the session permanently. Nothing can be stored under its id for an hour. */
   override destroy(sid: string, callback?: Callback): void {
-    report(this.#destroy(sid), callback)
+    settleCallback(this.#destroy(sid), callback)
   }
 
   /**
@@ -148,17 +148,17 @@ export class RingcacheStore extends Store {
 
   /** Returns all sessions at once, each with its `id`. */
   override all(callback: (error: unknown, sessions?: SessionData[]) => void): void {
-    report(this.#all(), callback)
+    settleCallback(this.#all(), callback)
   }
 
   /** Reads every session to count them. */
   override length(callback: (error: unknown, length?: number) => void): void {
-    report(this.#length(), callback)
+    settleCallback(this.#length(), callback)
   }
 
   /** Deletes all sessions. Running requests do not store their deleted sessions again. */
   override clear(callback?: Callback): void {
-    report(this.#clear(), callback)
+    settleCallback(this.#clear(), callback)
   }
 
   /** Closes the cache if the store opened it. */
@@ -355,7 +355,10 @@ function tooManySaves(key: string): CacheError {
   return new CacheError('OVERLOADED', message, { key })
 }
 
-function report<T>(work: Promise<T>, callback: (error: unknown, result?: T) => void = () => {}): void {
+function settleCallback<T>(
+  work: Promise<T>,
+  callback: (error: unknown, result?: T) => void = () => {},
+): void {
   void work.then(
     (result) => callback(null, result),
     (error: unknown) => callback(error),

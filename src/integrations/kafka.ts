@@ -25,13 +25,13 @@ const MECHANISMS: readonly string[] = ['PLAIN', 'SCRAM-SHA-256', 'SCRAM-SHA-512'
  * The client options that `tls.connect` accepts. Like `sasl`, the `tls` object is passed to the Kafka client unchanged.
  */
 // biome-ignore format: a list of names
-const OF_TLS: readonly string[] = [
+const TLS_OPTIONS: readonly string[] = [
   'ca', 'cert', 'key', 'passphrase', 'servername', 'rejectUnauthorized', 'checkServerIdentity', 'pfx', 'crl',
   'ciphers', 'minVersion', 'maxVersion', 'secureContext', 'secureOptions', 'secureProtocol', 'ecdhCurve', 'sigalgs',
   'minDHSize', 'ALPNProtocols', 'allowPartialTrustChain', 'pskCallback', 'session', 'enableTrace', 'lookup',
 ]
 /** The SASL options that the Kafka client accepts for every mechanism. */
-const OF_SASL = [
+const SASL_OPTIONS = [
   'authenticate',
   'authBytesValidator',
   'reauthFraction',
@@ -81,10 +81,10 @@ function checkOptions(options: KafkaOptions): void {
     throw invalidArgument('tls must be true, or the options of tls.connect')
   if (sasl !== undefined && !MECHANISMS.includes(sasl?.mechanism))
     throw invalidArgument(`sasl.mechanism must be one of ${MECHANISMS.join(', ')}`)
-  if (typeof tls === 'object') warnOfUnknown(tls, OF_TLS, 'kafka(): tls')
+  if (typeof tls === 'object') warnOfUnknown(tls, TLS_OPTIONS, 'kafka(): tls')
   const ofMechanism =
     sasl?.mechanism === 'OAUTHBEARER' ? ['token', 'oauthBearerExtensions'] : ['username', 'password']
-  warnOfUnknown(sasl, ['mechanism', ...ofMechanism, ...OF_SASL], 'kafka(): sasl')
+  warnOfUnknown(sasl, ['mechanism', ...ofMechanism, ...SASL_OPTIONS], 'kafka(): sasl')
 }
 
 function checkRelease(release: string): void {

@@ -39,11 +39,11 @@ export function parseSchedule(expression: string, timeZone = 'UTC'): Schedule {
   const text = expression.trim()
   if (!isTimeZone(timeZone))
     throw invalidArgument(`"${timeZone}" is not a time zone; use ${TIME_ZONE_ALLOWED}`)
-  if (text.length > EXPRESSION_LENGTH_MAX) throw wrong(text, 'it is too long')
+  if (text.length > EXPRESSION_LENGTH_MAX) throw invalidSchedule(text, 'it is too long')
   // Reject the extra syntax that croner accepts: a date, a year field, and "?" for the current moment.
   if (!NICKNAMES.test(text) && ![5, 6].includes(text.split(/\s+/).length))
-    throw wrong(text, 'it must have five or six fields')
-  if (text.includes('?')) throw wrong(text, '"?" is not supported')
+    throw invalidSchedule(text, 'it must have five or six fields')
+  if (text.includes('?')) throw invalidSchedule(text, '"?" is not supported')
   const options = { paused: true, mode: '5-or-6-parts', timezone: timeZone } as const
   const compute = (afterMs: number): number | undefined =>
     new Cron(text, { ...options, stopAt: new Date(afterMs + HORIZON_MS) })
@@ -59,15 +59,15 @@ export function parseSchedule(expression: string, timeZone = 'UTC'): Schedule {
     latest: (untilMs) => new Cron(text, options).previousRuns(1, new Date(untilMs + 1))[0]?.getTime(),
   }
   try {
-    if (schedule.next(SOME_TIME_MS) !== undefined) return schedule
+    if (schedule.next(REFERENCE_TIME_MS) !== undefined) return schedule
   } catch (error) {
-    throw wrong(text, error instanceof Error ? error.message : String(error))
+    throw invalidSchedule(text, error instanceof Error ? error.message : String(error))
   }
-  throw wrong(text, 'it matches no time in the next nine years')
+  throw invalidSchedule(text, 'it matches no time in the next nine years')
 }
 
 /** The fixed reference time for validation, so that an expression's validity does not depend on when it is parsed. */
-const SOME_TIME_MS = 1_767_225_600_000
+const REFERENCE_TIME_MS = 1_767_225_600_000
 
 export function isTimeZone(name: string): boolean {
   try {
@@ -78,6 +78,6 @@ export function isTimeZone(name: string): boolean {
   }
 }
 
-function wrong(text: string, reason: string): CacheError {
+function invalidSchedule(text: string, reason: string): CacheError {
   return invalidArgument(`"${text}" is not a valid schedule (${reason}); use ${SCHEDULE_ALLOWED}`)
 }

@@ -27,19 +27,19 @@ export class GlobAutomaton {
   /** The first code point of each character class, in ascending order. */
   readonly #classes: Float64Array
   /** One bit set per character class, holding the pattern positions that match the class's characters. */
-  readonly #takes: Uint32Array
+  readonly #positionsByClass: Uint32Array
   /** The bit set of the pattern positions that have a `*`, and so can consume a character without advancing. */
-  readonly #stays: Uint32Array
+  readonly #starPositions: Uint32Array
   #steps = 0
 
   constructor(pattern: readonly (Element | typeof ANY_TEXT)[]) {
     const elements = pattern.filter((one) => one !== ANY_TEXT)
     this.#end = elements.length
     this.#words = Math.floor(elements.length / BITS) + 1
-    this.#stays = new Uint32Array(this.#words)
+    this.#starPositions = new Uint32Array(this.#words)
     let position = 0
     for (const one of pattern) {
-      if (one === ANY_TEXT) add(this.#stays, 0, position)
+      if (one === ANY_TEXT) add(this.#starPositions, 0, position)
       else position++
     }
     const bounds = new Set([0])
@@ -47,7 +47,7 @@ export class GlobAutomaton {
       for (let i = 0; i < ranges.length; i += 2)
         bounds.add(ranges[i] as number).add((ranges[i + 1] as number) + 1)
     this.#classes = Float64Array.from(bounds).sort()
-    this.#takes = new Uint32Array(this.#classes.length * this.#words)
+    this.#positionsByClass = new Uint32Array(this.#classes.length * this.#words)
     for (const [at, element] of elements.entries()) this.#addElement(at, element)
   }
 
@@ -67,8 +67,8 @@ export class GlobAutomaton {
       let carry = 0
       for (let i = 0; i < words; i++) {
         const here = now[i] as number
-        const moved = here & (this.#takes[takes + i] as number)
-        next[i] = (moved << 1) | carry | (here & (this.#stays[i] as number))
+        const moved = here & (this.#positionsByClass[takes + i] as number)
+        next[i] = (moved << 1) | carry | (here & (this.#starPositions[i] as number))
         carry = moved >>> (BITS - 1)
       }
       this.#steps += words
@@ -79,12 +79,13 @@ export class GlobAutomaton {
 
   #addElement(position: number, { ranges, isNegated }: Element): void {
     const words = this.#words
-    if (isNegated) for (let c = 0; c < this.#classes.length; c++) add(this.#takes, c * words, position)
+    if (isNegated)
+      for (let c = 0; c < this.#classes.length; c++) add(this.#positionsByClass, c * words, position)
     for (let i = 0; i < ranges.length; i += 2) {
       const last = this.#classOf(ranges[i + 1] as number)
       for (let c = this.#classOf(ranges[i] as number); c <= last; c++) {
-        if (isNegated) remove(this.#takes, c * words, position)
-        else add(this.#takes, c * words, position)
+        if (isNegated) remove(this.#positionsByClass, c * words, position)
+        else add(this.#positionsByClass, c * words, position)
       }
     }
   }

@@ -5,17 +5,17 @@
  */
 
 /** Matches control characters, line separators, and characters that change the text direction. */
-const ACTIVE = /[\p{Cc}\u2028\u2029\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/u
-const ACTIVE_ALL = new RegExp(ACTIVE, 'gu')
+const UNSAFE_CHARACTER = /[\p{Cc}\u2028\u2029\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/u
+const UNSAFE_CHARACTERS = new RegExp(UNSAFE_CHARACTER, 'gu')
 const LENGTH_MAX = 1000
 
-export function onOneLine(text: string): string {
-  return ACTIVE.test(text) ? text.replace(ACTIVE_ALL, escapedCharacter) : text
+export function escapeControlCharacters(text: string): string {
+  return UNSAFE_CHARACTER.test(text) ? text.replace(UNSAFE_CHARACTERS, escapedCharacter) : text
 }
 
-/** Escapes control and direction characters like `onOneLine`, but keeps line feeds. */
-export function onItsLines(text: string): string {
-  return text.replace(ACTIVE_ALL, (char) => (char === '\n' ? char : escapedCharacter(char)))
+/** Escapes control and direction characters like `escapeControlCharacters`, but keeps line feeds. */
+export function escapeExceptNewlines(text: string): string {
+  return text.replace(UNSAFE_CHARACTERS, (char) => (char === '\n' ? char : escapedCharacter(char)))
 }
 
 /** Returns the JSON escape for the character, such as `\n` or `\u001b`. */

@@ -83,7 +83,7 @@ export class Reopenable<H extends Closable> {
       what,
       async () => {
         const state = this.#state
-        return work('handle' in state ? state.handle : await this.#sound())
+        return work('handle' in state ? state.handle : await this.#healthyHandle())
       },
       timeoutMs,
     )
@@ -129,7 +129,7 @@ export class Reopenable<H extends Closable> {
     const limitMs = this.#changeLimit.ms
     const attempt = async (): Promise<T> => {
       try {
-        const handle = await this.#sound()
+        const handle = await this.#healthyHandle()
         // The change was reported as failed, so it must not start now.
         if (isOver) throw this.#tooLate(what, limitMs)
         used = handle
@@ -150,7 +150,7 @@ export class Reopenable<H extends Closable> {
     }
   }
 
-  async #sound(): Promise<H> {
+  async #healthyHandle(): Promise<H> {
     const state = this.#state
     switch (state.kind) {
       case 'sound':

@@ -7,7 +7,7 @@
  *
  *     this.#fencesEpoch = keeps(ports.brokenRules, 'backup-epoch-fence')
  *
- * Others call `keeps` where the rule applies. Outside tests, that costs one comparison with `undefined`.
+ * Others call `isRuleEnabled` where the rule applies. Outside tests, that costs one comparison with `undefined`.
  */
 
 /** The number after each description is the rule's number in docs/internals/replication.md. */
@@ -323,6 +323,6 @@ export type Rule = (typeof RULES)[number]
 export type BrokenRules = ReadonlySet<Rule>
 
 /** Whether the rule is in force: always, except in a test that disables it. */
-export function keeps(broken: BrokenRules | undefined, rule: Rule): boolean {
+export function isRuleEnabled(broken: BrokenRules | undefined, rule: Rule): boolean {
   return broken === undefined || !broken.has(rule)
 }

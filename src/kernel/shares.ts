@@ -9,7 +9,7 @@
  */
 
 const RESERVE = 1 / 4
-const LITTLE = 1 / 16
+const SMALL_CALLER_SHARE = 1 / 16
 
 export class Shares {
   readonly max: number
@@ -32,7 +32,10 @@ export class Shares {
   allows(caller: string, amount = 1): boolean {
     const after = this.#used + amount
     if (after <= this.max) return true
-    return after <= this.max * (1 + RESERVE) && this.of(caller) + amount <= Math.max(1, this.max * LITTLE)
+    return (
+      after <= this.max * (1 + RESERVE) &&
+      this.of(caller) + amount <= Math.max(1, this.max * SMALL_CALLER_SHARE)
+    )
   }
 
   /** Adds `amount` to the caller's usage if the limits allow it, and returns whether they did. */

@@ -17,7 +17,7 @@ export class TaskQueue {
   }
 
   /** Queues `work` to run in a later event-loop turn, after the tasks that are already queued. */
-  await(work: () => void): void {
+  enqueue(work: () => void): void {
     if (this.#waiting.push(work) === 1) this.#scheduler.nextTurn(this.#next)
   }
 

@@ -112,7 +112,7 @@ export class Gossip implements GossipLinkHandler {
   start(): void {
     if (this.#state !== 'new') throw new CacheError('INTERNAL', 'gossip can be started only once')
     this.#state = 'running'
-    this.#tendLinks()
+    this.#reconcileLinks()
     this.#arm()
   }
 
@@ -128,7 +128,7 @@ export class Gossip implements GossipLinkHandler {
   /** The nodes to stay connected to, even if none of their processes is known. */
   setPeers(peers: readonly GossipPeer[]): void {
     this.#peers = peers
-    this.#tendLinks()
+    this.#reconcileLinks()
   }
 
   /**
@@ -266,7 +266,7 @@ export class Gossip implements GossipLinkHandler {
         return
       }
       case 'changed':
-        this.#tendLinks(effect.member, effect.before)
+        this.#reconcileLinks(effect.member, effect.before)
         this.#handler.changed(effect.member, effect.before)
         return
       case 'topology-differs':
@@ -282,7 +282,7 @@ export class Gossip implements GossipLinkHandler {
   }
 
   /** Opens, redirects and closes links to match the members. */
-  #tendLinks(changed?: MemberView, before?: Verdict): void {
+  #reconcileLinks(changed?: MemberView, before?: Verdict): void {
     if (this.#state !== 'running') return
     const wanted = new Map(this.#peers.map(({ nodeId, address }) => [nodeId, address]))
     for (const member of this.#core.members())
@@ -300,14 +300,14 @@ export class Gossip implements GossipLinkHandler {
     }
     const isTakenBack = before === 'dead' && changed?.verdict === 'suspect'
     const returned = isTakenBack || changed?.verdict === 'alive' ? changed : undefined
-    for (const [nodeId, address] of wanted) this.#tend(nodeId, address, returned)
+    for (const [nodeId, address] of wanted) this.#reconcileLink(nodeId, address, returned)
   }
 
   /**
    * Opens the link to a node, or updates its address.
    * @param returned a process that is new or has come back, to which the link should connect immediately
    */
-  #tend(nodeId: string, address: string, returned: MemberView | undefined): void {
+  #reconcileLink(nodeId: string, address: string, returned: MemberView | undefined): void {
     const link = this.#links.get(nodeId)
     if (link === undefined) {
       const opened = new GossipLink(nodeId, address, this.#identity, this.#ports, this)

@@ -131,13 +131,13 @@ export class MemberTable {
     let victim: [string, Member] | undefined
     for (const [key, member] of this.#members) {
       if (member.state.status !== 'dead' && member.state.status !== 'left') continue
-      if (victim === undefined || givesWayBefore(member, victim[1])) victim = [key, member]
+      if (victim === undefined || isDroppedBefore(member, victim[1])) victim = [key, member]
     }
     return victim !== undefined && this.#members.delete(victim[0])
   }
 }
 
-function givesWayBefore(a: Member, b: Member): boolean {
+function isDroppedBefore(a: Member, b: Member): boolean {
   const aFinal = isFinal(a.state)
   return aFinal === isFinal(b.state) ? a.changedMs < b.changedMs : aFinal
 }

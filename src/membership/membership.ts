@@ -406,13 +406,13 @@ export class Membership {
       this.#changed(member, before, by)
     } else if (opinion.status === 'suspect' && opinion.counter === state.counter && by !== member.nodeId) {
       const expected = confirmationsExpected(this.#options.suspicionMultiplier, this.#memberCount)
-      if (member.suspicion?.confirm(by, expected)) this.#tell(member, by)
+      if (member.suspicion?.confirm(by, expected)) this.#gossipMember(member, by)
     }
   }
 
   #changed(member: Member, before: MemberState | undefined, by: string): void {
     const { state } = member
-    this.#tell(member, by, isFinal(state) || before?.status === 'dead')
+    this.#gossipMember(member, by, isFinal(state) || before?.status === 'dead')
     if (before?.status === state.status && before.proven === state.proven) return
     this.#outbox.effect({ type: 'changed', member: memberView(member), before: before?.status })
   }
@@ -429,21 +429,21 @@ export class Membership {
       if (record.counter > this.#state.counter) this.#state = { ...this.#state, counter: record.counter }
       return
     }
-    this.#contradict(record.counter)
+    this.#refuteSuspicion(record.counter)
   }
 
   /**
    * Refutes a suspicion of this process. An outdated suspicion shows that a node has missed the earlier refutation, so
    * the refutation is gossiped again.
    */
-  #contradict(counter: number): void {
+  #refuteSuspicion(counter: number): void {
     if (this.#declaredDead) return
     if (counter >= this.#state.counter) {
       this.#state = { ...this.#state, counter: counter + 1 }
       this.counters.selfRefuted++
       this.#awareness.change(1)
     }
-    this.#tellOfSelf()
+    this.#gossipSelf()
   }
 
   // The following methods collect evidence of deaths from broken streams and refused connections.
@@ -465,7 +465,7 @@ export class Membership {
     if (member === undefined) return
     member.lostStream = brokeOff
     if (member.proofHeld) this.#prove(member)
-    else this.#weigh(member)
+    else this.#checkRefusalReports(member)
     if (this.#unaware?.delete(nodeId) && this.#unaware.size === 0)
       this.#outbox.effect({ type: 'goodbye-acknowledged' })
   }
@@ -488,7 +488,7 @@ export class Membership {
   #report(report: Extract<GossipUpdate, { kind: 'refused' }>): void {
     const { nodeId, incarnation, counter, by } = report
     if (nodeId === this.#self.nodeId) {
-      if (incarnation === this.#self.incarnation) this.#contradict(counter)
+      if (incarnation === this.#self.incarnation) this.#refuteSuspicion(counter)
       return
     }
     const member = this.#table.get(nodeId, incarnation)
@@ -503,7 +503,7 @@ export class Membership {
     member.refusals.set(by, { counter, receivedMs: this.#nowMs })
     this.#outbox.tell(report, this.#nowMs, true)
     this.#join(member, { counter, status: 'suspect', proven: false }, by)
-    this.#weigh(member)
+    this.#checkRefusalReports(member)
   }
 
   /**
@@ -516,7 +516,7 @@ export class Membership {
     )
   }
 
-  #weigh(member: Member): void {
+  #checkRefusalReports(member: Member): void {
     let reporters = 0
     for (const { counter, receivedMs } of member.refusals.values()) {
       const isFresh = this.#nowMs - receivedMs <= this.#options.evidenceTtlMs
@@ -545,7 +545,7 @@ export class Membership {
   #leave(): void {
     if (this.#hasLeft) return
     this.#state = { ...this.#state, status: 'left' }
-    this.#tellOfSelf()
+    this.#gossipSelf()
     this.#unaware = new Set(this.#streams.keys())
     for (const [nodeId, incarnation] of this.#streams) {
       const sequence = this.#pendingPings.next()
@@ -555,11 +555,11 @@ export class Membership {
     if (this.#unaware.size === 0) this.#outbox.effect({ type: 'goodbye-acknowledged' })
   }
 
-  #tell(member: Member, by: string, urgent = false): void {
+  #gossipMember(member: Member, by: string, urgent = false): void {
     this.#outbox.tell({ kind: 'member', record: recordOf(member), by }, this.#nowMs, urgent)
   }
 
-  #tellOfSelf(): void {
+  #gossipSelf(): void {
     this.#outbox.tell(this.#selfUpdate(), this.#nowMs, true)
   }
 

@@ -91,7 +91,7 @@ export class OpeningProof {
   }
 
   /** Records the encoded PEER_HELLO that this node sends, which the proofs must cover. */
-  greets(message: Uint8Array): void {
+  recordHello(message: Uint8Array): void {
     this.#hello = message.slice(FRAME_HEADROOM)
   }
 

@@ -198,7 +198,7 @@ export class PeerStream {
     })
     const proof = this.#identity.access?.opening(this.#ports.random)
     const hello = this.#hello(proof?.nonce)
-    proof?.greets(hello)
+    proof?.recordHello(hello)
     this.#state = { is: 'dialling', stream, timer, dialledMs, proof }
     stream.send(hello)
   }

@@ -3,7 +3,7 @@
  * table is full, the oldest ping is dropped.
  */
 
-interface Asked {
+interface PendingPing {
   readonly nodeId: string
   readonly incarnation: string
   readonly askedMs: number
@@ -11,10 +11,10 @@ interface Asked {
   readonly onBehalf: { readonly nodeId: string; readonly sequence: number } | undefined
 }
 
-const QUESTIONS_MAX = 1024
+const PENDING_PINGS_MAX = 1024
 
 export class PendingPings {
-  readonly #asked = new Map<number, Asked>()
+  readonly #asked = new Map<number, PendingPing>()
   #sequence = 0
 
   next(): number {
@@ -22,8 +22,8 @@ export class PendingPings {
     return this.#sequence
   }
 
-  add(sequence: number, asked: Asked): void {
-    if (this.#asked.size >= QUESTIONS_MAX) {
+  add(sequence: number, asked: PendingPing): void {
+    if (this.#asked.size >= PENDING_PINGS_MAX) {
       const oldest = this.#asked.keys().next().value
       if (oldest !== undefined) this.#asked.delete(oldest)
     }
@@ -31,7 +31,7 @@ export class PendingPings {
   }
 
   /** Removes and returns the pending ping that an ack answers, provided that the ack comes from the pinged process. */
-  answered(sequence: number, nodeId: string, incarnation: string): Asked | undefined {
+  answered(sequence: number, nodeId: string, incarnation: string): PendingPing | undefined {
     const asked = this.#asked.get(sequence)
     if (asked === undefined || asked.nodeId !== nodeId || asked.incarnation !== incarnation) return undefined
     this.#asked.delete(sequence)

@@ -28,7 +28,12 @@ import { systemRandom } from '../adapters/system/random.ts'
 import { systemScheduler } from '../adapters/system/scheduler.ts'
 import { decompress } from '../client/codecs/compression.ts'
 import type { ClusterConfig, NodeConfig } from '../config/cluster-config.ts'
-import { loadClusterConfig, ofThisProcess, resolveClusterConfig, type Surroundings } from '../config/load.ts'
+import {
+  currentSurroundings,
+  loadClusterConfig,
+  resolveClusterConfig,
+  type Surroundings,
+} from '../config/load.ts'
 import { startEntry } from '../config/start-entry.ts'
 import { ownAddress } from '../control/node-options.ts'
 import { ByteReader } from '../kernel/bytes.ts'
@@ -180,7 +185,7 @@ export class CacheNode implements AsyncDisposable {
     warnOfUnknown(options, ['config', 'nodeId', 'join', 'log', 'isEmbedded'], 'CacheNode.start')
     const { nodeId } = options
     const nodeCount = Number(process.env[LAUNCHED_VARIABLE]) || 1
-    const surroundings = ofThisProcess(options.isEmbedded ? undefined : nodeCount)
+    const surroundings = currentSurroundings(options.isEmbedded ? undefined : nodeCount)
     const config =
       typeof options.config === 'string'
         ? await loadClusterConfig(options.config, surroundings)

@@ -54,7 +54,7 @@ export interface EventQuery {
 export const EVENTS_MAX = 1000
 const MESSAGE_LENGTH_MAX = 1000
 
-interface Kept {
+interface StoredEvent {
   event: NodeEvent
   readonly subject: string
   readonly key: string
@@ -64,9 +64,9 @@ export class EventLog {
   readonly #nodeId: string
   readonly #clock: Clock
   /** The stored events, oldest first. */
-  readonly #ring: Kept[] = []
+  readonly #ring: StoredEvent[] = []
   /** The events whose repetitions are still being counted, keyed by kind, subject and reason. */
-  readonly #open = new Map<string, Kept>()
+  readonly #open = new Map<string, StoredEvent>()
   #lastId = 0
 
   constructor(nodeId: string, clock: Clock) {

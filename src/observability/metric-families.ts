@@ -66,7 +66,7 @@ export class FamilyBuilder {
     for (const name of names) {
       const counted = counters.of(name)
       for (const { labels, value } of counted) this.set(name, value, labels)
-      for (const labels of known(METRICS[name]))
+      for (const labels of predefinedLabelSets(METRICS[name]))
         if (!counted.some((sample) => isSame(sample.labels, labels))) this.set(name, 0, labels)
     }
   }
@@ -80,7 +80,7 @@ export class FamilyBuilder {
 }
 
 /** The labels of every possible series; empty when some label has no fixed set of values. */
-function known({ labels }: MetricFacts): Labels[] {
+function predefinedLabelSets({ labels }: MetricFacts): Labels[] {
   let all: Labels[] = [{}]
   for (const [label, values] of Object.entries(labels))
     all = all.flatMap((others) => values.map((value) => ({ ...others, [label]: value })))

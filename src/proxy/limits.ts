@@ -15,7 +15,7 @@ export const DATABASE_COUNT = 16
 /** The maximum size of one command, of a transaction's queued commands, or of one connection's running commands. */
 export const REQUEST_BYTES_MAX: number = 64 * MIB
 /** The maximum size of a command on a connection that has not authenticated yet. The longest token has 32 KiB. */
-export const STRANGER_BYTES_MAX: number = 64 * KIB
+export const UNAUTHENTICATED_BYTES_MAX: number = 64 * KIB
 /** The memory overhead that is charged for each argument, in addition to its length. */
 export const ARGUMENT_BYTES = 64
 /** The additional memory that is charged for each key of a running command or transaction. */

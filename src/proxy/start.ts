@@ -8,7 +8,7 @@ import { systemScheduler } from '../adapters/system/scheduler.ts'
 import { CertificateFiles } from '../adapters/tls/certificate-files.ts'
 import type { Address } from '../kernel/address.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
-import { onOneLine } from '../kernel/one-line.ts'
+import { escapeControlCharacters } from '../kernel/one-line.ts'
 import { every } from '../kernel/scheduler.ts'
 import type { HttpReply, HttpRequest } from '../wire/http.ts'
 import { clusterPorts } from './cluster.ts'
@@ -58,7 +58,7 @@ export async function startCheckedProxy(
     loadLua: Interpreter.load,
     warn:
       options.onWarning ??
-      ((message) => process.stderr.write(`ringcache proxy: WARNING: ${onOneLine(message)}\n`)),
+      ((message) => process.stderr.write(`ringcache proxy: WARNING: ${escapeControlCharacters(message)}\n`)),
   })
   const listener = new Listener(certificates, (socket) =>
     core.accept(socket, textOf({ host: socket.remoteAddress ?? 'unknown', port: socket.remotePort ?? 0 })),

@@ -14,7 +14,7 @@ import { CacheError } from '../kernel/errors.ts'
 import { FAILURE_TIMES, type FailureTimes, SELF_FENCING_AFTER_MS } from '../kernel/failure-times.ts'
 import type { Log } from '../kernel/log.ts'
 import type { MemoryAccount } from '../kernel/memory-account.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import {
   everyAligned,
   onDemand,
@@ -218,7 +218,7 @@ export class Replicator {
       idleMs: Math.max(SESSION_IDLE_MS, 2 * options.timeoutMaxMs),
       sessionsMax: sessionLimitFor(memory.limitBytes),
       bytesMax: memory.limitBytes / 8,
-      ...(keeps(brokenRules, 'ids-until-watermark') ? {} : { foundMax: 0 }),
+      ...(isRuleEnabled(brokenRules, 'ids-until-watermark') ? {} : { foundMax: 0 }),
     })
     const faults = new ReplicaFaults(
       logger,
@@ -316,7 +316,7 @@ export class Replicator {
         hasLease: (replica) => reads.hasLease(replica),
       },
       selfFencingAfterMs,
-      keeps(brokenRules, 'weak-reads-in-touch') ? undefined : selfFencingAfterMs,
+      isRuleEnabled(brokenRules, 'weak-reads-in-touch') ? undefined : selfFencingAfterMs,
     )
     this.selfFencing = selfFencing
     const { removed, uncompress } = ports

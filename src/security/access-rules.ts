@@ -41,7 +41,7 @@ export function mistakeIn(rule: AccessRule): string | undefined {
  * Returns `rules` plus the rule `added`. If an existing rule differs only in its permissions, the two rules are merged.
  */
 export function withRule(rules: readonly AccessRule[], added: AccessRule): readonly AccessRule[] {
-  const at = rules.findIndex((one) => isSamePlace(one, added) && isSameSet(one.roles, added.roles))
+  const at = rules.findIndex((one) => hasSameScope(one, added) && isSameSet(one.roles, added.roles))
   const known = rules[at]
   if (known === undefined) return [...rules, { ...added, permissions: inOrder(added.permissions) }]
   const permissions = inOrder([...known.permissions, ...added.permissions])
@@ -54,7 +54,7 @@ export function withRule(rules: readonly AccessRule[], added: AccessRule): reado
  */
 export function withoutRule(rules: readonly AccessRule[], taken: AccessRule): readonly AccessRule[] {
   return rules.flatMap((one) => {
-    if (!isSamePlace(one, taken)) return [one]
+    if (!hasSameScope(one, taken)) return [one]
     const others = one.roles.filter((role) => !taken.roles.includes(role))
     const left = one.permissions.filter((permission) => !taken.permissions.includes(permission))
     if (others.length === one.roles.length || left.length === one.permissions.length) return [one]
@@ -73,7 +73,7 @@ export function mistakeInAll(rules: readonly AccessRule[]): string | undefined {
     : undefined
 }
 
-function isSamePlace(one: AccessRule, other: AccessRule): boolean {
+function hasSameScope(one: AccessRule, other: AccessRule): boolean {
   return (
     one.pattern === other.pattern &&
     isSameSet(one.regions, other.regions) &&

@@ -6,7 +6,7 @@
 
 import { createHash } from 'node:crypto'
 import { boundedDetails, type PlainData } from '../kernel/bounded-details.ts'
-import { onOneLine, shortened } from '../kernel/one-line.ts'
+import { escapeControlCharacters, shortened } from '../kernel/one-line.ts'
 import type { AuditEntry } from './audit.ts'
 
 /** A line of the log. */
@@ -58,7 +58,7 @@ export function bodyOf(
   }
   // Terminal control characters are escaped. The JSON stays valid, because such characters occur only inside its
   // strings.
-  return onOneLine(JSON.stringify(body)).slice(1, -1)
+  return escapeControlCharacters(JSON.stringify(body)).slice(1, -1)
 }
 
 function callerOf({ name, roles, proof, credential }: NonNullable<AuditEntry['caller']>): object {

@@ -77,7 +77,7 @@ export class AuditCheck {
   add(line: Uint8Array, place: string, isWhole = true): void {
     const sequence = (this.#end?.sequence ?? 0) + 1
     const since = this.#newest?.time
-    if (this.#incomplete !== undefined) this.#find(this.#incomplete)
+    if (this.#incomplete !== undefined) this.#addFinding(this.#incomplete)
     this.#incomplete = isWhole
       ? undefined
       : { place, kind: 'incomplete', first: sequence, last: sequence, since, until: undefined }
@@ -86,11 +86,11 @@ export class AuditCheck {
     const hash = hashOf(line)
     if (hash === this.#hash) this.#proven = record?.sequence ?? sequence
     if (record === undefined) {
-      this.#find({ place, kind: 'no-entry', first: sequence, last: sequence, since, until: undefined })
+      this.#addFinding({ place, kind: 'no-entry', first: sequence, last: sequence, since, until: undefined })
       this.#end = { sequence, hash }
       return
     }
-    this.#follow(record, place)
+    this.#checkLink(record, place)
     this.#entries++
     this.#oldest ??= record
     this.#newest = record
@@ -113,23 +113,23 @@ export class AuditCheck {
     }
   }
 
-  #follow({ sequence, previous, time: until }: AuditRecord, place: string): void {
+  #checkLink({ sequence, previous, time: until }: AuditRecord, place: string): void {
     const end = this.#end
     // The predecessor of the oldest available entry is unknown. Its `previous` hash can be checked only if it is entry
     // 1, where the hash must be empty.
     if (end === undefined) {
       if (sequence === 1 && previous !== '')
-        this.#find({ place, kind: 'changed', first: 1, last: 1, since: undefined, until })
+        this.#addFinding({ place, kind: 'changed', first: 1, last: 1, since: undefined, until })
       return
     }
     const since = this.#newest?.time
     if (sequence > end.sequence + 1)
-      this.#find({ place, kind: 'missing', first: end.sequence + 1, last: sequence - 1, since, until })
+      this.#addFinding({ place, kind: 'missing', first: end.sequence + 1, last: sequence - 1, since, until })
     else if (previous !== end.hash || sequence !== end.sequence + 1)
-      this.#find({ place, kind: 'changed', first: end.sequence, last: end.sequence, since, until })
+      this.#addFinding({ place, kind: 'changed', first: end.sequence, last: end.sequence, since, until })
   }
 
-  #find(finding: AuditFinding): void {
+  #addFinding(finding: AuditFinding): void {
     if (this.#findings.length < FINDINGS_MAX) this.#findings.push(finding)
   }
 }

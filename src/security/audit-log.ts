@@ -113,7 +113,7 @@ export class AuditLog implements Audit {
     try {
       if (entry.outcome === 'refused' || FREQUENT.includes(entry.action)) {
         this.#repeatsTimer.wake()
-        if (!this.#repeats.isFirst(entry)) return
+        if (!this.#repeats.shouldRecord(entry)) return
       }
       this.#add(entry)
     } catch {
@@ -193,7 +193,7 @@ export class AuditLog implements Audit {
   async #write(): Promise<void> {
     this.#state = 'writing'
     while (this.#isWriting()) {
-      if (!this.#isOpen && !(await this.#tried(() => this.#open()))) continue
+      if (!this.#isOpen && !(await this.#attemptOrWait(() => this.#open()))) continue
       if (this.#waiting.length === 0) this.#noteMissing()
       if (this.#waiting.length === 0) break
       await this.#writeBatch()
@@ -234,7 +234,7 @@ export class AuditLog implements Audit {
     const first = this.#end.sequence + 1
     let isInterrupted = false
     while (this.#isWriting()) {
-      const isWritten = await this.#tried(async () => {
+      const isWritten = await this.#attemptOrWait(async () => {
         isInterrupted = (await this.#ports.medium.append(lines, first)).isInterrupted || isInterrupted
       })
       if (!isWritten) continue
@@ -258,7 +258,7 @@ export class AuditLog implements Audit {
    * Runs `attempt` once. If it fails, reports the failure and waits for RETRY_MS. @returns whether the attempt
    * succeeded
    */
-  async #tried(attempt: () => Promise<void>): Promise<boolean> {
+  async #attemptOrWait(attempt: () => Promise<void>): Promise<boolean> {
     const { scheduler } = this.#ports
     const stuck = scheduler.after(STUCK_MS, () => this.#failed('the disk does not answer'))
     try {

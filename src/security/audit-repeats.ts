@@ -54,7 +54,7 @@ export class AuditRepeats {
   }
 
   /** Returns true if the entry should be recorded now. Otherwise, counts the entry for a later summary. */
-  isFirst(entry: AuditEntry): boolean {
+  shouldRecord(entry: AuditEntry): boolean {
     const { action, outcome, caller, details } = entry
     const host = hostOf(entry.address)
     const same = Object.entries(details ?? {}).filter(([name]) => !VARIABLE.includes(name))

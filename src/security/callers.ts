@@ -75,7 +75,7 @@ export class Callers {
     // The former key stays valid for a while, because the nodes do not all learn the new key at the same time.
     if (key !== undefined && this.#keys.length > 0 && !this.#keys.includes(key))
       this.#formerUntilMs = this.#ports.clock.monotonicMs() + FORMER_KEY_MS
-    const former = keyWithout(topology)
+    const former = fallbackKeyOf(topology)
     this.#keys = former === undefined ? [] : key === undefined ? [former] : [key, former]
     this.#topology = topology
     if (topology.security === this.#security) return
@@ -196,7 +196,7 @@ export class Callers {
  * Derives a fallback signing key from the cluster's hash key. It is used while the topology record has no `callerKey`,
  * which happens during an upgrade and just after the cluster is created.
  */
-function keyWithout({ hashKey }: Topology): string | undefined {
+function fallbackKeyOf({ hashKey }: Topology): string | undefined {
   return hashKey && `${hashKey.high.toString(16)}-${hashKey.low.toString(16)}`
 }
 

@@ -46,12 +46,12 @@ const HOW = 'create one with `openssl rand -base64 32`'
  */
 export function readKeys(given: unknown): readonly MasterKey[] {
   const keys = (typeof given === 'string' ? pairsOf(given) : listOf(given)).map(readKey)
-  if (keys.length === 0) throw wrong(`there is no encryption key: give id:key; ${HOW}`)
+  if (keys.length === 0) throw configurationError(`there is no encryption key: give id:key; ${HOW}`)
   if (keys.length > KEYS_MAX)
-    throw wrong(`${keys.length} encryption keys; at most ${KEYS_MAX} are read: drop old ones`)
+    throw configurationError(`${keys.length} encryption keys; at most ${KEYS_MAX} are read: drop old ones`)
   const ids = new Set<string>()
   for (const { id } of keys) {
-    if (ids.has(id)) throw wrong(`two encryption keys have the id ${id}`)
+    if (ids.has(id)) throw configurationError(`two encryption keys have the id ${id}`)
     ids.add(id)
   }
   return keys
@@ -68,27 +68,30 @@ function pairsOf(text: string): EncryptionKey[] {
   return pairs.map((pair, i) => {
     const colon = pair.indexOf(':')
     // The error gives the position instead of the text, because text without an id may be the secret key itself.
-    if (colon < 0) throw wrong(`encryption key ${i + 1} has no id: write id:key, such as 2026-01:…`)
+    if (colon < 0)
+      throw configurationError(`encryption key ${i + 1} has no id: write id:key, such as 2026-01:…`)
     return { id: pair.slice(0, colon).trim(), key: pair.slice(colon + 1).trim() }
   })
 }
 
 function listOf(given: unknown): readonly EncryptionKey[] {
   if (Array.isArray(given)) return given as readonly EncryptionKey[]
-  throw wrong("encryption keys are a string such as 'id:key', or an array such as [{ id, key }]")
+  throw configurationError("encryption keys are a string such as 'id:key', or an array such as [{ id, key }]")
 }
 
 function readKey(given: EncryptionKey | null | undefined, i: number): MasterKey {
   const { id, key } = (given ?? {}) as { readonly id?: unknown; readonly key?: unknown }
   if (typeof id !== 'string' || !ID.test(id))
-    throw wrong(
+    throw configurationError(
       `the id of encryption key ${i + 1} is not 1 to ${KEY_ID_MAX} letters, digits, dots, hyphens and underscores`,
     )
   const bytes = typeof key === 'string' ? bytesOf(key) : key
   if (!(bytes instanceof Uint8Array) && !ArrayBuffer.isView(bytes))
-    throw wrong(`the encryption key ${id} is neither bytes nor base64: ${HOW}`)
+    throw configurationError(`the encryption key ${id} is neither bytes nor base64: ${HOW}`)
   if (bytes.byteLength !== KEY_BYTES)
-    throw wrong(`the encryption key ${id} has ${bytes.byteLength} bytes, not ${KEY_BYTES}: ${HOW}`)
+    throw configurationError(
+      `the encryption key ${id} has ${bytes.byteLength} bytes, not ${KEY_BYTES}: ${HOW}`,
+    )
   warnOfUnknown(given, ['id', 'key'], 'an encryption key')
   return { id, key: createSecretKey(Buffer.from(bytes as Uint8Array)) }
 }
@@ -98,6 +101,6 @@ function bytesOf(text: string): Uint8Array | undefined {
   return /^[A-Za-z0-9+/_-]+={0,2}$/.test(text) ? Buffer.from(text, 'base64') : undefined
 }
 
-function wrong(message: string): CacheError {
+function configurationError(message: string): CacheError {
   return new CacheError('CONFIGURATION', message)
 }

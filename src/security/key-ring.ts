@@ -145,7 +145,7 @@ export class KeyRing {
   }
 
   async #read(): Promise<void> {
-    const keys = readKeys(await this.#given())
+    const keys = readKeys(await this.#callProvider())
     for (const { id, key } of keys) {
       const known = this.#keys.get(id)
       if (known !== undefined && !known.key.equals(key))
@@ -160,7 +160,7 @@ export class KeyRing {
     this.#readMs = this.#ports.clock.monotonicMs()
   }
 
-  #given(): Promise<unknown> {
+  #callProvider(): Promise<unknown> {
     const { provider, timeoutMs } = this.#options
     // The provider is deferred to a microtask, because it may use the client, whose codec may be in the middle of
     // processing a value.

@@ -14,7 +14,7 @@ import { type Engine, type EntryIndex, NO_ENTRY } from '../engine/engine.ts'
 import type { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import { writeCurrentEntry, writeEntryHead } from '../replication/primary/entry-result.ts'
 import { InvalidationBarrier } from '../replication/primary/invalidation-barrier.ts'
 import type { LeadershipProof } from '../replication/primary/linearizable-reads.ts'
@@ -79,7 +79,7 @@ export class Dispatcher {
     this.#replicas = new ReplicaAccess(ports.replicator, ports.nodeId)
     this.#lookup = new EntryLookup(ports)
     this.#scratch = scratch
-    this.#confirmsInvalidationStamps = keeps(ports.brokenRules, 'marked-read-confirmed')
+    this.#confirmsInvalidationStamps = isRuleEnabled(ports.brokenRules, 'marked-read-confirmed')
   }
 
   /**
@@ -633,7 +633,7 @@ export class Dispatcher {
     const { answeredFromTable } = replicator.primary
     const { lastSequence } = replica
     const effect = replicator.primary.write(replica, request)
-    if (effect === 'undone' || replicator.primary.answeredFromTable > answeredFromTable) return effect
+    if (effect === 'notExecuted' || replicator.primary.answeredFromTable > answeredFromTable) return effect
     // Some writes ask for a grant to update the backing database. If nothing was logged, the grant was not given. The
     // client usually asks again, so this attempt is not counted.
     if (replica.lastSequence > lastSequence || specOf(opcode).result !== 'grant')

@@ -9,7 +9,7 @@
 
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../engine/engine.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { findPendingRecord } from '../replication/state/regions/pending-records.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
@@ -30,8 +30,8 @@ export class EntryLookup {
 
   constructor(ports: EntryLookupPorts) {
     this.#ports = ports
-    this.#checksInvalidationStamps = keeps(ports.brokenRules, 'read-checks-marks')
-    this.#seesPendingRecords = keeps(ports.brokenRules, 'read-sees-record')
+    this.#checksInvalidationStamps = isRuleEnabled(ports.brokenRules, 'read-checks-marks')
+    this.#seesPendingRecords = isRuleEnabled(ports.brokenRules, 'read-sees-record')
   }
 
   /** Returns the key's cached entry, or else its write-behind that has not reached the database, or else NO_ENTRY. */

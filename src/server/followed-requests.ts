@@ -6,11 +6,11 @@
  * This file remembers which recent requests of a stream were not logged.
  */
 
-/** `unchanged` is a write that had nothing to do. `undone` is a request that was refused, cancelled or postponed. */
-export type UnloggedReason = 'unchanged' | 'undone'
+/** `unchanged` is a write that had nothing to do. `notExecuted` is a request that was refused, cancelled or postponed. */
+export type UnloggedReason = 'unchanged' | 'notExecuted'
 
 /**
- * When this many unlogged requests are remembered, the older half is forgotten and treated as `undone`. That is safe:
+ * When this many unlogged requests are remembered, the older half is forgotten and treated as `notExecuted`. That is safe:
  * an operation that follows a forgotten request only has to be sent again.
  */
 const REMEMBERED_MAX = 16_384
@@ -41,7 +41,7 @@ export class FollowedRequests {
   }
 
   /**
-   * Looks up earlier requests, each given as its distance from the current request id. Returns `undone` if any of them
+   * Looks up earlier requests, each given as its distance from the current request id. Returns `notExecuted` if any of them
    * is undone, otherwise `unchanged` if any is unchanged, and undefined if all were logged.
    */
   worstOf(distances: readonly number[]): UnloggedReason | undefined {
@@ -49,9 +49,9 @@ export class FollowedRequests {
     for (const distance of distances) {
       const reason =
         distance > this.#rememberedCount
-          ? 'undone'
+          ? 'notExecuted'
           : this.#unloggedRequests.get((this.#nextId - 1 - distance) >>> 0)
-      if (reason === 'undone') return reason
+      if (reason === 'notExecuted') return reason
       worst ??= reason
     }
     return worst

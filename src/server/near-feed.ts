@@ -290,7 +290,7 @@ export class NearFeed implements TrackingClient {
     w.varint(count)
     if (count === 0) return
     this.#tracksTaggedKeys = true
-    engine.copyShownTags(entry, w)
+    engine.copyTagsWithoutRoles(entry, w)
   }
 
   /** Writes the header of a notice. @returns the writer for the rest, or undefined if the feed has ended */

@@ -10,7 +10,7 @@
 import { type Engine, type EntryIndex, HASH_END } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import { writeCurrentEntry } from '../replication/primary/entry-result.ts'
 import { requireStore } from '../replication/primary/write-admission.ts'
 import type { Replicator } from '../replication/replicator.ts'
@@ -58,7 +58,7 @@ export class PendingRequests {
   constructor(ports: PendingRequestsPorts) {
     this.#ports = ports
     this.#replicas = new ReplicaAccess(ports.replicator, ports.nodeId)
-    this.#waitsForCommit = keeps(ports.brokenRules, 'flush-committed')
+    this.#waitsForCommit = isRuleEnabled(ports.brokenRules, 'flush-committed')
   }
 
   /** @throws CacheError when the operation is refused */

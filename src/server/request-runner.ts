@@ -13,7 +13,7 @@ import { ByteReader, type ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import type { TaskQueue } from '../kernel/task-queue.ts'
 import { FrameType } from '../wire/frames.ts'
@@ -285,7 +285,7 @@ export class RequestRunner implements SessionHandlers {
         if (this.#slice.isOver) {
           this.#isSliceScheduled = true
           this.#ports.dataPlane()?.replicator.pace.recordWait()
-          this.#ports.taskQueue.await(() => {
+          this.#ports.taskQueue.enqueue(() => {
             this.#isSliceScheduled = false
             this.runQueue()
           })
@@ -344,15 +344,15 @@ export class RequestRunner implements SessionHandlers {
   readAndRecord(plane: DataPlane): void {
     const { op, requestId } = this.#context
     const isRecorded = plane.dispatcher.readAndRecord(this.#context, this.#writes.sessionOfRead(plane, op))
-    if (!isRecorded) this.#followedRequests.recordUnlogged(requestId, 'undone')
+    if (!isRecorded) this.#followedRequests.recordUnlogged(requestId, 'notExecuted')
   }
 
   write(plane: DataPlane): void {
     const { op, body, requestId, timeoutMs } = this.#context
     const effect = this.#writes.write(plane, op, body, requestId, timeoutMs, undefined, this.#mayChangeData)
-    if (effect === 'undone') this.#askToResend(requestId)
+    if (effect === 'notExecuted') this.#askToResend(requestId)
     else if (effect === 'unchanged') this.#followedRequests.recordUnlogged(requestId, effect)
-    else if (effect === 'postponed') this.#followedRequests.recordUnlogged(requestId, 'undone')
+    else if (effect === 'postponed') this.#followedRequests.recordUnlogged(requestId, 'notExecuted')
   }
 
   widen(): void {
@@ -439,13 +439,13 @@ export class RequestRunner implements SessionHandlers {
       const { requestId } = requests
       this.#followedRequests.begin(requestId)
       if (!isOperation) {
-        this.#followedRequests.recordUnlogged(requestId, 'undone')
+        this.#followedRequests.recordUnlogged(requestId, 'notExecuted')
         continue
       }
       if (requests.takeCancellation()) {
         this.#dropUploadOf(op)
         writeErrorResult(this.#out, requestId, 'ABORTED', 'cancelled before it was carried out')
-        this.#followedRequests.recordUnlogged(requestId, 'undone')
+        this.#followedRequests.recordUnlogged(requestId, 'notExecuted')
         continue
       }
       if (!this.#mayRun(op)) {
@@ -496,13 +496,14 @@ export class RequestRunner implements SessionHandlers {
     const { followedDistances } = this.#requests
     const unloggedReason =
       followedDistances.length === 0 ? undefined : this.#followedRequests.worstOf(followedDistances)
-    this.#mayChangeData = unloggedReason === undefined || !keeps(this.#ports.brokenRules, 'follows-logged')
+    this.#mayChangeData =
+      unloggedReason === undefined || !isRuleEnabled(this.#ports.brokenRules, 'follows-logged')
     return this.#mayChangeData || (unloggedReason === 'unchanged' && specOf(op.opcode).kind === 'write')
   }
 
   #askToResend(requestId: number): void {
     writeResult(this.#out, requestId, Status.early)
-    this.#followedRequests.recordUnlogged(requestId, 'undone')
+    this.#followedRequests.recordUnlogged(requestId, 'notExecuted')
   }
 
   #execute(op: Operation, body: Uint8Array, requestId: number): void {
@@ -539,7 +540,7 @@ export class RequestRunner implements SessionHandlers {
       this.#dropUploadOf(op)
     }
     if (refusal !== undefined || this.#results.tooLargeCount > tooLargeCount)
-      this.#followedRequests.recordUnlogged(requestId, 'undone')
+      this.#followedRequests.recordUnlogged(requestId, 'notExecuted')
     // New output alone does not show that the result is written: a waiting write may have added near cache notices.
     const isUnanswered = this.#results.waitingCount > waitingCount || this.#out.length === resultStart
     if (isTimed && !isUnanswered) this.#tracedCalls.appendTimes(requestId)

@@ -5,7 +5,7 @@ import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { Glob } from '../kernel/glob.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import { InvalidationBarrier } from '../replication/primary/invalidation-barrier.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
@@ -39,7 +39,7 @@ export class ScanRequests {
   constructor(ports: ScanRequestsPorts) {
     this.#ports = ports
     this.#replicas = new ReplicaAccess(ports.replicator, ports.nodeId)
-    this.#confirmsPages = keeps(ports.brokenRules, 'scan-page-confirmed')
+    this.#confirmsPages = isRuleEnabled(ports.brokenRules, 'scan-page-confirmed')
   }
 
   /** SCAN: returns whole buckets of one partition, from `op.bucket`, until they hold `op.bytesMax` bytes of keys. */

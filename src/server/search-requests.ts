@@ -12,7 +12,7 @@ import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { Glob } from '../kernel/glob.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import type { SearchRequest } from '../replication/primary/coverage.ts'
 import type { Visit } from '../replication/primary/searches.ts'
 import { durabilityOf } from '../replication/primary/write-admission.ts'
@@ -52,9 +52,9 @@ export class SearchRequests {
     this.#engine = engine
     this.#replicator = replicator
     this.#clock = clock
-    this.#checksFeatureLevel = keeps(brokenRules, 'marks-need-level')
-    this.#checksGrants = keeps(brokenRules, 'invalidation-within-grants')
-    this.#scopesInvalidationStamps = keeps(brokenRules, 'mark-within-grants')
+    this.#checksFeatureLevel = isRuleEnabled(brokenRules, 'marks-need-level')
+    this.#checksGrants = isRuleEnabled(brokenRules, 'invalidation-within-grants')
+    this.#scopesInvalidationStamps = isRuleEnabled(brokenRules, 'mark-within-grants')
   }
 
   /** @throws CacheError when it is refused: nothing happened */
@@ -130,7 +130,7 @@ export class SearchRequests {
     }
     if (invalidationStamp > this.#engine.invalidationStamps.highest + STAMP_LEAD_MAX)
       throw invalidArgument(`no tag has the mark ${invalidationStamp}`)
-    this.#engine.invalidationStamps.stamped(invalidationStamp)
+    this.#engine.invalidationStamps.observeStamp(invalidationStamp)
     link?.advanceTagsSeen(site, position)
     return isImported
   }

@@ -65,7 +65,7 @@ export class SessionWrites {
     this.#results.waitingCount++
     try {
       const effect = dispatcher.write(replica, request)
-      if (effect === 'undone') this.#results.waitingCount--
+      if (effect === 'notExecuted') this.#results.waitingCount--
       return effect
     } catch (error) {
       this.#results.waitingCount--

@@ -61,12 +61,12 @@ export class SendScheduler implements TurnScheduler {
 
   /** On a node with little input, `send` may run already at the end of the current read. */
   nextTurn(send: () => void): void {
-    this.#taskQueue.await(send)
+    this.#taskQueue.enqueue(send)
   }
 
   endOfTurn(send: () => void): void {
     if (this.#endOfTurnSendCount >= STREAMS_PER_TURN) {
-      this.#taskQueue.await(send)
+      this.#taskQueue.enqueue(send)
       return
     }
     this.#endOfTurnSendCount++

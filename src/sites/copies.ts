@@ -26,7 +26,7 @@ import {
 } from '../wire/site-requests.ts'
 import type { Bus, SiteClients } from './bus.ts'
 import { missingSynchronizer } from './election.ts'
-import { clientOf, FAR, type Membership, SiteClient } from './site-client.ts'
+import { clientOf, type Membership, REMOTE_CALL_OPTIONS, SiteClient } from './site-client.ts'
 import type { SyncOptions, SyncProgress, SyncSelection } from './synchronizer-types.ts'
 
 /**
@@ -138,7 +138,11 @@ export class Copies {
     if (this.#others === undefined) return true
     try {
       const { core, calls } = new SiteClient(await this.#others.of(site), this.#cache.regionName)
-      return await new CacheClient(core, calls.region).has(key, { ...options, ...FAR, read: 'primary' })
+      return await new CacheClient(core, calls.region).has(key, {
+        ...options,
+        ...REMOTE_CALL_OPTIONS,
+        read: 'primary',
+      })
     } catch (cause) {
       const { code, message } = toCacheError(cause)
       if (code === 'PERMISSION_DENIED') return true

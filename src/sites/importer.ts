@@ -18,7 +18,7 @@ import { DurabilityCode, Opcode } from '../wire/operations.ts'
 import { readCovered } from '../wire/searches.ts'
 import { isAfter, type Origin, type Section } from '../wire/site-changes.ts'
 import { encode, IMPORT_REQUEST, type ImportedSection, NO_STAMPS } from '../wire/site-requests.ts'
-import { FAR, rest, restAfter, type Services, type SiteClient } from './site-client.ts'
+import { REMOTE_CALL_OPTIONS, reportAndBackOff, rest, type Services, type SiteClient } from './site-client.ts'
 import { TagImporter } from './tag-importer.ts'
 
 /**
@@ -175,7 +175,7 @@ export class Importer {
       for (const { stream } of left) stream.isBlocked = true
       if (left.length < sections.length) this.flush()
       if (failure === undefined) await rest(this.#services, RETRY_MS)
-      else await restAfter(this.#services, failure.error, this.#failures++)
+      else await reportAndBackOff(this.#services, failure.error, this.#failures++)
     }
     for (const item of left) {
       item.isSent = false
@@ -206,7 +206,7 @@ export class Importer {
     }
     const answer = (r: ByteReader): readonly number[] => readCovered(r, []).found
     const what = { opcode: Opcode.import, at: streams[0] ?? 0, request, answer }
-    const found = await this.#client.ask(what, FAR)
+    const found = await this.#client.ask(what, REMOTE_CALL_OPTIONS)
     return new Set(found.map((partition) => partition - firstPartition))
   }
 

@@ -7,7 +7,7 @@
  */
 
 import { ByteWriter } from '../kernel/bytes.ts'
-import { keeps } from '../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../kernel/rule-switch.ts'
 import {
   type ChangeKind,
   hasValue,
@@ -168,9 +168,9 @@ export class Outbox {
     if (queue === undefined) return
     this.#queues.delete(stream)
     for (const section of queue) this.#bytes -= costOf(section)
-    const keepsNames = keeps(this.#services.core.brokenRules, 'site-keeps-names')
+    const keepsNames = isRuleEnabled(this.#services.core.brokenRules, 'site-keeps-names')
     const names = queued(
-      namesOf(
+      collapseToRemovals(
         queue.map(({ bytes }) => decode(SECTION, bytes)),
         keepsNames,
       ),
@@ -207,7 +207,7 @@ function costOf({ bytes }: Queued): number {
  * Builds one section that removes everything that the given sections change. Sections before a gap are omitted, because
  * the receiver clears that data when it detects the gap.
  */
-function namesOf(all: readonly Section[], keepsNames: boolean): Section {
+function collapseToRemovals(all: readonly Section[], keepsNames: boolean): Section {
   const sections = all.slice(
     all.findLastIndex(({ from }, i) => i === 0 || isAfter(from, all[i - 1]?.to ?? START)),
   )

@@ -18,7 +18,6 @@ import { toCacheError } from '../kernel/errors.ts'
 import { GrowingLimit } from '../kernel/growing-limit.ts'
 import { Opcode, ReadCode } from '../wire/operations.ts'
 import {
-  advanced,
   type Cursor,
   cursorOf,
   isAfter,
@@ -29,6 +28,7 @@ import {
   SITE_MESSAGE,
   type SiteChange,
   START,
+  withAdvancedCursor,
 } from '../wire/site-changes.ts'
 import {
   encode,
@@ -45,11 +45,11 @@ import {
 import type { BusConnection } from './bus.ts'
 import { Outbox, queued } from './outbox.ts'
 import {
-  FAR,
   type Membership,
   persist,
+  REMOTE_CALL_OPTIONS,
+  reportAndBackOff,
   rest,
-  restAfter,
   type Services,
   type SiteClient,
 } from './site-client.ts'
@@ -136,7 +136,7 @@ export class Sender {
   /** Reads changes and sends heartbeats until the signal aborts. */
   async run(): Promise<void> {
     while (!this.#services.signal.aborted) {
-      this.#goOn(0)
+      this.#pollIdleStreams(0)
       await rest(this.#services, HEARTBEAT_MS)
       const nowMs = this.#services.core.clock.nowMs()
       for (const { place, sent, asOfMs } of this.#streams) {
@@ -148,7 +148,7 @@ export class Sender {
     }
   }
 
-  #goOn(failures: number): void {
+  #pollIdleStreams(failures: number): void {
     // `membership` is undefined if the region no longer exists. In that case, this sender is about to be stopped.
     if (this.#services.signal.aborted || this.#idle.size === 0 || this.#client.membership === undefined)
       return
@@ -171,11 +171,11 @@ export class Sender {
     } catch (error) {
       if (toCacheError(error).code === 'TIMEOUT') for (const { limit } of group) limit.timedOut(limitMs)
       // The backoff is capped early, because the nodes keep changes only for a short time.
-      await restAfter(this.#services, error, Math.min(failures, 3))
+      await reportAndBackOff(this.#services, error, Math.min(failures, 3))
       failed = failures + 1
     }
     for (const stream of group) this.#idle.add(stream)
-    this.#goOn(failed)
+    this.#pollIdleStreams(failed)
   }
 
   #feed(group: readonly Stream[], timeout: number): Promise<FeedAnswer> {
@@ -191,7 +191,7 @@ export class Sender {
       }
       return { place, delivered: delivered ?? START }
     })
-    const tagsSeen = advanced(this.#tagsSeen, site, this.#streams.at(-1)?.sent ?? START)
+    const tagsSeen = withAdvancedCursor(this.#tagsSeen, site, this.#streams.at(-1)?.sent ?? START)
     const receivers = sites.members.flatMap(({ id, name }): FeedReceiver[] => {
       const outbox = id === site ? undefined : (this.outboxes.get(name) ?? this.outboxes.get('*'))
       if (outbox === undefined) return []
@@ -237,7 +237,7 @@ export class Sender {
         )
       stream.place = part.place
     }
-    for (const cursor of tagsSeen) this.#tagsSeen = advanced(this.#tagsSeen, cursor.site, cursor)
+    for (const cursor of tagsSeen) this.#tagsSeen = withAdvancedCursor(this.#tagsSeen, cursor.site, cursor)
     for (const outbox of this.outboxes.values()) outbox.flush()
     for (const conflict of conflicts) this.#options.conflict(conflict)
   }
@@ -307,7 +307,7 @@ export class Sender {
       Opcode.getEntry,
       ReadCode.primary,
       0,
-      core.deadline(FAR),
+      core.deadline(REMOTE_CALL_OPTIONS),
       undefined,
     )
     // The cast is safe, because `getEntry` with a `RawValueCodec` returns an `Entry<RawValue>`.

@@ -17,7 +17,7 @@ import { isLinked, type RegionSites, type SiteMember } from '../topology/sites.t
 import type { Origin } from '../wire/site-changes.ts'
 
 /** The options for calls that may go to another site, and therefore need a long timeout. */
-export const FAR: CallOptions = { timeout: 10_000 }
+export const REMOTE_CALL_OPTIONS: CallOptions = { timeout: 10_000 }
 const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
 /** The sites that share a region, and which of these sites this cluster is. */
@@ -98,7 +98,7 @@ export function rest({ core, signal }: Pick<Services, 'core' | 'signal'>, ms: nu
 }
 
 /** Reports a failure, and waits before the next attempt. */
-export function restAfter(services: Services, error: unknown, failures: number): Promise<void> {
+export function reportAndBackOff(services: Services, error: unknown, failures: number): Promise<void> {
   if (!services.signal.aborted) services.report(error)
   return rest(services, backoffMs(RETRY, failures, services.core.random))
 }
@@ -109,7 +109,7 @@ export async function persist<T>(services: Services, attempt: () => Promise<T>):
     try {
       return await attempt()
     } catch (error) {
-      await restAfter(services, error, failures)
+      await reportAndBackOff(services, error, failures)
     }
   }
   return undefined

@@ -103,7 +103,7 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
     this.#client = client
     this.#settings = settings
     this.#copies = new Copies(cache, settings.bus)
-    this.#election = new Election(client, this.#services(this.#stop.signal), () => this.#review())
+    this.#election = new Election(client, this.#services(this.#stop.signal), () => this.#updateSession())
     this.#elections = this.#election.run()
     this.#forget = cache.on('closed', () => void this.close())
   }
@@ -166,7 +166,7 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
   async close(): Promise<void> {
     this.#stop.abort()
     this.#forget()
-    this.#review()
+    this.#updateSession()
     await Promise.all([this.#elections, this.#ended, this.#copies.close()])
   }
 
@@ -191,7 +191,7 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
   }
 
   /** Starts or stops the session to match the election result and the current list of sites. */
-  #review(): void {
+  #updateSession(): void {
     const isWanted = this.#election.isElected && !this.#stop.signal.aborted
     const membership = isWanted ? this.#client.membership : undefined
     const name = membership && JSON.stringify([membership.origin, membership.sites.version])
@@ -221,7 +221,7 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
     const connection = await persist(services, () => bus.open(context))
     if (connection === undefined) return
     if (!signal.aborted && isSender(membership.sites, membership.self.name)) {
-      const conflict = (one: SiteConflict): void => void this.#raise(one).catch(services.report)
+      const conflict = (one: SiteConflict): void => void this.#emitConflict(one).catch(services.report)
       this.#sender = new Sender(this.#client, services, { membership, connection, queueBytes, conflict })
       await this.#sender.run()
     }
@@ -264,7 +264,7 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
     }
   }
 
-  async #raise({ key, version, winner, loser }: SiteConflict): Promise<void> {
+  async #emitConflict({ key, version, winner, loser }: SiteConflict): Promise<void> {
     const { core } = this.#client
     const { handle } = this.#cache
     const stored = Buffer.from(key).toString()

@@ -12,7 +12,6 @@
 import { invalidateAnnounced } from '../client/searches/announced-tags.ts'
 import { INVALIDATED_TAGS_MAX, Opcode } from '../wire/operations.ts'
 import {
-  advanced,
   type ChangedValue,
   type Cursor,
   covers,
@@ -23,6 +22,7 @@ import {
   type Section,
   type SiteChange,
   tagsOf,
+  withAdvancedCursor,
 } from '../wire/site-changes.ts'
 import {
   ANNOUNCEMENTS_ANSWER,
@@ -39,7 +39,7 @@ import {
   type TagImportRequest,
 } from '../wire/site-requests.ts'
 import { ANY, Announcements, nameOf } from './announcements.ts'
-import { FAR, persist, rest, type Services, type SiteClient } from './site-client.ts'
+import { persist, REMOTE_CALL_OPTIONS, rest, type Services, type SiteClient } from './site-client.ts'
 
 /** The maximum bytes of tags per request, so that the request fits into one frame. */
 const PORTION_BYTES = 32 * 1024
@@ -152,7 +152,7 @@ export class TagImporter {
 
   async #invalidate(announcement: Announcement, portions: readonly Portion[]): Promise<void> {
     for (const { tags, staleMs } of portions)
-      await invalidateAnnounced(this.#client.calls, announcement, tags, staleMs, FAR)
+      await invalidateAnnounced(this.#client.calls, announcement, tags, staleMs, REMOTE_CALL_OPTIONS)
   }
 
   /** Reads the cluster's newly announced tag invalidations into `#announcements`. */
@@ -183,7 +183,7 @@ export class TagImporter {
   #announcedAfter(place: AnnouncementsPlace): Promise<AnnouncementsAnswer> {
     const request = (): Uint8Array => encode(ANNOUNCEMENTS_PLACE, place)
     const answer = readAnswer(ANNOUNCEMENTS_ANSWER)
-    return this.#client.ask({ opcode: Opcode.announcements, at: 0, request, answer }, FAR)
+    return this.#client.ask({ opcode: Opcode.announcements, at: 0, request, answer }, REMOTE_CALL_OPTIONS)
   }
 
   async #run(): Promise<void> {
@@ -248,13 +248,13 @@ export class TagImporter {
     const answer = readAnswer(TAG_IMPORT_ANSWER)
     return this.#client.ask(
       { opcode: Opcode.importTags, at: 0, request: () => encode(TAG_IMPORT_REQUEST, request), answer },
-      FAR,
+      REMOTE_CALL_OPTIONS,
     )
   }
 }
 
 function joined(a: readonly Cursor[], b: readonly Cursor[]): readonly Cursor[] {
-  return b.reduce((all, cursor) => advanced(all, cursor.site, cursor), a)
+  return b.reduce((all, cursor) => withAdvancedCursor(all, cursor.site, cursor), a)
 }
 
 /** Groups the tags that were invalidated after `cursor` into portions that each fit one request. */

@@ -21,18 +21,18 @@ export class LiveTerms {
   #length = 0
   /** Start of each bucket in `#words`. */
   readonly #starts: Int32Array = new Int32Array(DIGEST_BUCKETS).fill(NOWHERE)
-  readonly #again = new Map<number, readonly number[]>()
+  readonly #replacedTerms = new Map<number, readonly number[]>()
 
   /** The number of key hashes whose terms have been replaced. */
   get repeated(): number {
-    return this.#again.size
+    return this.#replacedTerms.size
   }
 
   /** Removes all terms before the next walk over a partition, but keeps the allocated memory. */
   clear(): void {
     this.#length = 0
     this.#starts.fill(NOWHERE)
-    this.#again.clear()
+    this.#replacedTerms.clear()
   }
 
   add(hash: number, low: number, high: number): void {
@@ -50,7 +50,7 @@ export class LiveTerms {
 
   /** Replaces all digest terms of a key hash. `terms` holds the low and high word of each term in alternation. */
   replace(hash: number, terms: readonly number[]): void {
-    this.#again.set(hash, terms)
+    this.#replacedTerms.set(hash, terms)
   }
 
   /**
@@ -61,13 +61,13 @@ export class LiveTerms {
    */
   *sections(digest: Uint32Array): Generator<Uint8Array> {
     const again: number[][] = Array.from({ length: DIGEST_BUCKETS }, () => [])
-    for (const [hash, terms] of this.#again) (again[hash >>> 26] as number[]).push(...terms)
+    for (const [hash, terms] of this.#replacedTerms) (again[hash >>> 26] as number[]).push(...terms)
     const w = new ByteWriter()
     for (let bucket = 0; bucket < DIGEST_BUCKETS; bucket++) {
       let section = again[bucket] as number[]
       let at = this.#starts[bucket] as number
       while (at !== NOWHERE && at < this.#length && (this.#words[at] as number) >>> 26 === bucket) {
-        if (!this.#again.has(this.#words[at] as number))
+        if (!this.#replacedTerms.has(this.#words[at] as number))
           section.push(this.#words[at + 1] as number, this.#words[at + 2] as number)
         at += 3
         if (section.length < TERMS_PER_SLICE * 2) continue

@@ -26,7 +26,7 @@ export const FORMAT_STAMPED = 5
 /** The snapshot format that supports encryption, but not invalidation stamps or write stamps. */
 export const FORMAT_SEALED = 4
 /** The newest snapshot format that does not support encryption. */
-export const FORMAT_CLEAR = 3
+export const FORMAT_UNENCRYPTED = 3
 /**
  * The snapshot format that supports grace periods, but not values that were written before their entry's current
  * version.

@@ -168,7 +168,7 @@ export class PartitionReader {
   #readEntry(reader: ByteReader): void {
     readStoredEntry(reader, this.#entry)
     const { set } = this.#entry
-    if (this.#hidden !== undefined) this.#endHidden(this.#hidden)
+    if (this.#hidden !== undefined) this.#expireIfHidden(this.#hidden)
     if (this.#aheadMs === 0 || this.#options.keepsTimes === true) return
     set.createdAtMs = Math.max(0, set.createdAtMs - this.#aheadMs)
     if (set.expiresAtMs !== 0) set.expiresAtMs = Math.max(1, set.expiresAtMs - this.#aheadMs)
@@ -178,7 +178,7 @@ export class PartitionReader {
    * Shortens the expiry of the current entry if it is hidden. An entry with an invalidated tag expires after its
    * remaining grace period, and a cleared entry expires at once.
    */
-  #endHidden({ pending, clears }: TagInvalidations): void {
+  #expireIfHidden({ pending, clears }: TagInvalidations): void {
     const { set, bytes, versionSequence } = this.#entry
     const valueSequence = set.valueEpoch === 0 ? versionSequence : set.valueSequence
     for (const clear of clears)

@@ -17,7 +17,7 @@ export interface Retention {
  * leaves a snapshot without its base.
  * @param manifests the existing snapshots, oldest first
  */
-export function expendable(
+export function deletableSnapshots(
   manifests: readonly Pick<SnapshotManifest, 'id' | 'base' | 'finishedMs'>[],
   { keep, keepForMs }: Retention,
   nowMs: number,

@@ -38,7 +38,7 @@ import {
 } from './manifest.ts'
 import { type EntrySink, invalidationsOf, type PartitionRead, PartitionReader } from './partition-reader.ts'
 import { ReadAhead, type RecordSource } from './read-ahead.ts'
-import { expendable, type Retention } from './retention.ts'
+import { deletableSnapshots, type Retention } from './retention.ts'
 import { asDamage, SnapshotChain } from './snapshot-chain.ts'
 import type { SnapshotStore } from './snapshot-store.ts'
 import { type SnapshotProgress, type SnapshotSource, SnapshotWriter } from './snapshot-writer.ts'
@@ -295,7 +295,10 @@ export class SnapshotLibrary {
     await this.#reading(id, async (chain) => {
       for (const partition of partitions) {
         try {
-          const read = await new PartitionReader(chain, partition, NOBODY, { pace, everything: true }).read()
+          const read = await new PartitionReader(chain, partition, DISCARDING_SINK, {
+            pace,
+            everything: true,
+          }).read()
           entries += read?.entries ?? 0
           storedBytes += read?.storedBytes ?? 0
         } catch (error) {
@@ -342,7 +345,7 @@ export class SnapshotLibrary {
    */
   prune(retention: Retention): Promise<readonly string[]> {
     return this.#change('a clean-up', async () => {
-      const ids = expendable(this.list(), retention, this.#ports.clock.wallMs())
+      const ids = deletableSnapshots(this.list(), retention, this.#ports.clock.wallMs())
       const oldest = this.list().find(({ id }) => !ids.includes(id))?.id ?? ''
       for (const id of this.#unusable.keys()) if (id < oldest) ids.push(id)
       const free = ids.filter((id) => !this.#readers.has(id))
@@ -534,4 +537,4 @@ export class SnapshotLibrary {
   }
 }
 
-const NOBODY: EntrySink = { small: () => {}, large: async () => {} }
+const DISCARDING_SINK: EntrySink = { small: () => {}, large: async () => {} }

@@ -24,11 +24,11 @@ import { LiveTerms } from './live-terms.ts'
 import {
   encodeJson,
   FORMAT,
-  FORMAT_CLEAR,
   FORMAT_GRACE,
   FORMAT_PLAIN,
   FORMAT_SEALED,
   FORMAT_STAMPED,
+  FORMAT_UNENCRYPTED,
   type PartitionSummary,
   type SkippedPartition,
   type SnapshotManifest,
@@ -92,7 +92,7 @@ const RECORD_BYTES = 224 * 1024
  */
 const WALKS_MAX = 4
 /** The maximum number of time slices spent on rereading changed entries after the whole partition has been visited. */
-const CHASES_MAX = 2000
+const REREAD_SLICES_MAX = 2000
 
 interface Seal {
   readonly position: SnapshotPosition
@@ -195,7 +195,7 @@ export class SnapshotWriter {
           base = undefined
           continue
         }
-        return await this.#close(partition, seal, terms, walk.described, tally, numbers)
+        return await this.#finishPartition(partition, seal, terms, walk.described, tally, numbers)
       } finally {
         walk.stop()
       }
@@ -235,7 +235,7 @@ export class SnapshotWriter {
       const before = batch.bytes + batch.largeBytes
       walk.slice(batch, pace)
       pace.moved(batch.bytes + batch.largeBytes - before)
-      if (walk.overrun || (walk.passed && ++chases > CHASES_MAX)) return giveUp('overrun')
+      if (walk.overrun || (walk.passed && ++chases > REREAD_SLICES_MAX)) return giveUp('overrun')
       let seal: Seal | undefined
       if (walk.whole) {
         // The position and digest must be captured in the same event-loop turn as the check of `walk.whole`.
@@ -346,7 +346,7 @@ export class SnapshotWriter {
    * Finishes a fully read partition by writing its digest terms and its summary.
    * @returns the reason for a failure, or undefined on success
    */
-  async #close(
+  async #finishPartition(
     partition: number,
     seal: Seal,
     terms: LiveTerms,
@@ -405,7 +405,7 @@ export class SnapshotWriter {
     if (this.#hasClears) return FORMAT
     if (this.#stampRecords > 0 || this.#batches.some((batch) => batch.hasStamps)) return FORMAT_STAMPED
     if (this.#options.sealer !== undefined) return FORMAT_SEALED
-    if (this.#batches.some((batch) => batch.hasOlderValues)) return FORMAT_CLEAR
+    if (this.#batches.some((batch) => batch.hasOlderValues)) return FORMAT_UNENCRYPTED
     return this.#hidesEntries || this.#batches.some((batch) => batch.hasGrace) ? FORMAT_GRACE : FORMAT_PLAIN
   }
 

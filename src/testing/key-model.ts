@@ -119,7 +119,7 @@ function lock(state: KeyState, operation: HistoryOperation): KeyState | undefine
 
 function write(state: KeyState, operation: HistoryOperation): KeyState | undefined {
   const version = operation.outcome === 'ok' ? operation.output.version : undefined
-  if (version !== undefined && !rises(state.floor, version)) return undefined
+  if (version !== undefined && !isAboveFloor(state.floor, version)) return undefined
   const { value } = operation.input
   return { ...state, value: value ?? null, version, floor: version ?? state.floor }
 }
@@ -131,7 +131,7 @@ function write(state: KeyState, operation: HistoryOperation): KeyState | undefin
 function observe(state: KeyState, value: HistoryValue, version: string | undefined): KeyState | undefined {
   if (state.value !== value) return undefined
   if (version === undefined || state.version === version) return state
-  if (state.version !== undefined || !rises(state.floor, version)) return undefined
+  if (state.version !== undefined || !isAboveFloor(state.floor, version)) return undefined
   return { ...state, version, floor: version }
 }
 
@@ -139,11 +139,11 @@ function versionIs(state: KeyState, version: string): boolean | 'open' {
   if (state.value === null) return false
   if (state.version !== undefined) return state.version === version
   // The entry's version is unknown but higher than `floor`, so only a `version` above `floor` can match.
-  return rises(state.floor, version) ? 'open' : false
+  return isAboveFloor(state.floor, version) ? 'open' : false
 }
 
 /** Returns whether `version` is higher than `floor`, the highest version known so far. */
-function rises(floor: string | undefined, version: string): boolean {
+function isAboveFloor(floor: string | undefined, version: string): boolean {
   return floor === undefined || compareVersionTexts(floor, version) < 0
 }
 

@@ -193,7 +193,7 @@ class Search {
     if (frame.next === frame.moves.length && !frame.widened) {
       frame.widened = true
       frame.next = 0
-      frame.moves = this.#wideMoves(frame.state)
+      frame.moves = this.#movesWithUnknowns(frame.state)
     }
     return frame.moves[frame.next++]
   }
@@ -216,7 +216,7 @@ class Search {
   }
 
   /** Returns the moves for answered operations that fit only after applying some operations with unknown outcome. */
-  #wideMoves(state: KeyState): Move[] {
+  #movesWithUnknowns(state: KeyState): Move[] {
     const moves: Move[] = []
     const candidates = this.#candidates()
     const lost = candidates.filter((i) => step(state, this.#definite[i] as HistoryOperation) === undefined)
@@ -307,7 +307,7 @@ function explain(key: string, operations: readonly HistoryOperation[], stepsMax:
   let high = answered.length - 1
   while (low < high) {
     const middle = (low + high) >> 1
-    const prefix = until(operations, answered[middle]?.return ?? 0)
+    const prefix = historyAsOf(operations, answered[middle]?.return ?? 0)
     if (new Search(prefix, stepsMax).run() === 'violation') high = middle
     else low = middle + 1
   }
@@ -325,7 +325,7 @@ function explain(key: string, operations: readonly HistoryOperation[], stepsMax:
 }
 
 /** The history as of `time`: operations that had not returned by then have an unknown outcome. */
-function until(operations: readonly HistoryOperation[], time: number): HistoryOperation[] {
+function historyAsOf(operations: readonly HistoryOperation[], time: number): HistoryOperation[] {
   const seen: HistoryOperation[] = []
   for (const operation of operations) {
     if (operation.call > time) continue

@@ -26,7 +26,7 @@ export class SimulatedHost implements Clock, Scheduler {
   readonly name: string
   readonly #time: VirtualTime
   /** The incarnation number of the process, which each crash increments. Tasks of an earlier incarnation never run. */
-  #life = 0
+  #incarnation = 0
   #paused = false
   #held: Record<Phase, HostTask[]> = { timers: [], network: [], turn: [] }
   /** Milliseconds of this clock per millisecond of virtual time. */
@@ -85,9 +85,9 @@ export class SimulatedHost implements Clock, Scheduler {
    * callback that is then delivered to the process. Neither function runs if the process has ended.
    */
   fromDevice(delayMs: number, work: () => () => void): void {
-    const life = this.#life
+    const life = this.#incarnation
     this.#time.after(delayMs, () => {
-      if (life === this.#life) this.receive(work())
+      if (life === this.#incarnation) this.receive(work())
     })
   }
 
@@ -100,7 +100,7 @@ export class SimulatedHost implements Clock, Scheduler {
   }
 
   get life(): number {
-    return this.#life
+    return this.#incarnation
   }
 
   /** Makes the machine's clocks run fast (1.05) or slow (0.95) from now on. Armed timers are not affected. */
@@ -163,14 +163,14 @@ export class SimulatedHost implements Clock, Scheduler {
   /** Ends the process and drops all its tasks. The host can then run a new process. */
   crash(): void {
     this.#startClocks()
-    this.#life++
+    this.#incarnation++
     this.#paused = false
     this.#held = { timers: [], network: [], turn: [] }
   }
 
   /** Runs a due task, or holds it until the process resumes. Tasks of a crashed process are dropped. */
   perform(armed: HostTask): void {
-    if (armed.life !== this.#life || armed.cancelled) return
+    if (armed.life !== this.#incarnation || armed.cancelled) return
     if (this.#paused) {
       armed.dueMs = this.#time.monotonicMs()
       this.#held[armed.phase].push(armed)

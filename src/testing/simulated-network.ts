@@ -59,7 +59,7 @@ export class SimulatedNetwork {
   /** Maps the listening address of each ended process to the name of its machine. */
   readonly #machines = new Map<string, string>()
   /** Machines without power. */
-  readonly #dark = new Set<string>()
+  readonly #poweredOff = new Set<string>()
   readonly #holds = new Set<(frame: SimulatedFrame) => boolean>()
   /**
    * How long a new connection takes to open, in milliseconds, as with a slow resolver or a TLS handshake on a busy
@@ -142,7 +142,7 @@ export class SimulatedNetwork {
   /** Works like `isCut`, for callers that have already built the route key `from>to`. */
   isCutOff(route: string, from: string, to: string): boolean {
     if (this.#cuts.size > 0 && this.#cuts.has(route)) return true
-    return this.#dark.size > 0 && (this.#dark.has(from) || this.#dark.has(to))
+    return this.#poweredOff.size > 0 && (this.#poweredOff.has(from) || this.#poweredOff.has(to))
   }
 
   /** Adds latency from `from` to `to`, in milliseconds; 0 removes it. */
@@ -157,12 +157,12 @@ export class SimulatedNetwork {
    */
   powerOff(host: SimulatedHost): void {
     this.#unlistenAll(host)
-    this.#dark.add(host.name)
+    this.#poweredOff.add(host.name)
   }
 
   /** Restores power to a machine. Its earlier streams are reset, because the machine no longer knows them. */
   powerOn(host: SimulatedHost): void {
-    if (!this.#dark.delete(host.name)) return
+    if (!this.#poweredOff.delete(host.name)) return
     for (const pipe of [...this.#streams]) if (pipe.from === host || pipe.to === host) pipe.reset()
   }
 
@@ -280,11 +280,11 @@ class End implements FrameStream {
    * The incarnation of the process that owns this end. A crashed process receives nothing, not even the end of its
    * streams.
    */
-  readonly #life: number
+  readonly #incarnation: number
 
   constructor(host: SimulatedHost, bufferBytes: number) {
     this.host = host
-    this.#life = host.life
+    this.#incarnation = host.life
     this.#bufferBytes = bufferBytes
   }
 
@@ -389,7 +389,7 @@ class End implements FrameStream {
   }
 
   get #isDead(): boolean {
-    return this.#life !== this.host.life
+    return this.#incarnation !== this.host.life
   }
 }
 

@@ -122,7 +122,7 @@ export function applyAll(
         ? refuse('only one voter can change per epoch')
         : applyChange(
             at,
-            transform.kind === 'Recovered' ? lackingIn(topology, transform, broken) : transform,
+            transform.kind === 'Recovered' ? onlyWithoutValidSet(topology, transform, broken) : transform,
             broken,
           )
     if (isRefused(outcome)) {
@@ -139,7 +139,11 @@ export function applyAll(
 }
 
 /** Restricts a `Recovered` change to the partitions that lack a valid in-sync set in `topology`. */
-function lackingIn(topology: Topology, transform: Recovered, broken: BrokenRules | undefined): Recovered {
+function onlyWithoutValidSet(
+  topology: Topology,
+  transform: Recovered,
+  broken: BrokenRules | undefined,
+): Recovered {
   const partitions = transform.partitions.filter(({ partition }) => {
     const record = topology.partitions[partition]
     return record !== undefined && lacksValidSet(topology, record, broken)

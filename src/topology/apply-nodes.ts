@@ -58,7 +58,7 @@ export function positionOf(topology: Topology, { nodeId, incarnation }: ProcessN
  * Returns whether any partition refers to the node, as an in-sync member, a learner or a member of an unsettled earlier
  * set.
  */
-export function isNamed(partitions: readonly PartitionRecord[], node: NodeIndex): boolean {
+export function isReferenced(partitions: readonly PartitionRecord[], node: NodeIndex): boolean {
   return partitions.some(
     ({ inSync, learners, unsettled }) =>
       inSync.includes(node) ||
@@ -69,7 +69,7 @@ export function isNamed(partitions: readonly PartitionRecord[], node: NodeIndex)
 
 /** Whether the process at this index has left the cluster, and no partition refers to it any more. */
 export function isVacant({ nodes, partitions }: Topology, node: NodeIndex): boolean {
-  return nodes[node]?.state === 'gone' && !isNamed(partitions, node)
+  return nodes[node]?.state === 'gone' && !isReferenced(partitions, node)
 }
 
 function join(
@@ -122,7 +122,7 @@ function remove(topology: Topology, process: ProcessName, broken: BrokenRules | 
   if (node === undefined) return refuse(`${process.nodeId} is not a member under that incarnation`)
   if (node.state === 'active') return refuse(`${node.nodeId} must leave or fail first`)
   if (node.state === 'leaving') {
-    if (isNamed(topology.partitions, at)) return refuse(`${node.nodeId} still holds data`)
+    if (isReferenced(topology.partitions, at)) return refuse(`${node.nodeId} still holds data`)
     if (topology.voters.some((voter) => voter.nodeId === node.nodeId))
       return refuse(`${node.nodeId} still votes`)
   }
@@ -172,7 +172,7 @@ function place(
     return refuse(`this process of ${node.nodeId} has left: start it again`)
   if (!isWeight(node.weight)) return refuse(`${node.nodeId} has the weight ${node.weight}`)
   const record = withKept({ ...node, state }, kept)
-  const free = nodes.findIndex((one, i) => one.state === 'gone' && !isNamed(partitions, i))
+  const free = nodes.findIndex((one, i) => one.state === 'gone' && !isReferenced(partitions, i))
   if (free < 0 && nodes.length >= NODES_MAX)
     return refuse(`there are ${NODES_MAX} nodes, no more are allowed`)
   const placed = free < 0 ? [...nodes, record] : nodes.map((one, i) => (i === free ? record : one))

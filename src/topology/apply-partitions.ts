@@ -4,13 +4,13 @@
  */
 
 import type { Epoch, PartitionEpoch } from '../kernel/ids.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import { withAbandoned } from './abandoned-ranges.ts'
 import type { NodeAt, PartitionAt, TopologyChange } from './changes.ts'
 import { type ChangeOutcome, refuse } from './outcome.ts'
 import { countPrimaries, withoutSilent, withSet } from './set-change.ts'
 import { isUp, type LearnerRecord, type NodeIndex, type PartitionRecord, type Topology } from './topology.ts'
-import { isKept, lacksValidSet, setsToHold, validInSync } from './validity.ts'
+import { isInUnsettledSet, lacksValidSet, setsToHold, validInSync } from './validity.ts'
 
 export type SetChange = Extract<
   TopologyChange,
@@ -40,44 +40,44 @@ export function applyToPartitions(
   const isActive = (node: NodeIndex): boolean => nodes[node]?.state === 'active'
   const isServing = (node: NodeIndex): boolean => isUp(nodes[node]?.state)
   const isSettled = (partition: PartitionRecord): boolean =>
-    partition.unsettled.length === 0 || !keeps(broken, 'unsettled-sets')
+    partition.unsettled.length === 0 || !isRuleEnabled(broken, 'unsettled-sets')
 
   switch (transform.kind) {
     case 'LearnerAdded': {
       // The epoch of the commit that contains this change identifies the sync session.
       const session = (topology.epoch + 1) as Epoch
-      return each(topology, transform.learners, (partition, items) => {
+      return changeEachPartition(topology, transform.learners, (partition, items) => {
         const added = items.map(({ node }): LearnerRecord => ({ node, session }))
         const held = [...partition.inSync, ...partition.learners.map(({ node }) => node)]
         if (added.some(({ node }) => held.includes(node) || !isActive(node))) return undefined
         // A member of an unsettled earlier in-sync set cannot become a learner. A learner discards its data, which a
         // takeover may still need.
-        if (added.some(({ node }) => isKept(partition, node))) return undefined
-        if (hasTwice(added.map(({ node }) => node))) return undefined
+        if (added.some(({ node }) => isInUnsettledSet(partition, node))) return undefined
+        if (hasDuplicates(added.map(({ node }) => node))) return undefined
         return { ...partition, learners: [...partition.learners, ...added] }
       })
     }
     case 'LearnerDropped':
-      return each(topology, transform.learners, (partition, items) => {
+      return changeEachPartition(topology, transform.learners, (partition, items) => {
         if (!items.every((item) => isLearner(partition, item))) return undefined
         const learners = partition.learners.filter(({ node }) => !items.some((item) => item.node === node))
         return { ...partition, learners }
       })
     case 'LearnerPromoted': {
-      const anySession = !keeps(broken, 'learner-session')
-      return each(topology, transform.learners, (partition, items) => {
+      const anySession = !isRuleEnabled(broken, 'learner-session')
+      return changeEachPartition(topology, transform.learners, (partition, items) => {
         const known = items.every(
           (item) =>
             isLearner(partition, item) ||
             (anySession && partition.learners.some(({ node }) => node === item.node)),
         )
         const promoted = items.map(({ node }) => node)
-        if (!known || hasTwice(promoted) || !isSettled(partition)) return undefined
+        if (!known || hasDuplicates(promoted) || !isSettled(partition)) return undefined
         return withSet(partition, [...partition.inSync, ...promoted], partition.primary, broken)
       })
     }
     case 'InSyncShrunk':
-      return each(topology, transform.members, (partition, items) => {
+      return changeEachPartition(topology, transform.members, (partition, items) => {
         const { primary, inSync } = partition
         const leave = items.map(({ node }) => node)
         if (leave.includes(primary) || !leave.every((node) => inSync.includes(node)) || !isServing(primary))
@@ -92,16 +92,16 @@ export function applyToPartitions(
       })
     case 'SilentRemoved': {
       const primaries = countPrimaries(topology.partitions, nodes.length)
-      const isFenced = keeps(broken, 'silent-names-epoch')
-      const members = isFenced ? transform.members : asOfNow(topology, transform.members)
-      return each(topology, members, (partition, items) => {
+      const isFenced = isRuleEnabled(broken, 'silent-names-epoch')
+      const members = isFenced ? transform.members : currentPrimariesOf(topology, transform.members)
+      return changeEachPartition(topology, members, (partition, items) => {
         const leave = items.map(({ node }) => node)
         if (!leave.every((node) => partition.inSync.includes(node))) return undefined
         return withoutSilent(partition, nodes, leave, primaries, broken)
       })
     }
     case 'PrimaryMoved':
-      return each(topology, transform.moves, (partition, items) => {
+      return changeEachPartition(topology, transform.moves, (partition, items) => {
         const to = items[0]?.node as NodeIndex
         const { inSync, primary } = partition
         if (items.length > 1 || to === primary || !inSync.includes(to) || !isServing(to)) return undefined
@@ -113,7 +113,7 @@ export function applyToPartitions(
           : undefined
       })
     case 'ReplicaRemoved':
-      return each(topology, transform.replicas, (partition, items) => {
+      return changeEachPartition(topology, transform.replicas, (partition, items) => {
         const { inSync, primary } = partition
         const leave = items.map(({ node }) => node)
         if (leave.includes(primary) || !leave.every((node) => inSync.includes(node))) return undefined
@@ -121,11 +121,11 @@ export function applyToPartitions(
         return isSettled(partition) ? withSet(partition, members, primary, broken) : undefined
       })
     case 'Settled':
-      return each(topology, transform.partitions, (partition) =>
+      return changeEachPartition(topology, transform.partitions, (partition) =>
         partition.unsettled.length === 0 ? undefined : { ...partition, unsettled: [] },
       )
     case 'Recovered':
-      return each(topology, transform.partitions, (partition, items) => {
+      return changeEachPartition(topology, transform.partitions, (partition, items) => {
         const node = items[0]?.node as NodeIndex
         const { inSync, primary } = partition
         if (items.length > 1 || !isServing(node) || !lacksValidSet(topology, partition, broken))
@@ -153,7 +153,7 @@ export function applyToPartitions(
 }
 
 /** Groups `items` by partition, and calls `change` once for each partition that still has the expected epoch. */
-function each<Item extends PartitionAt>(
+function changeEachPartition<Item extends PartitionAt>(
   topology: Topology,
   items: readonly Item[],
   change: Change<Item>,
@@ -183,7 +183,7 @@ function each<Item extends PartitionAt>(
  * Replaces the reported nodes and epochs by each partition's current primary and epoch. This runs only in tests that
  * disable the rule `silent-names-epoch`.
  */
-function asOfNow({ partitions }: Topology, items: readonly NodeAt[]): NodeAt[] {
+function currentPrimariesOf({ partitions }: Topology, items: readonly NodeAt[]): NodeAt[] {
   return items.flatMap(({ partition }) => {
     const record = partitions[partition]
     return record === undefined
@@ -196,6 +196,6 @@ function isLearner(partition: PartitionRecord, { node, session }: LearnerRecord)
   return partition.learners.some((learner) => learner.node === node && learner.session === session)
 }
 
-function hasTwice(nodes: readonly NodeIndex[]): boolean {
+function hasDuplicates(nodes: readonly NodeIndex[]): boolean {
   return new Set(nodes).size < nodes.length
 }

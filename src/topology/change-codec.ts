@@ -8,7 +8,6 @@
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import type { Epoch } from '../kernel/ids.ts'
 import {
-  atEnd,
   checked,
   constant,
   type Fields,
@@ -17,6 +16,7 @@ import {
   type Layout,
   list,
   optional,
+  requireEnd,
   struct,
   text,
   union,
@@ -50,7 +50,7 @@ import { REGION_SITES } from './sites.ts'
 import type { GroupPlacing } from './topology.ts'
 
 /** Maximum number of changes in one list. */
-export const TRANSFORMS_MAX = 10_000
+export const CHANGE_LIST_MAX = 10_000
 
 type Extended<Kind, Suffix extends string> = Omit<Extract<TopologyChange, { kind: Kind }>, 'kind'> & {
   readonly kind: `${Kind & string}+${Suffix}`
@@ -156,7 +156,7 @@ const CHANGE: Layout<TopologyChange> = {
   },
 }
 
-export const CHANGES: Layout<readonly TopologyChange[]> = list(CHANGE, 'changes', TRANSFORMS_MAX)
+export const CHANGES: Layout<readonly TopologyChange[]> = list(CHANGE, 'changes', CHANGE_LIST_MAX)
 
 export function encodeChanges(changes: readonly TopologyChange[]): Uint8Array {
   const w = new ByteWriter(256)
@@ -167,7 +167,7 @@ export function encodeChanges(changes: readonly TopologyChange[]): Uint8Array {
 /** @throws CacheError PROTOCOL_ERROR if the bytes are not exactly one list of changes */
 export function decodeChanges(bytes: Uint8Array): readonly TopologyChange[] {
   const r = new ByteReader(bytes)
-  return atEnd(r, CHANGES.read(r))
+  return requireEnd(r, CHANGES.read(r))
 }
 
 function stored(change: TopologyChange): StoredChange {

@@ -42,7 +42,7 @@ export interface StartOver extends NodeAt {
 }
 
 /** The feature level that a joining or restarted process announces. */
-interface Supporting {
+interface AnnouncedLevel {
   /**
    * The highest feature level that the process supports. The field is present from level 2 on, and its absence means
    * level 1.
@@ -54,7 +54,7 @@ export type TopologyChange =
   /**
    * Adds a new node, or readmits a `failed` node that has returned with the same incarnation. The node has no data yet.
    */
-  | ({ readonly kind: 'NodeJoined'; readonly node: Omit<NodeRecord, 'state'> } & Supporting)
+  | ({ readonly kind: 'NodeJoined'; readonly node: Omit<NodeRecord, 'state'> } & AnnouncedLevel)
   /**
    * Registers a new process of a known node. The old incarnation becomes `gone`, and leaves every in-sync set that
    * stays valid without it.
@@ -63,7 +63,7 @@ export type TopologyChange =
       readonly kind: 'NodeRestarted'
       readonly old: ProcessName
       readonly node: Omit<NodeRecord, 'state'>
-    } & Supporting)
+    } & AnnouncedLevel)
   /**
    * Marks a process as dead. The process leaves every in-sync set that stays valid without it, and its partitions get
    * new primaries.

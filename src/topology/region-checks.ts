@@ -8,13 +8,13 @@
 import { durationIn, integerIn } from '../kernel/option-checks.ts'
 import { parseBytes } from '../kernel/units.ts'
 import {
+  formatSetting,
   type GivenSettings,
   type NewRegion,
   REGION_SETTINGS,
   type RegionSettings,
   SETTINGS,
   type SettingName,
-  typedValue,
 } from './region-settings.ts'
 
 export interface Mistake {
@@ -66,7 +66,7 @@ export function mistakesIn(given: GivenSettings, write: unknown, factor: number)
  * Returns whether the mistake is an out-of-range limit that earlier releases accepted from the admin service and in
  * embedded nodes.
  */
-export function isOddLimit({ setting, found }: Mistake): boolean {
+export function isToleratedLimit({ setting, found }: Mistake): boolean {
   if (!Number.isSafeInteger(found) || Number(found) < 0) return false
   if (setting === 'maxEntryBytes') return Number(found) >= 4096
   return setting === 'sizeBytes' || setting === 'maxEntries'
@@ -90,7 +90,9 @@ function converted(name: SettingName, value: unknown, what: string): unknown {
   const amount = typeof value === 'number' ? value : String(value)
   if (values.kind === 'size') return parseBytes(amount, what)
   if (values.kind === 'count') return integerIn(amount as number, what, 0)
-  return Math.round(durationIn(amount, what, typedValue(name, values.min), typedValue(name, values.max)))
+  return Math.round(
+    durationIn(amount, what, formatSetting(name, values.min), formatSetting(name, values.max)),
+  )
 }
 
 function rangeMistake(name: SettingName, value: unknown): string | undefined {
@@ -101,7 +103,7 @@ function rangeMistake(name: SettingName, value: unknown): string | undefined {
   const { min, max, isLimit } = values
   if (isLimit && value === 0) return undefined
   if (Number.isSafeInteger(value) && Number(value) >= min && Number(value) <= max) return undefined
-  return `; use ${typedValue(name, min)} to ${typedValue(name, max)}${isLimit ? ', or 0 for no limit' : ''}`
+  return `; use ${formatSetting(name, min)} to ${formatSetting(name, max)}${isLimit ? ', or 0 for no limit' : ''}`
 }
 
 function conflictOf(

@@ -251,7 +251,7 @@ export function settingOf(region: GivenSettings, name: SettingName): unknown {
 }
 
 /** Formats a setting's value as a user would write it in cluster.yaml or on the command line. */
-export function typedValue(name: SettingName, value: unknown): string {
+export function formatSetting(name: SettingName, value: unknown): string {
   const { kind } = SETTINGS[name].values
   if (kind === 'size') return typedSize(Number(value))
   return kind === 'duration' ? typedDuration(Number(value)) : String(value)

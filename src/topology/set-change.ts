@@ -4,7 +4,7 @@
  */
 
 import type { PartitionEpoch } from '../kernel/ids.ts'
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import { UNSETTLED_MAX } from './record-codec.ts'
 import { isUp, type NodeIndex, type NodeRecord, type PartitionRecord, type UnsettledSet } from './topology.ts'
 import { setsToHold, takeoverSet, validInSync } from './validity.ts'
@@ -20,7 +20,7 @@ export function withSet(
   broken?: BrokenRules,
 ): PartitionRecord | undefined {
   const replaced: UnsettledSet = { primary: partition.primary, members: partition.inSync }
-  const earlier = keeps(broken, 'unsettled-sets') ? partition.unsettled : []
+  const earlier = isRuleEnabled(broken, 'unsettled-sets') ? partition.unsettled : []
   const unsettled = earlier.some((set) => isSameSet(set, replaced)) ? earlier : [...earlier, replaced]
   if (unsettled.length > UNSETTLED_MAX) return undefined
   return {
@@ -96,7 +96,7 @@ export function withoutSilent(
 ): PartitionRecord | undefined {
   const responsive = partition.inSync.filter((node) => isUp(nodes[node]?.state) && !silent.includes(node))
   if (!validInSync(setsToHold(partition, broken), responsive)) return undefined
-  const members = keeps(broken, 'silent-leaves') ? responsive : partition.inSync
+  const members = isRuleEnabled(broken, 'silent-leaves') ? responsive : partition.inSync
   const stays = responsive.includes(partition.primary)
   const primary = stays ? partition.primary : choosePrimary(responsive, nodes, primaries)
   const next = withSet(partition, members, primary, broken)

@@ -7,7 +7,7 @@
  * earlier set that is not settled, because the writes of such a set may exist on no other node.
  */
 
-import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import {
   isUp,
   majorityOf,
@@ -43,7 +43,7 @@ export function validInSync(
 /** Returns the current and unsettled in-sync sets of a partition. A new set must hold the writes of all these sets. */
 export function setsToHold(partition: PartitionRecord, broken?: BrokenRules): UnsettledSet[] {
   const current: UnsettledSet = { primary: partition.primary, members: partition.inSync }
-  return keeps(broken, 'unsettled-sets') ? [...partition.unsettled, current] : [current]
+  return isRuleEnabled(broken, 'unsettled-sets') ? [...partition.unsettled, current] : [current]
 }
 
 /**
@@ -81,7 +81,7 @@ export function takeoverSet(
 }
 
 /** Whether an unsettled earlier set names the node. The node must then keep its data, and must not become a learner. */
-export function isKept(partition: PartitionRecord, node: NodeIndex): boolean {
+export function isInUnsettledSet(partition: PartitionRecord, node: NodeIndex): boolean {
   return partition.unsettled.some((set) => set.primary === node || set.members.includes(node))
 }
 

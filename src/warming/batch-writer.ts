@@ -32,7 +32,7 @@ import type { Services } from './services.ts'
 
 type Row = readonly [key: string, value: unknown, options: SetOptions]
 
-const OF_ONE_VALUE: ReadonlySet<ErrorCode> = new Set(['KEY_TOO_LARGE', 'VALUE_TOO_LARGE', 'SERIALIZATION'])
+const PER_ITEM_ERRORS: ReadonlySet<ErrorCode> = new Set(['KEY_TOO_LARGE', 'VALUE_TOO_LARGE', 'SERIALIZATION'])
 const FAILURES_MAX = 10
 /** The number of retries during an outage. Together with the client's own retries, they outlast a failover. */
 const RETRIES_MAX = 4
@@ -40,7 +40,7 @@ const RETRIES_MAX = 4
  * The `cacheTimeout` of warming loads. It lets a load wait for the cluster as long as the client's `timeout` allows,
  * because a value that cannot be stored is useless for warming.
  */
-const PATIENCE_MS = 30_000
+const CACHE_TIMEOUT_MS = 30_000
 const BACKOFF = { firstMs: 500, maxMs: 4000 }
 
 export class BatchWriter<T> {
@@ -162,7 +162,7 @@ export class BatchWriter<T> {
       for (const key of missing) loaded.add(key)
       return load(missing, context)
     }
-    const own = { ...entry, ...this.#ofLoads(), ttl: options.ttl, ttlJitter, signal: this.#signal }
+    const own = { ...entry, ...this.#loadOptions(), ttl: options.ttl, ttlJitter, signal: this.#signal }
     const { values, misses } = await this.#watching(() =>
       this.#services.cache.getOrSetMany(keys, noting, own),
     )
@@ -204,7 +204,7 @@ export class BatchWriter<T> {
       hasStore = true
       return {
         ...ofRegion,
-        ...this.#ofLoads(),
+        ...this.#loadOptions(),
         ttlJitter: options.ttlJitter ?? ofRegion.ttlJitter ?? ttlJitter,
       }
     }
@@ -219,11 +219,11 @@ export class BatchWriter<T> {
     })
   }
 
-  #ofLoads(): GetOrSetOptions {
+  #loadOptions(): GetOrSetOptions {
     const fresh = this.#plan.options.refresh === true
     // `returnEarly` is turned off regardless of the region's options, so that a key is counted only after it has really
     // been stored.
-    return { fresh, returnEarly: false, cacheTimeout: PATIENCE_MS, fallback: FailedLoad }
+    return { fresh, returnEarly: false, cacheTimeout: CACHE_TIMEOUT_MS, fallback: FailedLoad }
   }
 
   /**
@@ -275,7 +275,7 @@ export class BatchWriter<T> {
    * @throws any other error
    */
   #isRetried(key: string, error: CacheError): boolean {
-    if (OF_ONE_VALUE.has(error.code)) {
+    if (PER_ITEM_ERRORS.has(error.code)) {
       this.#fail(key, error)
       return false
     }

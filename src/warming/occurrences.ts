@@ -33,7 +33,7 @@ const MARKER_TTL_MS = 86_400_000
  * The longest sleep before the wall clock is read again. Timers follow the monotonic clock, and would miss a change of
  * the wall clock.
  */
-const NAP_MS = 60_000
+const SLEEP_MS_MAX = 60_000
 /** The retry policy for an occurrence, which waits about a minute for an unavailable cluster. */
 const RETRY: Retry = {
   firstMs: 1000,
@@ -63,7 +63,7 @@ export async function runOccurrences(services: Services, job: SharedJob, signal:
 export async function sleepUntil(services: Services, wallMs: number, signal: AbortSignal): Promise<void> {
   const { clock, background } = services
   while (clock.wallMs() < wallMs)
-    await sleep(background, Math.min(NAP_MS, Math.ceil(wallMs - clock.wallMs())), signal)
+    await sleep(background, Math.min(SLEEP_MS_MAX, Math.ceil(wallMs - clock.wallMs())), signal)
 }
 
 async function runOnce(

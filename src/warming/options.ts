@@ -114,9 +114,9 @@ export interface Plan<T> {
   ) => Promise<{ readonly sent: number; readonly dropped: number }>
 }
 
-const OF_ENTRIES = ['ttl', 'grace', 'tags', 'accessControl', 'encryption'] as const
+const ENTRY_OPTIONS = ['ttl', 'grace', 'tags', 'accessControl', 'encryption'] as const
 const FUNCTIONS = ['key', 'value', 'load', 'onProgress'] as const
-const OF_THE_RUN = ['refresh', 'ttlJitter', 'batchSize', 'concurrency', 'rate', 'total', 'signal'] as const
+const RUN_OPTIONS = ['refresh', 'ttlJitter', 'batchSize', 'concurrency', 'rate', 'total', 'signal'] as const
 /**
  * With a rate limit, each second's items are split into at least this many batches, to smooth the load on the database.
  */
@@ -131,7 +131,7 @@ const BATCHES_PER_SECOND = 10
 export function planOf<T>(options: WarmOptions<T>, method: string, others: readonly string[] = []): Plan<T> {
   if (typeof options !== 'object' || options === null)
     throw invalidArgument(`the options of ${method} must be an object`)
-  refuseUnknown(options, [...others, ...FUNCTIONS, ...OF_ENTRIES, ...OF_THE_RUN], method)
+  refuseUnknown(options, [...others, ...FUNCTIONS, ...ENTRY_OPTIONS, ...RUN_OPTIONS], method)
   for (const name of FUNCTIONS) if (options[name] !== undefined) checkType(options[name], name, 'function')
   const { ttl, grace, tags, accessControl, encryption, rate, total, signal } = options
   warnOfFlag(options.refresh, 'refresh')
@@ -167,7 +167,7 @@ function kindOf<T>(options: WarmOptions<T>): Plan<T>['kind'] {
     )
   if (kind !== 'rows' && (options.value !== undefined || typeof options.tags === 'function'))
     throw invalidArgument('value, and tags as a function, are for rows: give the option key, and no load')
-  const ignored = kind === 'read' ? OF_ENTRIES.find((name) => options[name] !== undefined) : undefined
+  const ignored = kind === 'read' ? ENTRY_OPTIONS.find((name) => options[name] !== undefined) : undefined
   if (ignored !== undefined)
     throw invalidArgument(
       `${ignored} needs the option key for a source of rows, or load for a source of keys`,

@@ -8,7 +8,7 @@ import type { HitCurveMessage } from './admin.ts'
 /** The region sizes at which the hit ratio is estimated, as multiples of the current size. */
 export const SIZE_FACTORS: readonly number[] = [0.5, 1, 2, 4]
 /** The index of the current size in SIZE_FACTORS. */
-export const PRESENT = 1
+export const CURRENT_SIZE_INDEX = 1
 
 export interface AdvisedSize {
   /** The size as a multiple of the region's current size: 0.5, 1, 2 or 4. */

@@ -31,13 +31,13 @@
 import type { ByteReader } from '../kernel/bytes.ts'
 import { FrameType, unexpectedFrame } from './frames.ts'
 import {
-  atEnd,
   blob,
   encodeFrame,
   flag,
   type Layout,
   list,
   optional,
+  requireEnd,
   struct,
   text,
   uint48,
@@ -198,5 +198,5 @@ export function encodeControl(message: ControlMessage): Uint8Array {
 export function decodeControl(type: number, r: ByteReader): ControlMessage {
   const message = MESSAGE.readFields(r, type)
   if (message === undefined) throw unexpectedFrame(type, 'on the lane control')
-  return atEnd(r, message)
+  return requireEnd(r, message)
 }

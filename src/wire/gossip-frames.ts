@@ -12,12 +12,12 @@
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { beginFrame, FrameType, finishFrame, unexpectedFrame } from './frames.ts'
 import {
-  atEnd,
   checked,
   choice,
   hex,
   type Layout,
   list,
+  requireEnd,
   rounded,
   struct,
   text,
@@ -187,5 +187,5 @@ export function decodeGossip(body: Uint8Array): GossipFrame {
   const topology = MARK.read(r)
   const message = MESSAGE.readFields(r, type)
   if (message === undefined) throw unexpectedFrame(type, 'on the lane gossip')
-  return atEnd(r, { topology, message })
+  return requireEnd(r, { topology, message })
 }

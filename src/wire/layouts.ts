@@ -225,7 +225,7 @@ export function encodeFrame<T>(type: FrameType, layout: Pick<Layout<T>, 'write'>
 }
 
 /** Checks that the reader has no bytes left, and returns `value`. */
-export function atEnd<T>(r: ByteReader, value: T): T {
+export function requireEnd<T>(r: ByteReader, value: T): T {
   return r.remaining === 0 ? value : refuse('a message has trailing bytes')
 }
 

@@ -211,7 +211,7 @@ class LoopbackEnd implements FrameStream {
       if (taken > 0 && this.#scheduler.isLoopHeld?.() === true) break
       const message = batch[taken++] as Uint8Array
       this.#inboxBytes -= message.length
-      this.#hand(handler, message)
+      this.#deliverFrame(handler, message)
     }
     if (batch === this.#inbox) batch.splice(0, taken)
     if (this.#owesDrained && this.#inboxBytes <= BUFFER_BYTES_MARK / 2) {
@@ -229,7 +229,7 @@ class LoopbackEnd implements FrameStream {
     handler?.closed(this.#endError)
   }
 
-  #hand(handler: FrameHandler | undefined, message: Uint8Array): void {
+  #deliverFrame(handler: FrameHandler | undefined, message: Uint8Array): void {
     try {
       handler?.frame(openFrame(message))
     } catch (error) {

@@ -10,7 +10,7 @@
 
 import type { ByteReader } from '../kernel/bytes.ts'
 import { FrameType } from './frames.ts'
-import { atEnd, encodeFrame, struct, varint } from './layouts.ts'
+import { encodeFrame, requireEnd, struct, varint } from './layouts.ts'
 
 export interface MemoryQuota {
   /**
@@ -43,5 +43,5 @@ export function encodeMemoryQuota(memoryQuota: MemoryQuota): Uint8Array {
 }
 
 export function decodeMemoryQuota(r: ByteReader): MemoryQuota {
-  return atEnd(r, MEMORY_QUOTA.read(r))
+  return requireEnd(r, MEMORY_QUOTA.read(r))
 }

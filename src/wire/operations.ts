@@ -281,7 +281,7 @@ export const NameKind = { channel: 0, pattern: 1 } as const
 /** The wire codes of the rate-limiting algorithms (docs/guide/locks-messages-rate-limits.md). */
 export const LimitAlgorithm = { fixed: 0, sliding: 1, tokenBucket: 2 } as const
 /** The magic u32 at the start of a stored rate-limit state, which distinguishes that state from other values. */
-export const LIMIT_MARK: number = 0x726c_0001
+export const RATE_LIMIT_MAGIC: number = 0x726c_0001
 /** The wire codes of the read modes. `region` selects the region's default. */
 export const ReadCode = {
   region: 0,
@@ -297,7 +297,7 @@ export const ReadCode = {
 /**
  * Returns whether a read in this mode must be answered by the primary. @param readKind a ReadCode other than `region`
  */
-export function isOfPrimary(readKind: number): boolean {
+export function needsPrimary(readKind: number): boolean {
   return readKind !== ReadCode.replica && readKind !== ReadCode.nearest
 }
 
@@ -329,7 +329,7 @@ export const Codec = {
  * An offset that is added to a condition's epoch to compare the version of the value instead of the version of the
  * entry (protocol version 4). No real epoch is this high.
  */
-export const OF_VALUE = 0x1_0000_0000
+export const VALUE_VERSION_OFFSET = 0x1_0000_0000
 /** The first protocol version in which clients understand that a value can have an older version than its entry. */
 export const VALUES_VERSION = 4
 /** The first protocol version in which clients understand roles in the tag list of an entry. */
@@ -395,7 +395,7 @@ export class Operation {
   /** The time to live. It is −1 if the operation gives no time to live, and 0 for no expiry. */
   ttlMs = -1
   /**
-   * The epoch of the version that a condition expects. If OF_VALUE is added, the condition refers to the value's
+   * The epoch of the version that a condition expects. If VALUE_VERSION_OFFSET is added, the condition refers to the value's
    * version instead of the entry's version.
    */
   conditionEpoch = 0

@@ -53,7 +53,7 @@ export const ASKS_PER_FRAME = 4096
 /** The length of a partition digest, which has 64 buckets of two 32-bit words each. */
 const DIGEST_WORDS = 128
 /** The fields that every message here begins with. */
-const AT = { partition: varint, partitionEpoch: varint }
+const PARTITION_FIELDS = { partition: varint, partitionEpoch: varint }
 
 export interface Ask {
   readonly partition: number
@@ -65,7 +65,7 @@ export interface Ask {
   readonly session: number
 }
 
-const ASKS = list(struct<Ask>({ ...AT, session: varint }), 'asks')
+const ASKS = list(struct<Ask>({ ...PARTITION_FIELDS, session: varint }), 'asks')
 
 export function encodeAsk(asks: readonly Ask[]): Uint8Array {
   return encodeFrame(FrameType.ask, ASKS, asks)
@@ -100,7 +100,7 @@ export interface Position {
 }
 
 const POSITION = struct<Position>({
-  ...AT,
+  ...PARTITION_FIELDS,
   status: uint8,
   heldEpoch: varint,
   lastEpoch: varint,
@@ -127,7 +127,7 @@ export interface FetchTail {
   readonly fromSequence: number
 }
 
-const FETCH_TAIL = struct<FetchTail>({ ...AT, lastEpoch: varint, fromSequence: uint48 })
+const FETCH_TAIL = struct<FetchTail>({ ...PARTITION_FIELDS, lastEpoch: varint, fromSequence: uint48 })
 
 export function encodeFetchTail(fetch: FetchTail): Uint8Array {
   return encodeFrame(FrameType.fetchTail, FETCH_TAIL, fetch)
@@ -158,7 +158,7 @@ export interface TailHead {
   readonly clockMs: number
 }
 
-const TAIL_HEAD = struct<TailHead>({ ...AT, status: uint8, clockMs: float64 })
+const TAIL_HEAD = struct<TailHead>({ ...PARTITION_FIELDS, status: uint8, clockMs: float64 })
 
 /** Begins a TAIL in `w`; `writeTailEntry` adds the entries. */
 export function beginTail(w: ByteWriter, head: TailHead): void {
@@ -185,7 +185,7 @@ export type SyncFrameType =
   | typeof FrameType.syncEnd
   | typeof FrameType.syncHeld
 
-const SYNC_FIELDS: Fields<SyncName> = { ...AT, session: varint, attempt: varint }
+const SYNC_FIELDS: Fields<SyncName> = { ...PARTITION_FIELDS, session: varint, attempt: varint }
 const SYNC_NAME = struct<SyncName>(SYNC_FIELDS)
 
 export function beginSyncFrame(w: ByteWriter, type: SyncFrameType, name: SyncName): void {
@@ -359,7 +359,7 @@ export interface Compare {
 /** The maximum number of partitions in one COMPARE frame. */
 export const COMPARES_PER_FRAME = 64
 
-const COMPARES = rest(struct<Compare>({ ...AT, lastSequence: uint48, digests: DIGESTS }))
+const COMPARES = rest(struct<Compare>({ ...PARTITION_FIELDS, lastSequence: uint48, digests: DIGESTS }))
 
 export function encodeCompare(compares: readonly Compare[]): Uint8Array {
   return encodeFrame(FrameType.compare, COMPARES, compares)
@@ -385,7 +385,7 @@ export interface Compared {
 }
 
 const COMPARED = rest(
-  struct<Compared>({ ...AT, lastSequence: uint48, status: uint8, low: uint32, high: uint32 }),
+  struct<Compared>({ ...PARTITION_FIELDS, lastSequence: uint48, status: uint8, low: uint32, high: uint32 }),
 )
 
 export function encodeCompared(all: readonly Compared[]): Uint8Array {
@@ -404,7 +404,12 @@ export interface Verify {
   readonly fromHash: number
 }
 
-const VERIFY = struct<Verify>({ ...AT, lastSequence: uint48, question: varint, fromHash: uint32 })
+const VERIFY = struct<Verify>({
+  ...PARTITION_FIELDS,
+  lastSequence: uint48,
+  question: varint,
+  fromHash: uint32,
+})
 
 export function encodeVerify(verify: Verify): Uint8Array {
   return encodeFrame(FrameType.verify, VERIFY, verify)

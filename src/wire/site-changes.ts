@@ -63,7 +63,11 @@ export function covers(cursors: readonly Cursor[], others: readonly Cursor[]): b
 }
 
 /** Returns the cursors with the cursor of `site` advanced to `position`. A cursor never moves backwards. */
-export function advanced(cursors: readonly Cursor[], site: number, position: Position): readonly Cursor[] {
+export function withAdvancedCursor(
+  cursors: readonly Cursor[],
+  site: number,
+  position: Position,
+): readonly Cursor[] {
   const own = cursorOf(cursors, site)
   if (own !== undefined && !isAfter(position, own)) return cursors
   const { epoch, sequence } = position
@@ -79,11 +83,11 @@ const ADDRESSEE = 2 ** 32
  * Appends marker cursors that restrict a resent entry to the given sites (X16). The markers are at START, so a release
  * that does not know them ignores them and stores the entry.
  */
-export function addressed(seen: readonly Cursor[], sites: readonly number[]): readonly Cursor[] {
+export function withRecipients(seen: readonly Cursor[], sites: readonly number[]): readonly Cursor[] {
   return sites.length === 0 ? seen : [...seen, ...sites.map((site) => ({ ...START, site: ADDRESSEE + site }))]
 }
 
-export function isFor({ seen }: SiteChange, site: number): boolean {
+export function isAddressedTo({ seen }: SiteChange, site: number): boolean {
   return seen.every((one) => one.site < ADDRESSEE) || cursorOf(seen, ADDRESSEE + site) !== undefined
 }
 

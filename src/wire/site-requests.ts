@@ -12,7 +12,6 @@
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import {
-  atEnd,
   blob,
   checked,
   choice,
@@ -20,6 +19,7 @@ import {
   type Layout,
   list,
   optional,
+  requireEnd,
   rest,
   struct,
   text,
@@ -54,7 +54,7 @@ export function encode<T>(layout: Layout<T>, value: T): Uint8Array {
 /** Decodes exactly one value from `bytes`. @throws CacheError PROTOCOL_ERROR */
 export function decode<T>(layout: Layout<T>, bytes: Uint8Array): T {
   const r = new ByteReader(bytes)
-  return atEnd(r, layout.read(r))
+  return requireEnd(r, layout.read(r))
 }
 
 /** The position up to which a sender has read one stream of changes. */
@@ -358,12 +358,12 @@ export const SITE_STATUS: Layout<readonly SiteLinkStatus[]> = list(
 )
 
 /** Encodes an answer as the blob that forms the payload of a result. */
-export function answerOf<T>(layout: Layout<T>, value: NoInfer<T>): Uint8Array {
+export function encodeAnswer<T>(layout: Layout<T>, value: NoInfer<T>): Uint8Array {
   return encode(blob, encode(layout, value))
 }
 
 /**
- * Returns a function that decodes the output of `answerOf`. The bytes are copied, so the decoded value does not refer
+ * Returns a function that decodes the output of `encodeAnswer`. The bytes are copied, so the decoded value does not refer
  * to the frame.
  */
 export function readAnswer<T>(layout: Layout<T>): (r: ByteReader) => T {

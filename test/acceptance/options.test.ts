@@ -45,12 +45,12 @@ type Calls = Readonly<Record<string, readonly [args: unknown[], required?: objec
 
 const PORT = 25940
 /** An address at which no server listens. */
-const VACANT = `127.0.0.1:${PORT + 5}`
+const UNUSED_ADDRESS = `127.0.0.1:${PORT + 5}`
 const KEY = { id: 'k1', key: Buffer.alloc(32, 1) }
-const KAFKA = { brokers: [VACANT], topic: 'sites' }
+const KAFKA = { brokers: [UNUSED_ADDRESS], topic: 'sites' }
 const TABLE = { keyspace: 'shop', table: 'rows' }
-const CASSANDRA = { ...TABLE, contactPoints: [VACANT], localDataCenter: 'one' }
-const POSTGRES = { url: `postgres://${VACANT}/shop` }
+const CASSANDRA = { ...TABLE, contactPoints: [UNUSED_ADDRESS], localDataCenter: 'one' }
+const POSTGRES = { url: `postgres://${UNUSED_ADDRESS}/shop` }
 const JOB = { name: 'j', kind: 'k', schedule: '', timeZone: '', timeLimitMs: 0, startWithinMs: 0, spec: '' }
 
 const cluster = new RealCluster(PORT, 1).configure('regions: { rows: {} }')
@@ -68,11 +68,11 @@ beforeAll(async () => {
 })
 afterAll(() => cluster.close())
 
-function without(...methods: string[]): Calls {
+function callsWithoutArguments(...methods: string[]): Calls {
   return Object.fromEntries(methods.map((method) => [method, [[]]]))
 }
 
-function ofName(name: string, ...methods: string[]): Calls {
+function callsWithArgument(name: string, ...methods: string[]): Calls {
   return Object.fromEntries(methods.map((method) => [method, [[name]]]))
 }
 
@@ -103,12 +103,12 @@ const STEPS: Calls = {
 }
 const BATCHED: Calls = {
   ...STEPS,
-  ...ofName('k', 'get', 'has', 'delete', 'touch', 'getAndDelete'),
+  ...callsWithArgument('k', 'get', 'has', 'delete', 'touch', 'getAndDelete'),
   expire: [['k', '1m']],
 }
 const PARTITIONED: Calls = {
   ...BATCHED,
-  ...ofName('k', 'getEntry', 'ttl', 'lock', 'tryLock'),
+  ...callsWithArgument('k', 'getEntry', 'ttl', 'lock', 'tryLock'),
   getOrSet: [['k', () => 1]],
   decrement: [['n', 1]],
   withLock: [['k', () => 1]],
@@ -118,14 +118,23 @@ const PARTITIONED: Calls = {
 }
 const CALLS: Calls = {
   ...PARTITIONED,
-  ...ofName('k', 'scan', 'keys', 'invalidateTags', 'watch'),
-  ...without('stats', 'clear', 'reencrypt', 'removeOldVersions'),
+  ...callsWithArgument('k', 'scan', 'keys', 'invalidateTags', 'watch'),
+  ...callsWithoutArguments('stats', 'clear', 'reencrypt', 'removeOldVersions'),
   getOrSetMany: [[['k'], () => [1]]],
   publish: [['news', 1]],
   subscribe: [['news', () => {}]],
 }
-const READS: Calls = { ...ofName('k', 'get', 'getEntry', 'has'), mget: [[['k']]], getOrSet: [['k', () => 1]] }
-const STORED: Calls = { ...READS, ...ofName('k', 'delete', 'evict'), set: [['k', 1]], mset: [[{ k: 1 }]] }
+const READS: Calls = {
+  ...callsWithArgument('k', 'get', 'getEntry', 'has'),
+  mget: [[['k']]],
+  getOrSet: [['k', () => 1]],
+}
+const STORED: Calls = {
+  ...READS,
+  ...callsWithArgument('k', 'delete', 'evict'),
+  set: [['k', 1]],
+  mset: [[{ k: 1 }]],
+}
 
 async function connectWith(options: object): Promise<void> {
   await (await connect({ nodes, ...PATIENT, ...options })).close()
@@ -152,7 +161,7 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       'connect tls': (tls) => connectWith({ tls }),
       'connect embedded': embed,
       'connect embedded.regions': (more) => embed({ regions: [{ name: 'rows', ...more }] }),
-      'connect embedded.auth': (auth) => embed({ join: nodes, address: VACANT, auth }),
+      'connect embedded.auth': (auth) => embed({ join: nodes, address: UNUSED_ADDRESS, auth }),
       'Cache.region': (more) => cache.region('rows', more),
       'Cache.region migrate': (migrate) => cache.region('rows', { version: 'v2', migrate: { ...migrate } }),
       partitioner: (more) => partitioner(cache, { partitionKey: () => 'default', ...more }),
@@ -197,7 +206,7 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
   './node': {
     refused: {
       'CacheNode.start config': (more) =>
-        CacheNode.start({ config: { nodes: [{ id: 'a', address: VACANT, ...more }] }, nodeId: 'a' }),
+        CacheNode.start({ config: { nodes: [{ id: 'a', address: UNUSED_ADDRESS, ...more }] }, nodeId: 'a' }),
     },
     warned: {
       'CacheNode.start': (more) => CacheNode.start({ config: cluster.file, nodeId: 'none', ...more }),
@@ -307,7 +316,7 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       connectAdmin: (more) => connectAdmin({ nodes, ...more }),
       'connectAdmin tls': (tls) => connectAdmin({ nodes, tls }),
       ...casesOf('Admin', () => admin, {
-        ...without(
+        ...callsWithoutArguments(
           'getMetrics',
           'getMetricFamilies',
           'getHotKeys',
@@ -315,22 +324,22 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
           'getSlowCalls',
           'getClients',
         ),
-        ...without('verify', 'getEvents', 'followEvents', 'rebalance'),
-        ...ofName('none', 'failbackNode', 'drainNode', 'decommissionNode'),
+        ...callsWithoutArguments('verify', 'getEvents', 'followEvents', 'rebalance'),
+        ...callsWithArgument('none', 'failbackNode', 'drainNode', 'decommissionNode'),
         failoverNode: [['none', 'other']],
       }),
-      ...casesOf('AdminAlerts', () => admin.alerts, ofName('a', 'set')),
+      ...casesOf('AdminAlerts', () => admin.alerts, callsWithArgument('a', 'set')),
       ...casesOf('AdminBackups', () => admin.backups, {
-        ...ofName('b', 'create', 'show', 'verify', 'restore', 'delete'),
+        ...callsWithArgument('b', 'create', 'show', 'verify', 'restore', 'delete'),
         list: [[]],
       }),
-      ...casesOf('AdminGroups', () => admin.groups, ofName('g', 'create', 'alter')),
+      ...casesOf('AdminGroups', () => admin.groups, callsWithArgument('g', 'create', 'alter')),
       'AdminGroups.alter wait': (more) => admin.groups.alter('g', {}, more),
       ...casesOf('AdminJobs', () => admin.jobs, {
-        ...ofName('j', 'schedule', 'start', 'run'),
+        ...callsWithArgument('j', 'schedule', 'start', 'run'),
         apply: [[[]]],
       }),
-      ...casesOf('AdminRegions', () => admin.regions, ofName('r', 'create', 'alter')),
+      ...casesOf('AdminRegions', () => admin.regions, callsWithArgument('r', 'create', 'alter')),
       addSite: (more) => addSite(site(), [], more),
       removeSite: (more) => removeSite('us', [site()], more),
       promoteSite: (more) => promoteSite('us', [site()], more),

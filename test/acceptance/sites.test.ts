@@ -30,7 +30,7 @@ async function startSynchronizers(): Promise<void> {
 }
 
 const stopSynchronizers = () => Promise.all(synchronizers.splice(0).map((one) => one.close()))
-const abroad = (key: string) => Promise.all([us.cache.get(key), jp.cache.get(key)])
+const getInOtherSites = (key: string) => Promise.all([us.cache.get(key), jp.cache.get(key)])
 
 beforeAll(async () => {
   eu = await startSite('eu', 25700)
@@ -56,15 +56,15 @@ afterAll(async () => {
 describe('the sites of a region', () => {
   it('receive the sets and deletes made in the other sites', async () => {
     await eu.cache.set('greeting', 'hello')
-    await expect.poll(() => abroad('greeting')).toEqual(['hello', 'hello'])
+    await expect.poll(() => getInOtherSites('greeting')).toEqual(['hello', 'hello'])
     await jp.cache.delete('greeting')
     for (const { cache } of [eu, us]) await expect.poll(() => cache.has('greeting')).toBe(false)
   })
 
   it('receive an entry written before they were linked only when syncAcrossRegions sends it', async () => {
-    expect(await abroad('motto')).toEqual([undefined, undefined])
+    expect(await getInOtherSites('motto')).toEqual([undefined, undefined])
     expect(await sync.syncAcrossRegions('motto')).toMatchObject({ sent: 1 })
-    expect(await abroad('motto')).toEqual(['motto', 'motto'])
+    expect(await getInOtherSites('motto')).toEqual(['motto', 'motto'])
   })
 
   it('all receive the keys that match the patterns of one warmAcrossRegions call', async () => {
@@ -82,9 +82,9 @@ describe('the sites of a region', () => {
   it('can be selected individually in warmAcrossRegions and syncAcrossRegions', async () => {
     const result = await new Warmer(eu.cache).warmAcrossRegions(['us'], { keys: 'draft:*' })
     expect(result).toMatchObject({ stored: 1, failed: 0 })
-    expect(await abroad('draft:1')).toEqual(['draft:1', undefined])
+    expect(await getInOtherSites('draft:1')).toEqual(['draft:1', undefined])
     expect(await sync.syncAcrossRegions('draft:1', { regions: ['jp'] })).toMatchObject({ sent: 1 })
-    expect(await abroad('draft:1')).toEqual(['draft:1', 'draft:1'])
+    expect(await getInOtherSites('draft:1')).toEqual(['draft:1', 'draft:1'])
   })
 
   it('agree on the value that the application merges from a conflict', async () => {

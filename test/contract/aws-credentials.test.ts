@@ -7,7 +7,11 @@ import { inspect } from 'node:util'
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
 import { isolateAws, routeAwsTo, writeAwsFile } from '../support/backup/aws-environment.ts'
-import { type Asked, type Scripted, ScriptedHttp } from '../support/protocol/scripted-http.ts'
+import {
+  type RecordedRequest,
+  ScriptedHttp,
+  type ScriptedResponse,
+} from '../support/protocol/scripted-http.ts'
 
 const ARN = 'arn:aws:iam::1:role/backup'
 const ROLE_PROFILE = `[default]\nrole_arn = ${ARN}\nsource_profile = base\n[profile base]\n${keys('base')}`
@@ -18,7 +22,7 @@ function keys(id: string): string {
   return `aws_access_key_id = ${id}\naws_secret_access_key = hidden\n`
 }
 
-function grantRole({ body }: Asked): Scripted {
+function grantRole({ body }: RecordedRequest): ScriptedResponse {
   const action = new URLSearchParams(body).get('Action')
   const expiration = new Date(Date.now() + 3_600_000).toISOString()
   return {
@@ -30,7 +34,10 @@ function grantRole({ body }: Asked): Scripted {
  * Opens and closes an S3 store.
  * @returns the access key id and the session token with which each request was signed
  */
-async function signers(options: Partial<S3StoreOptions> = {}, sts = grantRole): Promise<unknown[]> {
+async function signingCredentials(
+  options: Partial<S3StoreOptions> = {},
+  sts = grantRole,
+): Promise<unknown[]> {
   const server = new ScriptedHttp((asked) =>
     asked.method === 'POST' ? sts(asked) : { body: '<ListBucketResult></ListBucketResult>' },
   )
@@ -47,19 +54,19 @@ async function signers(options: Partial<S3StoreOptions> = {}, sts = grantRole): 
 it('takes keys from AWS_PROFILE, then the environment, then the default profile, and prints no warning', async () => {
   const warnings = [vi.spyOn(console, 'warn'), vi.spyOn(process, 'emitWarning')]
   writeAwsFile('credentials', `[default]\n${keys('default')}[other]\n${keys('other')}`)
-  expect(await signers()).toEqual([['default', undefined]])
+  expect(await signingCredentials()).toEqual([['default', undefined]])
   vi.stubEnv('AWS_ACCESS_KEY_ID', 'environment')
   vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'hidden')
   vi.stubEnv('AWS_SESSION_TOKEN', 'token')
-  expect(await signers()).toEqual([['environment', 'token']])
+  expect(await signingCredentials()).toEqual([['environment', 'token']])
   vi.stubEnv('AWS_PROFILE', 'other')
-  expect(await signers()).toEqual([['other', undefined]])
+  expect(await signingCredentials()).toEqual([['other', undefined]])
   for (const warning of warnings) expect(warning).not.toHaveBeenCalled()
 })
 
 it('assumes the role of a profile', async () => {
   writeAwsFile('config', ROLE_PROFILE)
-  expect(await signers()).toEqual([
+  expect(await signingCredentials()).toEqual([
     ['base', undefined],
     ['role', 'of-role'],
   ])
@@ -68,7 +75,7 @@ it('assumes the role of a profile', async () => {
 it('assumes a role with a web identity token, as on Kubernetes', async () => {
   vi.stubEnv('AWS_ROLE_ARN', ARN)
   vi.stubEnv('AWS_WEB_IDENTITY_TOKEN_FILE', writeAwsFile('token', 'jwt'))
-  expect(await signers()).toEqual([
+  expect(await signingCredentials()).toEqual([
     [undefined, undefined],
     ['role', 'of-role'],
   ])
@@ -77,7 +84,7 @@ it('assumes a role with a web identity token, as on Kubernetes', async () => {
 it('reports PERMISSION_DENIED if STS refuses the role', async () => {
   writeAwsFile('config', ROLE_PROFILE)
   const body = '<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>'
-  await expect(signers({}, () => ({ status: 403, body }))).rejects.toMatchObject({
+  await expect(signingCredentials({}, () => ({ status: 403, body }))).rejects.toMatchObject({
     code: 'PERMISSION_DENIED',
   })
 })
@@ -85,7 +92,7 @@ it('reports PERMISSION_DENIED if STS refuses the role', async () => {
 it('reports a web identity token that is missing', async () => {
   vi.stubEnv('AWS_ROLE_ARN', ARN)
   vi.stubEnv('AWS_WEB_IDENTITY_TOKEN_FILE', `${writeAwsFile('token', '')}-missing`)
-  await expect(signers()).rejects.toMatchObject({
+  await expect(signingCredentials()).rejects.toMatchObject({
     code: 'CONFIGURATION',
     message: expect.stringContaining('token-missing'),
   })
@@ -93,7 +100,7 @@ it('reports a web identity token that is missing', async () => {
 
 it('keeps the command line and the output of a failing credential_process out of the error', async () => {
   writeAwsFile('config', '[default]\ncredential_process = echo hidden >&2 && exit 3\n')
-  const error = await signers().catch((thrown: unknown) => thrown)
+  const error = await signingCredentials().catch((thrown: unknown) => thrown)
   expect(error).toMatchObject({ code: 'CONFIGURATION', message: expect.stringContaining('AWS_PROFILE') })
   expect(inspect(error, { depth: null, showHidden: true })).not.toContain('hidden')
 })
@@ -105,7 +112,7 @@ it('gives up on a credential_process that hangs', async () => {
   const late = JSON.stringify({ Version: 1, AccessKeyId: 'late', SecretAccessKey: 'hidden' })
   const script = writeAwsFile('hang.sh', `while [ -e "${config}" ]; do sleep 0.1; done; echo '${late}'`)
   writeAwsFile('config', `[default]\ncredential_process = sh "${script}"\n`)
-  await expect(signers({ silenceTimeoutMs: 100 })).rejects.toMatchObject({
+  await expect(signingCredentials({ silenceTimeoutMs: 100 })).rejects.toMatchObject({
     code: 'UNAVAILABLE',
     message: expect.stringContaining('no AWS credentials within 200 ms'),
   })
@@ -122,7 +129,7 @@ it('keeps credentials that are about to expire while their source fails', async 
     `echo x >> "${calls}"\nif [ "$(wc -l < "${calls}")" -gt 2 ]; then exit 3; fi\necho '${granted}'`,
   )
   writeAwsFile('config', `[default]\ncredential_process = sh "${script}"\n`)
-  expect(await signers()).toEqual([['brief', undefined]])
+  expect(await signingCredentials()).toEqual([['brief', undefined]])
 })
 
 it.each(['eu_1', 'my.region', 'eu-1'])(

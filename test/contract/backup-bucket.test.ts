@@ -11,7 +11,7 @@ import { immediateCompression } from '../../src/snapshot/compression.ts'
 import { TimeSlicer } from '../../src/snapshot/time-slicer.ts'
 import { isolateAws, routeAwsTo, writeAwsFile } from '../support/backup/aws-environment.ts'
 import { readGolden } from '../unit/golden/golden-file.ts'
-import { pieces } from './backup-store.contract.ts'
+import { randomChunks } from './backup-store.contract.ts'
 import { type ManyDeletes, MemoryS3 } from './memory-s3.ts'
 
 const MIB = 1024 * 1024
@@ -44,14 +44,14 @@ describe.each(['taken', 'wants-md5', 'not-implemented'] as const)(
     it('removes objects', async () => {
       const { server, store } = await open(many)
       const names = Array.from({ length: 20 }, (_, i) => `x/${i}`)
-      for (const name of [...names, 'stays']) await store.put(name, pieces(1))
+      for (const name of [...names, 'stays']) await store.put(name, randomChunks(1))
       await store.delete([...names, 'never/was'])
       expect([...server.objects.keys()]).toEqual(['day/stays'])
     })
 
     it('reports the objects that could not be removed, and removes the other objects', async () => {
       const { server, store } = await open(many)
-      for (const name of ['a', 'b', 'c', 'd']) await store.put(name, pieces(1))
+      for (const name of ['a', 'b', 'c', 'd']) await store.put(name, randomChunks(1))
       server.locked.add('day/b').add('day/c')
       await expect(store.delete(['a', 'b', 'c', 'd'])).rejects.toMatchObject({
         code: 'PERMISSION_DENIED',

@@ -12,7 +12,7 @@ function bytesOf(text: string): Uint8Array {
 }
 
 /** Yields `bytes` bytes of seeded, non-repeating content, in chunks of random sizes. */
-export async function* pieces(bytes: number, seed = 1): AsyncIterable<Uint8Array> {
+export async function* randomChunks(bytes: number, seed = 1): AsyncIterable<Uint8Array> {
   const random = new SeededRandom(seed)
   for (let left = bytes; left > 0; ) {
     const piece = new Uint8Array(Math.min(left, integerBetween(random, 1, 400_000)))
@@ -49,7 +49,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
 
   it('stores an empty object', async () => {
     const store = await open()
-    expect(await store.put('empty', pieces(0))).toBe(0)
+    expect(await store.put('empty', randomChunks(0))).toBe(0)
     expect(await whole(store.get('empty'))).toHaveLength(0)
     await store.close()
   })
@@ -57,8 +57,11 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
   it('stores a large multipart object byte for byte', async () => {
     const store = await open()
     const bytes = 18 * MIB + 12_345
-    expect(await store.put('big/0001.part', pieces(bytes, 7))).toBe(bytes)
-    const [kept, given] = await Promise.all([whole(store.get('big/0001.part')), whole(pieces(bytes, 7))])
+    expect(await store.put('big/0001.part', randomChunks(bytes, 7))).toBe(bytes)
+    const [kept, given] = await Promise.all([
+      whole(store.get('big/0001.part')),
+      whole(randomChunks(bytes, 7)),
+    ])
     expect(kept.equals(given)).toBe(true)
     await store.close()
   })
@@ -66,8 +69,8 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
   it('returns a byte range of an object', async () => {
     const store = await open()
     const bytes = 3 * MIB + 7
-    const given = await whole(pieces(bytes, 9))
-    await store.put('ranged', pieces(bytes, 9))
+    const given = await whole(randomChunks(bytes, 9))
+    await store.put('ranged', randomChunks(bytes, 9))
     for (const [from, to] of [
       [0, 10],
       [1, 2],
@@ -124,7 +127,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
   it('stores nothing if the content stream fails', async () => {
     const store = await open()
     const broken = async function* (): AsyncIterable<Uint8Array> {
-      yield* pieces(9 * MIB)
+      yield* randomChunks(9 * MIB)
       throw new CacheError('OVERLOADED', 'no more')
     }
     await expect(store.put('half', broken())).rejects.toThrow('no more')
@@ -136,9 +139,9 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     const store = await open()
     const stop = new AbortController()
     const content = async function* (): AsyncIterable<Uint8Array> {
-      yield* pieces(9 * MIB)
+      yield* randomChunks(9 * MIB)
       stop.abort()
-      yield* pieces(9 * MIB)
+      yield* randomChunks(9 * MIB)
     }
     await expect(store.put('half', content(), { signal: stop.signal })).rejects.toMatchObject({
       code: 'ABORTED',

@@ -12,10 +12,10 @@ import { DirectoryStore, type DirectoryStoreOptions } from '../../src/adapters/b
 import { FolderWorker } from '../../src/adapters/backup/folder-worker.ts'
 import type { HungFolderReport } from '../support/backup/hung-folder.ts'
 import { hangFolder } from '../support/backup/hung-mount.ts'
-import { makeStepsPatient } from '../support/backup/patient-steps.ts'
+import { useLongStepTimeouts } from '../support/backup/patient-steps.ts'
 import { WAIT_MS_MAX } from '../support/runner/patience.ts'
 import { folderForTest } from '../support/runner/temporary-folder.ts'
-import { pieces, whole } from './backup-store.contract.ts'
+import { randomChunks, whole } from './backup-store.contract.ts'
 
 const HUNG_FOLDER = fileURLToPath(new URL('../support/backup/hung-folder.ts', import.meta.url))
 const MIB = 1024 * 1024
@@ -56,7 +56,7 @@ function processes(): number[] {
     .map(Number)
 }
 
-const untilNoneIsLeft = (): Promise<void> => expect.poll(processes).toEqual([])
+const untilWorkersExit = (): Promise<void> => expect.poll(processes).toEqual([])
 
 describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
   it.each([1, 4])(
@@ -77,7 +77,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
         written: true,
         address: '127.0.0.1',
       })
-      await untilNoneIsLeft()
+      await untilWorkersExit()
     },
   )
 
@@ -89,27 +89,27 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     await expect.poll(() => processes().length).toBeGreaterThan(0)
     parent.kill('SIGKILL')
     await ended
-    await untilNoneIsLeft()
+    await untilWorkersExit()
   })
 
   it('reports an error when its worker process is killed, and starts a new worker', async () => {
     const store = await open()
     const content = async function* (): AsyncIterable<Uint8Array> {
-      yield* pieces(MIB)
+      yield* randomChunks(MIB)
       for (const pid of processes()) process.kill(pid, 'SIGKILL')
-      yield* pieces(50 * MIB)
+      yield* randomChunks(50 * MIB)
     }
     await expect(store.put('x', content())).rejects.toMatchObject({
       code: 'UNAVAILABLE',
       retryable: true,
       message: expect.stringContaining('ended (SIGKILL)'),
     })
-    await store.put('x', pieces(10))
+    await store.put('x', randomChunks(10))
     expect(await whole(store.get('x'))).toHaveLength(10)
   })
 
   it('buffers only a bounded amount of content while its worker process is stopped', async () => {
-    const endPatience = makeStepsPatient()
+    const endPatience = useLongStepTimeouts()
     onTestFinished(endPatience)
     const store = await open({ timeoutMs: 1500 })
     let taken = 0
@@ -124,14 +124,14 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
 
   it('ends its worker process when it is idle or closed', async () => {
     const idle = await open({ worker: new FolderWorker(folder, { idleMs: 1 }) })
-    await untilNoneIsLeft()
-    await idle.put('x', pieces(10))
+    await untilWorkersExit()
+    await idle.put('x', randomChunks(10))
     expect(await whole(idle.get('x'))).toHaveLength(10)
-    await untilNoneIsLeft()
+    await untilWorkersExit()
     const busy = await open()
     expect(processes()).toHaveLength(1)
     await busy.close()
-    await untilNoneIsLeft()
+    await untilWorkersExit()
   })
 
   it('stops starting worker processes while several killed workers still hang', async ({ skip }) => {
@@ -149,7 +149,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
       release()
     }
     const store = await vi.waitFor(() => open(), { timeout: WAIT_MS_MAX, interval: 100 })
-    expect(await store.put('x', pieces(10))).toBe(10)
+    expect(await store.put('x', randomChunks(10))).toBe(10)
   })
 
   it('reuses a worker that is passed in, and leaves it running on close', async () => {
@@ -159,17 +159,17 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     expect(present).toHaveLength(1)
     for (let round = 0; round < 3; round++) {
       const store = await open({ worker })
-      await store.put('x', pieces(10))
+      await store.put('x', randomChunks(10))
       await store.close()
     }
     expect(processes()).toEqual(present)
     await worker.close()
-    await untilNoneIsLeft()
+    await untilWorkersExit()
   })
 
   it("starts its worker process without the parent's NODE_OPTIONS", async () => {
     vi.stubEnv('NODE_OPTIONS', '--require ./nowhere.cjs')
     const store = await open()
-    expect(await store.put('x', pieces(10))).toBe(10)
+    expect(await store.put('x', randomChunks(10))).toBe(10)
   })
 })

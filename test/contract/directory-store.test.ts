@@ -16,7 +16,7 @@ import { join } from 'node:path'
 import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { DirectoryStore } from '../../src/adapters/backup/directory-store.ts'
 import { FolderWorker } from '../../src/adapters/backup/folder-worker.ts'
-import { backupStoreContract, pieces, whole } from './backup-store.contract.ts'
+import { backupStoreContract, randomChunks, whole } from './backup-store.contract.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'ringcache-backup-'))
 /** All tests share one worker process, because the worker starts slowly from TypeScript sources. */
@@ -36,7 +36,7 @@ describe('a backup folder', () => {
 
   it('is created if it does not exist', async () => {
     const store = await DirectoryStore.open({ path: join(folder, 'a', 'b') })
-    await store.put('x', pieces(10))
+    await store.put('x', randomChunks(10))
     await store.close()
     expect(existsSync(join(folder, 'a', 'b', 'x'))).toBe(true)
   })
@@ -45,7 +45,7 @@ describe('a backup folder', () => {
     const store = await open()
     const seen: string[][] = []
     const content = async function* (): AsyncIterable<Uint8Array> {
-      for await (const piece of pieces(2_000_000)) {
+      for await (const piece of randomChunks(2_000_000)) {
         yield piece
         const now: string[] = []
         for await (const { name } of store.list('')) now.push(name)
@@ -70,8 +70,8 @@ describe('a backup folder', () => {
   it('loses no object that is stored while other objects in the same subfolder are removed', async () => {
     const [one, other] = [await open(), await open()]
     for (let round = 0; round < 60; round++) {
-      await one.put(`a/b/old-${round}`, pieces(10))
-      await Promise.all([one.delete([`a/b/old-${round}`]), other.put(`a/b/new-${round}`, pieces(10))])
+      await one.put(`a/b/old-${round}`, randomChunks(10))
+      await Promise.all([one.delete([`a/b/old-${round}`]), other.put(`a/b/new-${round}`, randomChunks(10))])
       expect(await whole(other.get(`a/b/new-${round}`))).toHaveLength(10)
       await other.delete([`a/b/new-${round}`])
     }
@@ -96,14 +96,14 @@ describe('a backup folder', () => {
     if (mount.status !== 0) skip('only root may mount a small disk')
     try {
       const store = await open()
-      await store.put('before', pieces(300_000))
-      await expect(store.put('large', pieces(2_000_000))).rejects.toMatchObject({
+      await store.put('before', randomChunks(300_000))
+      await expect(store.put('large', randomChunks(2_000_000))).rejects.toMatchObject({
         code: 'OVERLOADED',
         message: expect.stringContaining('disk is full'),
       })
       expect(await whole(store.get('before'))).toHaveLength(300_000)
       expect(existsSync(join(folder, 'large'))).toBe(false)
-      await store.put('after', pieces(300_000))
+      await store.put('after', randomChunks(300_000))
     } finally {
       spawnSync('umount', [folder])
     }

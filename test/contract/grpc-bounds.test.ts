@@ -18,7 +18,7 @@ import { Recorder } from './transport.contract.ts'
 const PORT = 7559
 const EXCHANGE = '/ringcache.v1.Cache/Exchange'
 /** Whether tests can connect from several loopback addresses. Only Linux routes all of 127.0.0.0/8 to this machine. */
-const hasAddresses = platform() === 'linux'
+const hasManyLoopbackAddresses = platform() === 'linux'
 
 let server: GrpcServer | undefined
 const dialer = new GrpcDialer()
@@ -80,7 +80,7 @@ describe('the port of a node', () => {
     while (!isFree) isFree = await isAccepted(await raw())
   })
 
-  it.runIf(hasAddresses)(
+  it.runIf(hasManyLoopbackAddresses)(
     'still accepts connections from other addresses when one address has reached the total limit',
     async () => {
       await listen({ connectionsMax: 32 })
@@ -93,7 +93,7 @@ describe('the port of a node', () => {
     },
   )
 
-  it.runIf(hasAddresses)(
+  it.runIf(hasManyLoopbackAddresses)(
     'still accepts streams from other addresses when one address has reached the total limit',
     async () => {
       const accepted = await listen({ streamsMax: { cache: 16, cluster: 1 }, streamsPerConnectionMax: 1 })

@@ -15,7 +15,7 @@ import {
 } from 'node:http2'
 
 /** One direction of a stream. */
-export class Way {
+export class StreamDirection {
   /** The number of bytes forwarded so far. */
   bytes = 0
   readonly #from: Http2Stream
@@ -48,7 +48,7 @@ export class Way {
 
 export class Http2Proxy {
   /** The streams that the proxy has forwarded. The proxy does not forward the closing of a stream. */
-  readonly streams: { readonly toNode: Way; readonly toDialler: Way }[] = []
+  readonly streams: { readonly toNode: StreamDirection; readonly toDialler: StreamDirection }[] = []
   readonly toNode: ClientHttp2Session
   /** The name of a request header that the proxy removes. */
   droppedHeader = ''
@@ -63,7 +63,10 @@ export class Http2Proxy {
       (near: ServerHttp2Stream, { [this.droppedHeader]: _, ...headers }: IncomingHttpHeaders) => {
         const far = this.toNode.request(headers)
         far.on('response', (answer) => near.respond(answer))
-        this.streams.push({ toNode: new Way(near, far), toDialler: new Way(far, near) })
+        this.streams.push({
+          toNode: new StreamDirection(near, far),
+          toDialler: new StreamDirection(far, near),
+        })
       },
     )
   }

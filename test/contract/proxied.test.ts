@@ -68,7 +68,7 @@ async function open(service: StreamService = 'cache') {
   return { near, far, lose, ...ways }
 }
 
-async function pass(ms: number, eachStep?: () => void): Promise<void> {
+async function advanceTime(ms: number, eachStep?: () => void): Promise<void> {
   for (let passedMs = 0; passedMs < ms; passedMs += STEP_MS) {
     eachStep?.()
     vi.advanceTimersByTime(STEP_MS)
@@ -82,19 +82,19 @@ describe('a dead peer behind a proxy', () => {
     ['a node with an unused stream', 'cluster', 33_500],
   ] as const)('is noticed by %s', async (_who, service, withinMs) => {
     const { near, lose } = await open(service)
-    await pass(20_000)
+    await advanceTime(20_000)
     lose()
-    await pass(withinMs)
+    await advanceTime(withinMs)
     expect(near.ends).toEqual(TIMED_OUT)
   })
 
   it('is noticed by an idle client after the proxy has sent GOAWAY', async () => {
     const { near, lose } = await open()
     proxy.goAway()
-    await pass(20_000)
+    await advanceTime(20_000)
     expect(near.ends).toEqual([])
     lose()
-    await pass(9_000)
+    await advanceTime(9_000)
     expect(near.ends).toEqual(TIMED_OUT)
   })
 
@@ -103,7 +103,7 @@ describe('a dead peer behind a proxy', () => {
     async (service) => {
       const [gone, staying] = [await open(service), await open(service)]
       gone.lose()
-      await pass(30_000)
+      await advanceTime(30_000)
       expect([gone.far.ends, staying.far.ends, server.streams]).toEqual([TIMED_OUT, [], 1])
     },
   )
@@ -113,7 +113,7 @@ describe('a dead peer behind a proxy', () => {
     lose()
     far.stream.send(LARGE)
     far.stream.pause()
-    await pass(31_000)
+    await advanceTime(31_000)
     expect(far.ends).toEqual(TIMED_OUT)
   })
 })
@@ -123,9 +123,9 @@ describe('a live peer behind a proxy keeps its stream', () => {
     'while a %s stream is idle, at the cost of only a few pings',
     async (service) => {
       const { near, far, toNode, toDialler } = await open(service)
-      await pass(10_000)
+      await advanceTime(10_000)
       const before = toNode.bytes + toDialler.bytes
-      await pass(60_000)
+      await advanceTime(60_000)
       expect([near.log, far.log]).toEqual([['frame'], ['frame']])
       // The limit allows for ten pings from a client and two from the node, each with its reply.
       expect(toNode.bytes + toDialler.bytes - before).toBeLessThanOrEqual(24 * PING_BYTES)
@@ -136,7 +136,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
     proxy.droppedHeader = PINGS_HEADER
     const { near, far, toNode, toDialler } = await open()
     const before = [toNode.bytes, toDialler.bytes]
-    await pass(60_000)
+    await advanceTime(60_000)
     expect([near.log, far.log]).toEqual([['frame'], ['frame']])
     expect([toNode.bytes, toDialler.bytes]).toEqual(before)
     expect(toNode.bytes).toBe(toDialler.bytes)
@@ -144,11 +144,11 @@ describe('a live peer behind a proxy keeps its stream', () => {
 
   it.each([0, 2_000, 4_000, 6_000])('if it sends nothing for 19 s, starting after %i ms', async (fromMs) => {
     const { far, toNode } = await open('cluster')
-    await pass(fromMs)
+    await advanceTime(fromMs)
     toNode.allow(0)
-    await pass(19_000)
+    await advanceTime(19_000)
     toNode.allow(Number.POSITIVE_INFINITY)
-    await pass(15_000)
+    await advanceTime(15_000)
     expect(far.ends).toEqual([])
   })
 
@@ -159,7 +159,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
       const [reader, writer] = end === 'near' ? [near, far] : [far, near]
       reader.stream.pause()
       for (let i = 0; i < 3; i++) writer.stream.send(LARGE)
-      await pass(40_000)
+      await advanceTime(40_000)
       expect([near.ends, far.ends]).toEqual([[], []])
     },
   )
@@ -168,7 +168,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
     const { near, far, toNode } = await open()
     toNode.allow(0)
     near.stream.send(LARGE)
-    await pass(40_000, () => toNode.allow(1000))
+    await advanceTime(40_000, () => toNode.allow(1000))
     expect([near.log, far.log]).toEqual([['frame'], ['frame']])
   })
 
@@ -179,7 +179,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
       toDialler.allow(0)
       far.stream.send(LARGE)
       if (isPaused) far.stream.pause()
-      await pass(40_000, () => toDialler.allow(1000))
+      await advanceTime(40_000, () => toDialler.allow(1000))
       expect([near.log, far.log]).toEqual([['frame'], ['frame']])
     },
   )

@@ -12,8 +12,12 @@ import { Worker } from 'node:worker_threads'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
 import { isolateAws, routeAwsTo, writeAwsFile } from '../support/backup/aws-environment.ts'
-import { type Asked, type Scripted, ScriptedHttp } from '../support/protocol/scripted-http.ts'
-import { pieces, whole } from './backup-store.contract.ts'
+import {
+  type RecordedRequest,
+  ScriptedHttp,
+  type ScriptedResponse,
+} from '../support/protocol/scripted-http.ts'
+import { randomChunks, whole } from './backup-store.contract.ts'
 
 const MIB = 1024 * 1024
 const closings: (() => unknown)[] = []
@@ -25,12 +29,12 @@ afterEach(async () => {
 
 const LISTING = { body: '<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>' }
 
-function refusal(status: number, code: string, more = ''): Scripted {
+function refusal(status: number, code: string, more = ''): ScriptedResponse {
   return { status, body: `<Error><Code>${code}</Code><Message>as asked</Message>${more}</Error>` }
 }
 
 async function serve(
-  answer: (asked: Asked) => Scripted | undefined,
+  answer: (asked: RecordedRequest) => ScriptedResponse | undefined,
 ): Promise<{ server: ScriptedHttp; endpoint: string }> {
   const server = new ScriptedHttp(
     (asked) => answer(asked) ?? (asked.path.includes('list-type') ? LISTING : {}),
@@ -46,17 +50,17 @@ async function open(endpoint: string, options: Partial<S3StoreOptions> = {}): Pr
   return store
 }
 
-const regionOf = ({ headers }: Asked): string | undefined => headers.authorization?.split('/')[2]
-const userOf = ({ headers }: Asked): string | undefined =>
+const regionOf = ({ headers }: RecordedRequest): string | undefined => headers.authorization?.split('/')[2]
+const accessKeyOf = ({ headers }: RecordedRequest): string | undefined =>
   /Credential=([^/]+)/.exec(headers.authorization ?? '')?.[1]
 
 /**
  * Returns a request handler that accepts a multipart upload. `end` supplies the response to the request that completes
  * the upload.
  */
-const parts = (end: (tries: number) => Scripted, length = 9 * MIB) => {
+const multipartHandler = (end: (tries: number) => ScriptedResponse, length = 9 * MIB) => {
   let tries = 0
-  return ({ method, path }: Asked): Scripted | undefined => {
+  return ({ method, path }: RecordedRequest): ScriptedResponse | undefined => {
     if (path.includes('?uploads'))
       return {
         body: '<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>',
@@ -76,7 +80,7 @@ async function* zeros(bytes: number): AsyncIterable<Uint8Array> {
 
 describe('a wrong local clock', () => {
   /** Acts as a server whose clock is 20 minutes ahead, and which accepts only requests signed with its own time. */
-  const ahead = ({ headers }: Asked): Scripted => {
+  const ahead = ({ headers }: RecordedRequest): ScriptedResponse => {
     const nowMs = Date.now() + 1_200_000
     const date = new Date(nowMs).toUTCString()
     const signedMs = Date.parse(
@@ -90,7 +94,7 @@ describe('a wrong local clock', () => {
     const { server, endpoint } = await serve(ahead)
     const store = await open(endpoint)
     expect(server.asked).toHaveLength(2)
-    await store.put('x', pieces(1))
+    await store.put('x', randomChunks(1))
     expect(server.asked).toHaveLength(3)
   })
 
@@ -107,13 +111,13 @@ describe('a wrong local clock', () => {
 })
 
 describe('a bucket in another region', () => {
-  it.each<[string, Scripted]>([
+  it.each<[string, ScriptedResponse]>([
     ['a redirect', { ...refusal(301, 'PermanentRedirect'), headers: { 'x-amz-bucket-region': 'there' } }],
     ['a refused signature', refusal(400, 'AuthorizationHeaderMalformed', '<Region>there</Region>')],
   ])('is found through %s', async (_what, answer) => {
     const { server, endpoint } = await serve((asked) => (regionOf(asked) === 'there' ? undefined : answer))
     const store = await open(endpoint)
-    await store.put('x', pieces(1))
+    await store.put('x', randomChunks(1))
     expect(server.asked.map(regionOf)).toEqual(['here', 'there', 'there'])
   })
 
@@ -130,9 +134,10 @@ describe('a bucket in another region', () => {
 })
 
 describe('a bucket that requires Content-MD5', () => {
-  const locked = (asked: Asked): Scripted | undefined => {
+  const locked = (asked: RecordedRequest): ScriptedResponse | undefined => {
     const md5 = createHash('md5').update(asked.body).digest('base64')
-    if (asked.method !== 'PUT' || asked.headers['content-md5'] === md5) return parts(() => COMPLETE)(asked)
+    if (asked.method !== 'PUT' || asked.headers['content-md5'] === md5)
+      return multipartHandler(() => COMPLETE)(asked)
     return {
       status: 400,
       body: '<Error><Code>InvalidRequest</Code><Message>Content-MD5 OR x-amz-checksum- HTTP header is required</Message></Error>',
@@ -164,17 +169,17 @@ it('picks up renewed credentials from the shared AWS credentials file', async ()
   save('first')
   let valid = 'first'
   const { server, endpoint } = await serve((asked) =>
-    userOf(asked) === valid ? undefined : refusal(400, 'ExpiredToken'),
+    accessKeyOf(asked) === valid ? undefined : refusal(400, 'ExpiredToken'),
   )
   const store = await open(endpoint)
   valid = 'second'
-  await expect(store.put('x', pieces(1))).rejects.toMatchObject({
+  await expect(store.put('x', randomChunks(1))).rejects.toMatchObject({
     code: 'PERMISSION_DENIED',
     message: expect.stringContaining('the credentials are refused (ExpiredToken)'),
   })
   save('second')
-  await store.put('x', pieces(1))
-  expect(server.asked.map(userOf)).toEqual(['first', 'first', 'first', 'second'])
+  await store.put('x', randomChunks(1))
+  expect(server.asked.map(accessKeyOf)).toEqual(['first', 'first', 'first', 'second'])
 })
 
 describe('a bucket of S3 Express One Zone', () => {
@@ -189,11 +194,11 @@ describe('a bucket of S3 Express One Zone', () => {
       path.includes('?session') ? { body: session } : undefined,
     )
     const store = await open(endpoint, { bucket: 'b--use1-az4--x-s3' })
-    await store.put('x', pieces(1))
+    await store.put('x', randomChunks(1))
     for (const { headers } of server.asked)
       expect(headers.authorization).toContain('/here/s3express/aws4_request')
     return server.asked.map((asked) => [
-      userOf(asked),
+      accessKeyOf(asked),
       asked.headers['x-amz-security-token'],
       asked.headers['x-amz-s3session-token'],
     ])
@@ -218,7 +223,7 @@ describe('a multipart upload', () => {
     const { server, endpoint } = await serve((asked) =>
       /partNumber=2|AbortMultipart/.test(asked.path)
         ? refusal(403, 'AccessDenied')
-        : parts(() => COMPLETE)(asked),
+        : multipartHandler(() => COMPLETE)(asked),
     )
     await expect((await open(endpoint)).put('x', zeros(20 * MIB))).rejects.toMatchObject({
       code: 'PERMISSION_DENIED',
@@ -230,7 +235,7 @@ describe('a multipart upload', () => {
     const stop = new AbortController()
     const { server, endpoint } = await serve((asked) => {
       if (asked.method === 'PUT') stop.abort()
-      return parts(() => COMPLETE)(asked)
+      return multipartHandler(() => COMPLETE)(asked)
     })
     const hanging = async function* (): AsyncIterable<Uint8Array> {
       yield* zeros(9 * MIB)
@@ -245,7 +250,7 @@ describe('a multipart upload', () => {
     const { endpoint } = await serve((asked) => {
       aheadMib = Math.max(aheadMib, readMib - storedMib)
       if (asked.method === 'PUT') storedMib += 8
-      return parts(() => COMPLETE)(asked)
+      return multipartHandler(() => COMPLETE)(asked)
     })
     const content = async function* (): AsyncIterable<Uint8Array> {
       while (readMib++ < 48) yield* zeros(MIB)
@@ -258,12 +263,12 @@ describe('a multipart upload', () => {
 })
 
 describe('the request that completes a multipart upload', () => {
-  it.each<[string, Scripted]>([
+  it.each<[string, ScriptedResponse]>([
     ['with an error after its success', { ...refusal(200, 'InternalError') }],
     ['with nothing', {}],
   ])('is retried if the server answers %s', async (_what, first) => {
-    const { server, endpoint } = await serve(parts((tries) => (tries === 1 ? first : COMPLETE)))
-    expect(await (await open(endpoint)).put('x', pieces(9 * MIB))).toBe(9 * MIB)
+    const { server, endpoint } = await serve(multipartHandler((tries) => (tries === 1 ? first : COMPLETE)))
+    expect(await (await open(endpoint)).put('x', randomChunks(9 * MIB))).toBe(9 * MIB)
     expect(server.asked.map(({ method }) => method)).toEqual(['GET', 'POST', 'PUT', 'PUT', 'POST', 'POST'])
     expect(server.asked.at(-1)?.body).toContain(
       '<Part><ETag>&quot;e&quot;</ETag><PartNumber>2</PartNumber></Part>',
@@ -271,11 +276,12 @@ describe('the request that completes a multipart upload', () => {
   })
 
   it('counts as successful after a lost response if the object exists with the right size', async () => {
-    const end = (tries: number): Scripted => (tries === 1 ? { status: 500 } : refusal(404, 'NoSuchUpload'))
-    const there = await open((await serve(parts(end))).endpoint)
-    expect(await there.put('x', pieces(9 * MIB))).toBe(9 * MIB)
-    const { server, endpoint } = await serve(parts(end, 5))
-    await expect((await open(endpoint)).put('x', pieces(9 * MIB))).rejects.toMatchObject({
+    const end = (tries: number): ScriptedResponse =>
+      tries === 1 ? { status: 500 } : refusal(404, 'NoSuchUpload')
+    const there = await open((await serve(multipartHandler(end))).endpoint)
+    expect(await there.put('x', randomChunks(9 * MIB))).toBe(9 * MIB)
+    const { server, endpoint } = await serve(multipartHandler(end, 5))
+    await expect((await open(endpoint)).put('x', randomChunks(9 * MIB))).rejects.toMatchObject({
       code: 'UNAVAILABLE',
     })
     expect(server.asked.at(-1)).toMatchObject({
@@ -302,7 +308,7 @@ it('reports a configuration error if the server does not speak the S3 protocol',
 })
 
 it("keeps secrets and the server's control characters out of errors", async () => {
-  const echo = ({ headers }: Asked): Scripted => ({
+  const echo = ({ headers }: RecordedRequest): ScriptedResponse => ({
     status: 403,
     body: `<Error><Code>SignatureDoesNotMatch</Code><Message>a\n\u001b[31mb</Message><StringToSign>${headers.authorization}</StringToSign></Error>`,
   })

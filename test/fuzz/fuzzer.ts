@@ -101,7 +101,7 @@ export class Fuzzer {
     const kind = kindOf(problem)
     const fails = async (candidate: Uint8Array): Promise<boolean> =>
       kindOf((await problemOf(this.target, candidate)) ?? '') === kind
-    const shrunk = await shorter(input, fails)
+    const shrunk = await shrinkInput(input, fails)
     const shown = (await problemOf(this.target, shrunk)) ?? problem
     return { target: this.target.name, seed, problem: shown, input: shrunk }
   }
@@ -122,7 +122,7 @@ export async function problemOf(
       return `memory: ${growth} bytes for ${input.length}`
     if (counts !== undefined) counts.read++
     stepsLeft = Number.POSITIVE_INFINITY
-    return target.write === undefined ? undefined : await changeOf(target, target.write, meaning)
+    return target.write === undefined ? undefined : await roundTripProblem(target, target.write, meaning)
   } catch (error) {
     if (error instanceof TooManySteps)
       return `steps: more than ${STEPS_PER_BYTE} for each of ${input.length} bytes`
@@ -134,7 +134,7 @@ export async function problemOf(
   }
 }
 
-async function changeOf(
+async function roundTripProblem(
   target: Target,
   write: NonNullable<Target['write']>,
   meaning: unknown,
@@ -178,7 +178,7 @@ function kindOf(problem: string): string {
 }
 
 /** Shrinks a failing input by removing ever smaller pieces for as long as the input still fails. */
-async function shorter(
+async function shrinkInput(
   input: Uint8Array,
   fails: (candidate: Uint8Array) => Promise<boolean>,
 ): Promise<Uint8Array> {

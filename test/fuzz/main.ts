@@ -12,7 +12,7 @@ import { countSteps, type Finding, Fuzzer } from './fuzzer.ts'
 import { TARGETS } from './targets.ts'
 
 /** The number of cases to run on one target before switching to the next target. */
-const ROUND = 500
+const CASES_PER_ROUND = 500
 const PROGRESS_MS = 30_000
 const HANG_MS = 20_000
 /** The maximum number of findings that are printed for one target. */
@@ -117,9 +117,9 @@ async function main(): Promise<boolean> {
   const begunMs = performance.now()
   let shownMs = begunMs
   const isOver = (): boolean => performance.now() - begunMs >= minutes * 60_000
-  for (let first = 0; first < cases && !isOver(); first += ROUND) {
+  for (let first = 0; first < cases && !isOver(); first += CASES_PER_ROUND) {
     for (const [at, fuzzer] of fuzzers.entries()) {
-      for (let i = first; i < Math.min(first + ROUND, cases) && !isOver(); i++) {
+      for (let i = first; i < Math.min(first + CASES_PER_ROUND, cases) && !isOver(); i++) {
         const seed = (firstSeed + i) >>> 0
         watchdog.begins(at, seed)
         const finding = await fuzzer.run(seed)

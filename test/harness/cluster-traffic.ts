@@ -8,7 +8,7 @@ import { progressOf, stepsLeft } from '../../src/control/rebalance/progress.ts'
 import { TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 import { FrameType } from '../../src/wire/frames.ts'
 
-export type Occasion = 'idle' | 'tag' | 'kill' | 'join' | 'hang'
+export type TrafficScenario = 'idle' | 'tag' | 'kill' | 'join' | 'hang'
 
 /** The average traffic that one node sends. In an idle cluster, the figures are per second. */
 export interface Traffic {
@@ -52,10 +52,10 @@ const FRAME_NAMES = new Map<number | undefined, string>(
 )
 
 /**
- * Measures the traffic of each `Occasion` in sequence on one cluster. The counts for failures and joins exclude
+ * Measures the traffic of each `TrafficScenario` in sequence on one cluster. The counts for failures and joins exclude
  * periodic frames.
  */
-export async function* measureTraffic(nodes: number, seed = 1): AsyncGenerator<[Occasion, Traffic]> {
+export async function* measureTraffic(nodes: number, seed = 1): AsyncGenerator<[TrafficScenario, Traffic]> {
   const cluster = new TestCluster({ nodes, seed, node: { partitionCount: PARTITIONS } })
   // The node with the highest id is killed and later paused, because it is neither a voter in a large cluster nor the
   // coordinator in a small cluster.

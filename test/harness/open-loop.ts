@@ -34,7 +34,7 @@ const TICK_MS = 2
 const ERRORS_KEPT = 20
 /** The maximum number of calls in flight. A call that becomes due at this limit immediately counts as failed. */
 const PENDING_MAX = 50_000
-const GROW = 65_536
+const INITIAL_CAPACITY = 65_536
 
 export class OpenLoop {
   readonly #perSecond: number
@@ -42,10 +42,10 @@ export class OpenLoop {
   readonly #startedMs: number = nowMs()
   readonly #errors = new Map<string, number>()
   readonly #timer: NodeJS.Timeout
-  #dueMs = new Float64Array(GROW)
-  #endMs = new Float64Array(GROW)
-  #outcome = new Uint8Array(GROW)
-  #group = new Uint8Array(GROW)
+  #dueMs = new Float64Array(INITIAL_CAPACITY)
+  #endMs = new Float64Array(INITIAL_CAPACITY)
+  #outcome = new Uint8Array(INITIAL_CAPACITY)
+  #group = new Uint8Array(INITIAL_CAPACITY)
   #issued = 0
   #pending = 0
   #idle: (() => void) | undefined

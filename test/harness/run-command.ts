@@ -6,12 +6,12 @@ import { launchCommand, type Printed, type Running } from './launch.ts'
  * Returns `words` with options for the node addresses and for a timeout that suffices on a slow and busy machine.
  * @param addresses the nodes to contact, in this order
  */
-export function asking(addresses: readonly string[], words: readonly string[]): string[] {
+export function withConnectionOptions(addresses: readonly string[], words: readonly string[]): string[] {
   return [...words, '-a', addresses.join(), '--timeout', '30s']
 }
 
 export function startCommand(addresses: readonly string[], ...words: readonly string[]): Running {
-  return launchCommand(asking(addresses, words))
+  return launchCommand(withConnectionOptions(addresses, words))
 }
 
 /**

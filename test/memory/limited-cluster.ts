@@ -15,7 +15,7 @@ import { ClusterNode } from '../harness/cluster/cluster-node.ts'
 import { connectOf } from '../harness/dist.ts'
 import { launchCommand, launchService, mainOf, type Running } from '../harness/launch.ts'
 import { accepts } from '../harness/processes.ts'
-import { asking, outputOf } from '../harness/run-command.ts'
+import { outputOf, withConnectionOptions } from '../harness/run-command.ts'
 import { BUCKET, S3_KEY, S3_SECRET, s3ServerInstalled, startS3Server } from '../support/backup/s3-server.ts'
 import { keysText } from '../support/clients/encryption-keys.ts'
 import { PATIENT, PATIENT_REPLICATION } from '../support/runner/patience.ts'
@@ -139,7 +139,7 @@ export class LimitedCluster implements AsyncDisposable {
   launch(line: string, addresses: readonly string[] = this.addresses): Running {
     this.#assertOpen()
     const running = (line === 'site sync' ? launchService : launchCommand)(
-      asking(addresses, line.split(' ')),
+      withConnectionOptions(addresses, line.split(' ')),
       {
         main: mainOf(this.build),
         cwd: this.folder,

@@ -87,7 +87,7 @@ export class Pages {
   }
 
   /** Keeps writing until the acknowledged bytes reach the fraction `share` of `memory.limit`. */
-  async pour(share: number, options?: PourOptions): Promise<void> {
+  async writeShareOfLimit(share: number, options?: PourOptions): Promise<void> {
     let progressMs = performance.now()
     for (let left = share * this.#plan.limitBytes; left > 0; ) {
       const storedBytes = await this.write(MB, options)
@@ -101,7 +101,7 @@ export class Pages {
   async fill(): Promise<void> {
     let before = await this.#cache.stats()
     for (let evictingCount = 0; evictingCount < 2; ) {
-      await this.pour(1 / 64)
+      await this.writeShareOfLimit(1 / 64)
       const after = await this.#cache.stats()
       if (after.evictions > before.evictions) evictingCount++
       before = after

@@ -33,7 +33,7 @@ export function drawPlan(seed: number, operations: readonly string[]): Plan {
     content: pick<Plan['content']>(['random', 'random', 'compressible', 'compressed']),
     hasTls: pick([false, true]),
     isEncrypted: pick([false, true]),
-    operations: deal(seed, operations),
+    operations: pickOperations(seed, operations),
   }
 }
 
@@ -51,7 +51,7 @@ export function describePlan(plan: Plan): string {
  * Picks the operations for a seed. Consecutive seeds take disjoint parts of one shuffled list, so that a few seeds
  * cover all operations.
  */
-function deal(seed: number, operations: readonly string[]): string[] {
+function pickOperations(seed: number, operations: readonly string[]): string[] {
   const handCount = Math.ceil(operations.length / OPERATIONS_PER_SEED)
   const random = new SeededRandom(Math.floor((seed - 1) / handCount))
   const deck: string[] = []

@@ -70,7 +70,7 @@ export class Workload {
       }
     }
     const writers = this.#ledgers.map((ledger) => repeat(() => ledger.advance().then(() => 0)))
-    if (addsPages) writers.push(repeat(() => this.#turnPages()))
+    if (addsPages) writers.push(repeat(() => this.#readAndWritePages()))
     await Promise.all([ended, ...writers])
     for (const ledger of this.#ledgers) await ledger.audit()
     return stallMsMax
@@ -97,7 +97,7 @@ export class Workload {
    * Reads the newest filler entries and writes some more.
    * @returns the number of bytes written, or undefined if every write was refused
    */
-  async #turnPages(): Promise<number | undefined> {
+  async #readAndWritePages(): Promise<number | undefined> {
     await this.pages.read(this.pages.newest(PAGE_BYTES_PER_TURN))
     return (await this.pages.write(PAGE_BYTES_PER_TURN)) || undefined
   }

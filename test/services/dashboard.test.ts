@@ -33,7 +33,7 @@ let browser: Browser
  * Collects forbidden behaviour of any page: script errors, dialogs, security policy violations, and requests to other
  * origins or with a token in the URL.
  */
-const faults: string[] = []
+const pageViolations: string[] = []
 
 /**
  * Opens the dashboard in a new browser page.
@@ -42,27 +42,28 @@ const faults: string[] = []
 async function open(url: string, typed: string = url): Promise<Page> {
   const page = await browser.newPage({ viewport: { width: 1440, height: 900 } })
   page.setDefaultTimeout(WAIT_MS_MAX)
-  page.on('pageerror', (error) => faults.push(error.message))
-  page.on('dialog', (dialog) => faults.push(`dialog: ${dialog.message()}`))
+  page.on('pageerror', (error) => pageViolations.push(error.message))
+  page.on('dialog', (dialog) => pageViolations.push(`dialog: ${dialog.message()}`))
   page.on(
     'console',
-    (message) => /Content.Security.Policy|Trusted/i.test(message.text()) && faults.push(message.text()),
+    (message) =>
+      /Content.Security.Policy|Trusted/i.test(message.text()) && pageViolations.push(message.text()),
   )
   page.on(
     'request',
     (request) =>
       (![url, typed].some((own) => request.url().startsWith(own)) || request.url().includes('rct_')) &&
-      faults.push(request.url()),
+      pageViolations.push(request.url()),
   )
   await page.goto(typed)
   return page
 }
 
 const panel = (page: Page, name: string): Locator => page.getByRole('region', { name, exact: true })
-const shows = (page: Page, name: string, text: RegExp | string) =>
+const expectPanelText = (page: Page, name: string, text: RegExp | string) =>
   // biome-ignore lint/performance/useDomNodeTextContent: only the rendered text has white space between cells
   expect.poll(() => panel(page, name).innerText(), { interval: 100 }).toMatch(text)
-const go = (page: Page, name: string) => page.getByRole('link', { name, exact: true }).press('Enter')
+const openView = (page: Page, name: string) => page.getByRole('link', { name, exact: true }).press('Enter')
 
 /**
  * Checks the page's layout and accessibility in a narrow dark view and a wide light view. When screenshots are enabled,
@@ -105,7 +106,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
   beforeAll(async () => {
     browser = await startBrowser()
   })
-  afterEach(() => expect(faults.splice(0)).toEqual([]))
+  afterEach(() => expect(pageViolations.splice(0)).toEqual([]))
   afterAll(() => browser.close())
 
   describe('of the shop', () => {
@@ -140,12 +141,12 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     })
 
     it('shows the ring, the nodes, and the load history from before the page was opened', async () => {
-      await shows(page, 'Ring', /All 1024\s+partitions served/)
-      await shows(page, 'Nodes', /node1\s+Up.*node2\s+Up.*node3\s+Up.*MiB/s)
-      await shows(page, 'Nodes', RELEASE_VERSION)
-      await shows(page, 'Regions', /pages\s+[1-9]/)
+      await expectPanelText(page, 'Ring', /All 1024\s+partitions served/)
+      await expectPanelText(page, 'Nodes', /node1\s+Up.*node2\s+Up.*node3\s+Up.*MiB/s)
+      await expectPanelText(page, 'Nodes', RELEASE_VERSION)
+      await expectPanelText(page, 'Regions', /pages\s+[1-9]/)
       for (const chart of ['Operations', 'Hit ratio', 'Latency', 'Memory'])
-        await shows(page, chart, /pages\s*(0\.\d*)?[1-9]/)
+        await expectPanelText(page, chart, /pages\s*(0\.\d*)?[1-9]/)
       const other = await fetch(`${shop.dashboards[2]}dashboard/history?region=pages`)
       expect(await other.json()).toMatchObject({
         missing: [],
@@ -154,46 +155,50 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     })
 
     it('shows markup in keys, values and client names as plain text', async () => {
-      await go(page, 'Keys')
+      await openView(page, 'Keys')
       await panel(page, 'Big keys').getByRole('button', { name: MARKUP }).press('Enter')
-      await shows(page, 'Key inspector', `note: '${MARKUP}'`)
-      await shows(page, 'Key inspector', /node\d \(primary\), node\d, node\d.*<i>/s)
+      await expectPanelText(page, 'Key inspector', `note: '${MARKUP}'`)
+      await expectPanelText(page, 'Key inspector', /node\d \(primary\), node\d, node\d.*<i>/s)
       await panel(page, 'Find keys').getByLabel('Region').selectOption('pages')
       await page.getByLabel('Prefix or pattern', { exact: true }).fill('<img')
       await page.keyboard.press('Enter')
-      await shows(page, 'Find keys', `${MARKUP}\n\n1 key on this page`)
+      await expectPanelText(page, 'Find keys', `${MARKUP}\n\n1 key on this page`)
       expect(await page.locator('main img').count()).toBe(0)
       await page.getByLabel('Prefix or pattern', { exact: true }).fill('page:*')
       await page.keyboard.press('Enter')
-      await shows(page, 'Find keys', /page:\d+/)
+      await expectPanelText(page, 'Find keys', /page:\d+/)
       await expectAccessible(page, 'prefix')
-      await go(page, 'Clients')
-      await shows(page, 'Clients', /<b>feed<\/b>.*?\s\d+ (s|min) ago/)
+      await openView(page, 'Clients')
+      await expectPanelText(page, 'Clients', /<b>feed<\/b>.*?\s\d+ (s|min) ago/)
       expect(await panel(page, 'Clients').textContent()).not.toMatch(/ [dh] ago/)
     })
 
     it('shows the placement groups', async () => {
-      await go(page, 'Overview')
+      await openView(page, 'Overview')
       await command('group', 'create', 'pair', '--nodes', 'node1,node3', '--partitions', '8')
-      await shows(page, 'Placement groups', /default\s+3\s+1024\s+all\s.*pages.*pair\s+2\s+8\s+node1, node3/s)
+      await expectPanelText(
+        page,
+        'Placement groups',
+        /default\s+3\s+1024\s+all\s.*pages.*pair\s+2\s+8\s+node1, node3/s,
+      )
     })
 
     it('names a hot key', async () => {
-      await go(page, 'Overview')
+      await openView(page, 'Overview')
       shop.rush(7)
       try {
-        await shows(page, 'Health', /Hot key: page:7 in region pages.*ringcache key hot/s)
-        await go(page, 'Keys')
-        await shows(page, 'Hot keys', 'page:7')
+        await expectPanelText(page, 'Health', /Hot key: page:7 in region pages.*ringcache key hot/s)
+        await openView(page, 'Keys')
+        await expectPanelText(page, 'Hot keys', 'page:7')
       } finally {
         shop.rush(undefined)
       }
     })
 
     it('warns about a value of 10 MiB', async () => {
-      await go(page, 'Overview')
+      await openView(page, 'Overview')
       await pages.set('catalogue', randomBytes(10 * 2 ** 20))
-      await shows(
+      await expectPanelText(
         page,
         'Health',
         /Big value: catalogue in region pages has 10 MiB.*ringcache key delete catalogue --region pages/s,
@@ -203,14 +208,14 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     it('names a node that stalls, during the stall and afterwards', async () => {
       signal(2, 'SIGSTOP')
       try {
-        await shows(page, 'Health', 'node2 is stalled')
+        await expectPanelText(page, 'Health', 'node2 is stalled')
         const second = await open(shop.dashboards[2] ?? '')
-        await shows(second, 'Health', 'node2 is stalled')
+        await expectPanelText(second, 'Health', 'node2 is stalled')
         await second.close()
       } finally {
         signal(2, 'SIGCONT')
       }
-      await shows(page, 'Health', /node2 stalled for [\d.]+ s/)
+      await expectPanelText(page, 'Health', /node2 stalled for [\d.]+ s/)
       expect(await panel(page, 'Health').textContent()).not.toContain('node drain')
     })
 
@@ -229,37 +234,41 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
         },
       }
       for (const view of VIEWS) {
-        await go(page, view)
-        for (const [name, text] of Object.entries(panels[view] ?? {})) await shows(page, name, text)
+        await openView(page, view)
+        for (const [name, text] of Object.entries(panels[view] ?? {})) await expectPanelText(page, name, text)
         await expectAccessible(page, view)
       }
     })
 
     it('draws the moves of a rebalance', async () => {
-      await go(page, 'Overview')
-      await shows(page, 'Nodes', /node2\s+Up/)
+      await openView(page, 'Overview')
+      await expectPanelText(page, 'Nodes', /node2\s+Up/)
       await command('cluster', 'pause')
       await command('node', 'drain', 'node2', '--force')
-      await shows(page, 'Ring', /paused.*node2 → node[13]: \d+/s)
+      await expectPanelText(page, 'Ring', /paused.*node2 → node[13]: \d+/s)
       expect(await page.locator('.move').count()).toBeGreaterThan(0)
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'moves.png') })
     })
 
     it('shows a killed node', async () => {
-      await shows(page, 'Nodes', /node3\s+Up/)
+      await expectPanelText(page, 'Nodes', /node3\s+Up/)
       await shop.cluster.kill('node3')
       await page.getByRole('heading', { name: 'node3 is down' }).waitFor()
-      await shows(page, 'Health', 'ringcache start --node node3')
+      await expectPanelText(page, 'Health', 'ringcache start --node node3')
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'down.png') })
     })
 
     it('shows "Critical" without a majority, and "Unknown" when its own node does not answer', async () => {
       await shop.cluster.kill('node2')
-      await shows(page, 'Health', /^node1 reaches no majority of the 3 voters.*node2, node3 are down/s)
+      await expectPanelText(
+        page,
+        'Health',
+        /^node1 reaches no majority of the 3 voters.*node2, node3 are down/s,
+      )
       expect(await page.getByRole('status').textContent()).toBe('Critical')
       await expectAccessible(page, 'majority')
       await shop.cluster.kill('node1')
-      await shows(page, 'Health', /^node1 does not answer/)
+      await expectPanelText(page, 'Health', /^node1 does not answer/)
       expect(await page.getByRole('status').textContent()).toBe('Unknown')
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'unanswered.png') })
     })
@@ -282,8 +291,8 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     await untilBalanced(cluster.addresses)
     await cluster.kill('node3')
     const page = await open(url)
-    await shows(page, 'Health', /node3 is down\s+The other nodes serve every partition/)
-    await shows(page, 'Ring', /All 32\s+partitions served.*the 32 that lack a copy/s)
+    await expectPanelText(page, 'Health', /node3 is down\s+The other nodes serve every partition/)
+    await expectPanelText(page, 'Ring', /All 32\s+partitions served.*the 32 that lack a copy/s)
 
     await using cache = await connect({ nodes: cluster.addresses, region: 'counted', ...PATIENT })
     const keys = Array.from({ length: 500 }, (_, i) => `k${i}`)
@@ -302,12 +311,12 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       counts.map((count) => expect.closeTo(count, -Math.log10(count / 2 || 1)))
     await expect.poll(() => counted('counted')).toEqual(about(400, 100, 400, 0))
     await expect.poll(() => counted('strict')).toEqual(about(0, 0, 0, 100))
-    await shows(page, 'Regions', /counted\s(\S+\s+){6,8}400\s/)
+    await expectPanelText(page, 'Regions', /counted\s(\S+\s+){6,8}400\s/)
 
     const refusals = setInterval(() => void strict.set('k', 1, { timeout: '1s' }).catch(() => {}), 100)
     try {
-      await shows(page, 'Health', '100% of the calls in region strict fail')
-      await shows(page, 'Regions', /strict\s+0\s+100%/)
+      await expectPanelText(page, 'Health', '100% of the calls in region strict fail')
+      await expectPanelText(page, 'Regions', /strict\s+0\s+100%/)
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'errors.png'), fullPage: true })
     } finally {
       clearInterval(refusals)
@@ -364,30 +373,30 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
         await page.getByLabel('Token', { exact: true }).fill(tokenOf(role))
         await page.keyboard.press('Enter')
       }
-      await shows(page, 'This cluster needs a token', 'monitor')
+      await expectPanelText(page, 'This cluster needs a token', 'monitor')
       await expectAccessible(page, 'sign-in')
       await signIn('web')
-      await shows(page, 'This cluster needs a token', 'this caller has the roles web')
+      await expectPanelText(page, 'This cluster needs a token', 'this caller has the roles web')
       await signIn('support')
-      await shows(page, 'Nodes', /node3\s+Up.*MiB/s)
-      await go(page, 'Keys')
-      await shows(page, 'Big keys', 'public:5')
-      await shows(page, 'Big keys', 'hidden')
+      await expectPanelText(page, 'Nodes', /node3\s+Up.*MiB/s)
+      await openView(page, 'Keys')
+      await expectPanelText(page, 'Big keys', 'public:5')
+      await expectPanelText(page, 'Big keys', 'hidden')
       // The node reuses a dashboard response for several callers, but must not reuse it for a different role.
       await expect.poll(() => bigKeys('admin')).toContain('secret:5')
       expect(await bigKeys('support')).not.toContain('secret:')
       await page.getByRole('button', { name: 'List' }).click()
-      await shows(page, 'Find keys', /(public:\d\s+){6}6 keys on this page/)
+      await expectPanelText(page, 'Find keys', /(public:\d\s+){6}6 keys on this page/)
       const inspect = async (key: string): Promise<void> => {
         await page.getByLabel('Key', { exact: true }).fill(key)
         await page.keyboard.press('Enter')
       }
       await inspect('public:1')
-      await shows(page, 'Key inspector', 'for all')
+      await expectPanelText(page, 'Key inspector', 'for all')
       await inspect('secret:1')
-      await shows(page, 'Key inspector', 'needs one of the roles admin')
+      await expectPanelText(page, 'Key inspector', 'needs one of the roles admin')
       await page.getByRole('button', { name: 'Sign out' }).click()
-      await shows(page, 'This cluster needs a token', 'Sign in')
+      await expectPanelText(page, 'This cluster needs a token', 'Sign in')
       await page.close()
     } finally {
       await Promise.all(running.map((node) => node.close(500)))

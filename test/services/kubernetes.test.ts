@@ -49,7 +49,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
   })
 
   /** Creates a namespace that admits only pods which meet the "restricted" Pod Security Standard. */
-  async function siteIn(namespace: string): Promise<Site> {
+  async function createNamespace(namespace: string): Promise<Site> {
     const labels = { 'pod-security.kubernetes.io/enforce': 'restricted' }
     await api.call('/api/v1/namespaces', { metadata: { name: namespace, labels } })
     const path = `/api/v1/namespaces/${namespace}`
@@ -84,7 +84,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     (await api.call(`/apis/apps/v1/namespaces/${namespace}/statefulsets/${SET}`)).spec.template
 
   it('runs a secured cluster that is updated, grows and shrinks, and keeps its entries', async () => {
-    const site = await siteIn('life')
+    const site = await createNamespace('life')
     const notes = await install(site)
     const [first, second, third, fourth] = podsOf(site, 4) as [Pod, Pod, Pod, Pod]
     const three = [first, second, third]
@@ -134,7 +134,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
   })
 
   it('applies edited rules and regions on upgrade and rollback, and changes nothing if an edit is invalid', async () => {
-    const site = await siteIn('edits')
+    const site = await createNamespace('edits')
     const notes = await install(site, 'replicas=1')
     const [pod] = podsOf(site, 1) as [Pod]
     await run([pod])
@@ -166,7 +166,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
   })
 
   it('recovers after all pods have stopped, and after two of three volumes are lost', async () => {
-    const site = await siteIn('loss')
+    const site = await createNamespace('loss')
     const notes = await install(site)
     const pods = podsOf(site, 3)
     const [first, ...others] = pods as [Pod, Pod, Pod]
@@ -201,7 +201,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
   })
 
   it("gives each node its machine's zone, and creates a ServiceMonitor with working scrape credentials", async () => {
-    const site = await siteIn('zones')
+    const site = await createNamespace('zones')
     await api.call('/apis/apiextensions.k8s.io/v1/customresourcedefinitions', SERVICE_MONITORS)
     const monitors = '/apis/monitoring.coreos.com/v1/namespaces/zones/servicemonitors'
     await expect.poll(() => api.call(monitors)).toBeDefined()
@@ -231,7 +231,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
   })
 
   it('runs a single node with Secrets that the user supplies', async () => {
-    const site = await siteIn('own')
+    const site = await createNamespace('own')
     await install(site)
     for (const kind of ['tls', 'auth']) {
       const stringData = await secretOf(site, `${SET}-${kind}`)
@@ -250,7 +250,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     ['config.insecure=true', 'config.insecure cannot be set'],
     ['ports.grpc=99999', 'must be between 1 and 65535'],
   ])('refuses %s', async (setting, reason) => {
-    const site = await siteIn(setting.replace(/\W.*/, ''))
+    const site = await createNamespace(setting.replace(/\W.*/, ''))
     await expect(install(site, setting)).rejects.toThrow(reason)
   })
 })

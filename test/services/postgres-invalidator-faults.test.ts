@@ -28,7 +28,7 @@ const APPLICATION = fileURLToPath(new URL('./invalidating-process.ts', import.me
 const PORT = 21435
 const ROWS = 100_000
 /** The number of rows that the applications use. The number is small, so that each row is changed and read often. */
-const BUSY = 200
+const BUSY_ROWS = 200
 
 describe.skipIf(!postgresInstalled)('invalidators of several applications', () => {
   const url = postgresUrl(PORT)
@@ -43,11 +43,11 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
 
   async function startApp(): Promise<(typeof apps)[number]> {
     const remote = new RemoteProcess<InvalidatingMethods>(new DirectNetwork(0), 'app', APPLICATION)
-    return { remote, pid: await remote.call('start', { nodes: nodes.addresses, url, products: BUSY }) }
+    return { remote, pid: await remote.call('start', { nodes: nodes.addresses, url, products: BUSY_ROWS }) }
   }
 
   async function commits(count: number): Promise<void> {
-    const sum = (): Promise<number> => number(`select sum(cents) from products where id < ${BUSY}`)
+    const sum = (): Promise<number> => number(`select sum(cents) from products where id < ${BUSY_ROWS}`)
     const before = await sum()
     await until(async () => (await sum()) >= before + count, 20)
   }
@@ -76,19 +76,19 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
    * Injects `fault` while the applications work, runs `repair`, and asserts that no entry is outdated. The applications
    * stop before the repair, because later changes would hide any outdated entries.
    */
-  async function during(
+  async function expectConsistentAfterFault(
     fault: () => Promise<void>,
     repair: () => Promise<void>,
     resting = apps,
   ): Promise<void> {
-    await fill(BUSY)
+    await fill(BUSY_ROWS)
     await Promise.all(apps.map(({ remote }) => remote.call('work', null)))
     await commits(10)
     await fault()
     await Promise.all(resting.map(({ remote }) => remote.call('rest', null)))
     await repair()
     await until(async () => (await backlog()) === 0, 50)
-    expect((await compare(BUSY)).outdated).toEqual([])
+    expect((await compare(BUSY_ROWS)).outdated).toEqual([])
   }
 
   beforeAll(async () => {
@@ -120,7 +120,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     const restart = async (): Promise<void> => {
       apps = await Promise.all([startApp(), startApp()])
     }
-    await during(kill, restart, [])
+    await expectConsistentAfterFault(kill, restart, [])
   })
 
   it.each([0, 1])('keep working while application %i is paused', async (index) => {
@@ -129,15 +129,15 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
       process.kill(paused.pid, 'SIGSTOP')
       await commits(20)
     }
-    await during(pause, async () => {}, [other])
+    await expectConsistentAfterFault(pause, async () => {}, [other])
     process.kill(paused.pid, 'SIGCONT')
     await paused.remote.call('rest', null)
     await until(async () => (await backlog()) === 0, 50)
-    expect((await compare(BUSY)).outdated).toEqual([])
+    expect((await compare(BUSY_ROWS)).outdated).toEqual([])
   })
 
   it('survive a killed node', async () => {
-    await during(
+    await expectConsistentAfterFault(
       () => nodes.kill('node1').then(() => commits(20)),
       async () => {},
     )
@@ -162,15 +162,15 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
         0,
       )
     }
-    await during(outage, () => signalAll('SIGCONT'))
+    await expectConsistentAfterFault(outage, () => signalAll('SIGCONT'))
   })
 
   it('survive a crash of the database', async () => {
-    await during(
+    await expectConsistentAfterFault(
       () => server.kill(),
       () => server.start(),
     )
-    await during(
+    await expectConsistentAfterFault(
       () => commits(20),
       async () => {},
     )
@@ -178,16 +178,16 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
 
   it('process a transaction that commits after many transactions that began later', async () => {
     const session = await pool.connect()
-    await session.query(`begin; update products set cents = cents + 1 where id = ${BUSY}`)
-    await during(
+    await session.query(`begin; update products set cents = cents + 1 where id = ${BUSY_ROWS}`)
+    await expectConsistentAfterFault(
       () => commits(20),
       async () => {},
     )
-    await fill(BUSY + 1)
+    await fill(BUSY_ROWS + 1)
     await session.query('commit')
     session.release()
     await until(async () => (await backlog()) === 0, 50)
-    expect(await compare(BUSY + 1)).toEqual({ cached: BUSY, outdated: [] })
+    expect(await compare(BUSY_ROWS + 1)).toEqual({ cached: BUSY_ROWS, outdated: [] })
   })
 
   it('process an UPDATE of 100,000 rows from psql', async () => {

@@ -87,7 +87,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
   }
 
   /** Wraps a pool so that it calls and awaits `seen` before each SQL statement. */
-  function watched(pool: pg.Pool, seen: (text: string) => unknown): PostgresPool {
+  function observedPool(pool: pg.Pool, seen: (text: string) => unknown): PostgresPool {
     return {
       async connect() {
         const client = await pool.connect()
@@ -313,7 +313,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
           where datname = current_database() and state = 'idle in transaction'`)),
       )
     const { invalidator, follows } = await open({
-      pool: watched(poolOf({ max: 1 }), seen),
+      pool: observedPool(poolOf({ max: 1 }), seen),
       triggers: [PRODUCTS],
     })
     expect(await follows(`select ringcache_invalidate('unknown', array['a']); ${raise()}`)).toBe(true)
@@ -341,7 +341,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       const pool = poolOf()
       let atDeletion: (() => Promise<unknown>) | undefined
       const seen = (text: string) => (text.includes('skip locked') ? atDeletion?.() : undefined)
-      const { cache, invalidator } = await open({ pool: watched(pool, seen) })
+      const { cache, invalidator } = await open({ pool: observedPool(pool, seen) })
       await cache.set('page', 1, { tags: [TAG] })
       atDeletion = () => {
         atDeletion = undefined

@@ -81,7 +81,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   }
 
   /** Returns a pool that calls and awaits `seen` before each SQL statement. */
-  function watched(seen: (text: string) => unknown): PostgresPool {
+  function observedPool(seen: (text: string) => unknown): PostgresPool {
     const pool = new pg.Pool({ connectionString: url }).on('error', () => {})
     onTestFinished(() => pool.end())
     return {
@@ -261,7 +261,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     it('starts a new pass over the outbox for a flush, instead of joining a pass that began earlier', async () => {
       let gate: Promise<void> | undefined
       let isHeld = false
-      const pool = watched((text) => {
+      const pool = observedPool((text) => {
         if (!text.includes('skip locked') || gate === undefined) return undefined
         isHeld = true
         return gate
@@ -286,7 +286,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       const all = await Promise.all(
         polls.map((_, i) =>
           start(cache, {
-            pool: watched(
+            pool: observedPool(
               (text) => text.includes('failed is null') && polls.splice(i, 1, (polls[i] as number) + 1),
             ),
           }),

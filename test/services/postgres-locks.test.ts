@@ -23,7 +23,7 @@ const BOUNCER_PORT = 21425
 const ROW_COUNT = 60
 const LONG_TIMEOUT = { flushInterval: 50, storeTimeout: '1m' } as const
 /** Timing for flushes that are expected to give up. A flush gives up after a fraction of `storeTimeout`. */
-const HASTY = { flushInterval: '1h', storeTimeout: 1000 } as const
+const SHORT_TIMEOUT = { flushInterval: '1h', storeTimeout: 1000 } as const
 const KEYS = Array.from({ length: ROW_COUNT }, (_, i) => String(i))
 const entries = (n: number) => KEYS.map((key) => [key, { n }] as const)
 
@@ -80,7 +80,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       async (lockedCount) => {
         const { opened, unlock, changed } = await open(lockedCount)
         const client = await startBehind(opened)
-        const [rows, hasty] = [await client(LONG_TIMEOUT), await client(HASTY)]
+        const [rows, hasty] = [await client(LONG_TIMEOUT), await client(SHORT_TIMEOUT)]
         await rows.mset(entries(1))
         await expect.poll(changed).toBe(ROW_COUNT - lockedCount)
         await expect.poll(() => hasty.flush().catch(String)).toMatch(/row "\d+" was not stored.*locked/)
@@ -138,7 +138,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     const rows = await client({ ...LONG_TIMEOUT, flushInterval: '1h' })
     await rows.mset(entries(1).slice(0, 8))
     // Flush from a client with a short `storeTimeout`, because only a statement timeout can identify the slow row.
-    await client({ ...HASTY, flushInterval: 50 })
+    await client({ ...SHORT_TIMEOUT, flushInterval: 50 })
     const unchanged = () => column(`select id from ${table} where n = 0 and id < 8`)
     await expect.poll(unchanged).toEqual([7])
     await sql(`drop trigger slow on ${table}`)
@@ -148,7 +148,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   it('writes to a locked table are stored once the lock is released', async () => {
     const table = await create()
     const client = await startBehind(store(table))
-    const [rows, hasty] = [await client(LONG_TIMEOUT), await client(HASTY)]
+    const [rows, hasty] = [await client(LONG_TIMEOUT), await client(SHORT_TIMEOUT)]
     await rows.get('0')
     const unlock = await hold(`alter table ${table} add age integer`)
     await rows.mset(entries(1))
@@ -196,7 +196,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     await loads
   })
 
-  const endsOnServer = (port: number) => async (access: string) => {
+  const expectCancelledOnServer = (port: number) => async (access: string) => {
     const table = await create()
     const opened = store(table, { url: postgresUrl(port) })
     await opened.generation('earlier', never)
@@ -215,7 +215,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     expect(await opened.load(['0'], never)).toEqual(new Map([['0', { n: 0 }]]))
   }
 
-  it.each(['load', 'write'])('an aborted %s is cancelled on the server', endsOnServer(PORT))
+  it.each(['load', 'write'])('an aborted %s is cancelled on the server', expectCancelledOnServer(PORT))
 
   describe.skipIf(!pgBouncerInstalled)('behind PgBouncer', () => {
     beforeAll(async () => {
@@ -224,7 +224,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
     it.each(['load', 'write'])(
       'an aborted %s is cancelled on the server through the pooler',
-      endsOnServer(BOUNCER_PORT),
+      expectCancelledOnServer(BOUNCER_PORT),
     )
   })
 })

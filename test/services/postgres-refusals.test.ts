@@ -129,7 +129,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   )
 
   describe('a child row that is flushed before the parent row that it references', () => {
-    const family = async (parentTiming: object, childTiming: object) => {
+    const writeParentAndChild = async (parentTiming: object, childTiming: object) => {
       const parent = await create()
       const child = await create(`alter table $T add foreign key (n) references ${parent.table}`)
       const cache = await cacheWith({ children: 'behind', parents: 'behind' })
@@ -141,7 +141,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     }
 
     it('is stored by a later periodic flush', async () => {
-      const { cache, parents, values } = await family(BY_CALL, BY_TIMER)
+      const { cache, parents, values } = await writeParentAndChild(BY_CALL, BY_TIMER)
       await using _ = cache
       await new Promise((resolve) => cache.on('storeError', resolve))
       await parents.flush()
@@ -149,7 +149,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
 
     it('is stored by the next explicit flush', async () => {
-      const { cache, parents, children, values } = await family(BY_CALL, BY_CALL)
+      const { cache, parents, children, values } = await writeParentAndChild(BY_CALL, BY_CALL)
       await using _ = cache
       await expect(children.flush()).rejects.toThrow(/row "1".*foreign key/)
       await parents.flush()
@@ -158,7 +158,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
 
     it('is stored when the cache closes', async () => {
-      const { cache, children, values } = await family(BY_CALL, BY_CALL)
+      const { cache, children, values } = await writeParentAndChild(BY_CALL, BY_CALL)
       await expect(children.flush()).rejects.toThrow(/foreign key/)
       await cache.close()
       expect(await values()).toEqual([1])

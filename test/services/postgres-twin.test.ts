@@ -197,7 +197,7 @@ class Twins implements AsyncDisposable {
   }
 
   async #set(release: Release, edit: Edit, read: Row | undefined): Promise<void> {
-    const { members, cells } = this.#written(release, edit)
+    const { members, cells } = this.#buildWrite(release, edit)
     const [key] = this.#plan.key.of(edit.key)
     const writing = this.#release(release).rows.set(key, { ...read, ...members })
     const outcome = await writing.catch((error: unknown) => error)
@@ -205,7 +205,7 @@ class Twins implements AsyncDisposable {
   }
 
   async #mset(release: Release, edits: readonly Edit[]): Promise<void> {
-    const entries = edits.map((edit) => ({ n: edit.key, ...this.#written(release, edit) }))
+    const entries = edits.map((edit) => ({ n: edit.key, ...this.#buildWrite(release, edit) }))
     const keyOf = (n: number): string => this.#plan.key.of(n)[0]
     const outcomes = await this.#release(release).rows.mset(
       entries.map(({ n, members }) => [keyOf(n), members] as const),
@@ -220,7 +220,7 @@ class Twins implements AsyncDisposable {
    * Builds the fields of a write, both as JavaScript values and as SQL literals. Each write gets a new `note`, because
    * a cache write that changes nothing fires no trigger, whereas the twin's UPDATE would.
    */
-  #written(release: Release, { key, cells, n }: Edit): { members: Row; cells: Record<string, string> } {
+  #buildWrite(release: Release, { key, cells, n }: Edit): { members: Row; cells: Record<string, string> } {
     const note = `note ${++this.#noteCount}`
     const samples = new Map<string, Sample>([['note', [() => note, `'${note}'`]]])
     if (n !== undefined) samples.set('n', [() => n, String(n)])

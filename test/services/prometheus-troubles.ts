@@ -14,7 +14,7 @@ const UNFLUSHED: Series = {
   ringcache_memory_limit_bytes: '4000000000x30',
 }
 
-export const TROUBLES: readonly (readonly [alert: string, series: Series])[] = [
+export const ALERT_SCENARIOS: readonly (readonly [alert: string, series: Series])[] = [
   ['RingcacheNodeDown', { 'ringcache_nodes{state="down"}': '0 1x30' }],
   ['RingcacheNodeUnreachable', { up: '1 0x30' }],
   ['RingcacheMajorityLost', { ringcache_majority_reached: '1 0x30' }],

@@ -13,7 +13,7 @@ import { findProgram, ServerProcess } from '../harness/databases/server-process.
 import { startNodeProcesses } from '../harness/node-processes.ts'
 import { untilBalanced } from '../support/clusters/balance.ts'
 import { PATIENT } from '../support/runner/patience.ts'
-import { TROUBLES } from './prometheus-troubles.ts'
+import { ALERT_SCENARIOS } from './prometheus-troubles.ts'
 
 const PORT = 21_310
 const PROMETHEUS = '127.0.0.1:21319'
@@ -68,9 +68,9 @@ it.skipIf(program === '')('promtool accepts the configuration, and the rules pas
 })
 
 it.skipIf(program === '')('each simulated problem fires its own alert and no other alert', () => {
-  expect(new Set(TROUBLES.map(([alert]) => alert))).toEqual(new Set(RULES.map(({ alert }) => alert)))
+  expect(new Set(ALERT_SCENARIOS.map(([alert]) => alert))).toEqual(new Set(RULES.map(({ alert }) => alert)))
   const expr = 'count by (alertname) (ALERTS{alertstate="firing"})'
-  const tests = TROUBLES.map(([alert, series]) => ({
+  const tests = ALERT_SCENARIOS.map(([alert, series]) => ({
     interval: '1m',
     input_series: Object.entries(series).map(([selector, values]) => ({
       series: selector.replace(/\}$/, ',').replace(/^\w+$/, '$&{').concat('job="ringcache",instance="a"}'),

@@ -52,7 +52,7 @@ const STOPPED_CALLS = /^table.insert,.*,(-?2\^[^,]*|1e300|-?[01]\/0|'4294967297'
 /**
  * Matches the math functions whose results are rounded before comparison, because C libraries differ in their last bit.
  */
-const ROUNDED = /^math.(a?(sin|cos|tan)|exp|log|pow)/
+const ROUNDED_FUNCTIONS = /^math.(a?(sin|cos|tan)|exp|log|pow)/
 
 const NAMES = `local names = {}
   for name, value in pairs(_G) do
@@ -70,7 +70,7 @@ const scriptOf = (call: string): string => `
   local function echo(...) return ... end
   local function show(value)
     local kind = type(value)
-    if kind == 'number' then return value ~= value and 'nan' or ('%.${ROUNDED.test(call) ? 13 : 17}g'):format(value) end
+    if kind == 'number' then return value ~= value and 'nan' or ('%.${ROUNDED_FUNCTIONS.test(call) ? 13 : 17}g'):format(value) end
     if kind == 'string' then return '"' .. value:gsub(': 0x%x+', '') .. '"' end
     if kind ~= 'table' then return kind == 'boolean' and tostring(value) or kind end
     local members = {}

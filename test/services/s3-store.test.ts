@@ -2,7 +2,7 @@
 
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
-import { backupStoreContract, pieces, whole } from '../contract/backup-store.contract.ts'
+import { backupStoreContract, randomChunks, whole } from '../contract/backup-store.contract.ts'
 import { isolateAws, routeAwsTo } from '../support/backup/aws-environment.ts'
 import {
   BUCKET,
@@ -67,7 +67,7 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
   it('lists many objects page by page, and removes them at once', async () => {
     const store = await open({ pageSize: 40 })
     const names = Array.from({ length: 100 }, (_, i) => `many-${String(i).padStart(3, '0')}`)
-    await Promise.all(names.map((name) => store.put(name, pieces(1))))
+    await Promise.all(names.map((name) => store.put(name, randomChunks(1))))
     const list = async (): Promise<string[]> => {
       const found: string[] = []
       for await (const { name } of store.list('many-')) found.push(name)
@@ -82,8 +82,8 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
     const store = await S3Store.open({ bucket: BUCKET, prefix: 'crc' })
     closings.push(() => store.close())
     for (const bytes of [10, 5 * MIB, 10 * MIB, 17 * MIB]) {
-      expect(await store.put('x', pieces(bytes))).toBe(bytes)
-      expect((await whole(store.get('x'))).equals(await whole(pieces(bytes)))).toBe(true)
+      expect(await store.put('x', randomChunks(bytes))).toBe(bytes)
+      expect((await whole(store.get('x'))).equals(await whole(randomChunks(bytes)))).toBe(true)
     }
     await store.delete(['x'])
     await expect(whole(store.get('x'))).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
@@ -91,8 +91,8 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
 
   it('keeps objects of the same name apart under different prefixes', async () => {
     const [a, b] = [await open({ prefix: 'a' }), await open({ prefix: 'a/b/' })]
-    await a.put('x', pieces(1))
-    await b.put('x', pieces(2))
+    await a.put('x', randomChunks(1))
+    await b.put('x', randomChunks(2))
     const found: string[] = []
     for await (const { name } of a.list('')) found.push(name)
     expect(found.sort()).toEqual(['b/x', 'x'])
@@ -103,8 +103,8 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
     async (fault) => {
       const { store, proxy } = await openFaulty((_method, number) => (number % 3 === 1 ? fault : 'none'))
       const bytes = 17 * MIB
-      await store.put('x', pieces(bytes, 3))
-      const [kept, given] = await Promise.all([whole(store.get('x')), whole(pieces(bytes, 3))])
+      await store.put('x', randomChunks(bytes, 3))
+      const [kept, given] = await Promise.all([whole(store.get('x')), whole(randomChunks(bytes, 3))])
       expect(kept.equals(given)).toBe(true)
       expect(proxy.requests).toBeGreaterThan(6)
     },
@@ -114,9 +114,9 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
     let cuts = 0
     const { store } = await openFaulty((method) => (method === 'GET' && cuts++ < 4 ? 'cut-answer' : 'none'))
     const bytes = 4 * MIB
-    await store.put('x', pieces(bytes, 5))
+    await store.put('x', randomChunks(bytes, 5))
     cuts = 0
-    const [kept, given] = await Promise.all([whole(store.get('x')), whole(pieces(bytes, 5))])
+    const [kept, given] = await Promise.all([whole(store.get('x')), whole(randomChunks(bytes, 5))])
     expect(cuts).toBe(5)
     expect(kept.equals(given)).toBe(true)
   })
@@ -125,7 +125,7 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
     'gives up if every request fails with the fault %s',
     async (fault) => {
       const { store, proxy } = await openFaulty(() => fault, { attempts: 3 })
-      await expect(store.put('x', pieces(1))).rejects.toMatchObject({
+      await expect(store.put('x', randomChunks(1))).rejects.toMatchObject({
         code: 'UNAVAILABLE',
         retryable: true,
         message: expect.stringContaining('after 3 tries'),
@@ -137,7 +137,7 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
 
   it('gives up on a server that never answers', async () => {
     const { store } = await openFaulty(() => 'hang', { attempts: 2, silenceTimeoutMs: 300 })
-    await expect(store.put('x', pieces(1))).rejects.toMatchObject({ code: 'UNAVAILABLE' })
+    await expect(store.put('x', randomChunks(1))).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   })
 
   it('gives up on a server that is not running', async () => {

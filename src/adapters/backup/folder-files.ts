@@ -61,7 +61,7 @@ export class FolderFiles {
     for (let left = pieces; left.length > 0; ) {
       const { bytesWritten } = await handle.writev(left, end)
       end += bytesWritten
-      left = behind(left, bytesWritten)
+      left = skipBytes(left, bytesWritten)
     }
   }
 
@@ -182,7 +182,7 @@ async function statOf(file: string): Promise<{ size: number; mtimeMs: number } |
 }
 
 /** Returns the data that remains of `pieces` after the first `bytes` bytes are skipped. */
-function behind(pieces: readonly Uint8Array[], bytes: number): Uint8Array[] {
+function skipBytes(pieces: readonly Uint8Array[], bytes: number): Uint8Array[] {
   let skip = bytes
   const left: Uint8Array[] = []
   for (const piece of pieces) {

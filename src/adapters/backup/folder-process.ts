@@ -41,17 +41,17 @@ const SMALL_PROCESS = [
 /** The time limit for starting the process, in milliseconds. The limit allows for a busy machine. */
 const START_MS = 30_000
 /** The number of characters that are kept from the end of the process's stderr output. */
-const LAST_WORDS_CHARS = 2000
+const STDERR_TAIL_CHARS = 2000
 /**
  * The maximum number of processes that were killed but have not exited. A killed process can linger, because some
  * system calls cannot be interrupted.
  */
 const STUCK_MAX = 8
 
-type Gives<Call extends FolderCall> = Awaited<ReturnType<FolderFiles[Call]>>
+type MethodResult<Call extends FolderCall> = Awaited<ReturnType<FolderFiles[Call]>>
 /** The result type of a call. Binary results are returned as the list of pieces in which they arrived. */
 export type Answered<Call extends FolderCall> =
-  Gives<Call> extends Uint8Array ? readonly Uint8Array[] : Gives<Call>
+  MethodResult<Call> extends Uint8Array ? readonly Uint8Array[] : MethodResult<Call>
 
 interface Waiting {
   readonly timer: NodeJS.Timeout
@@ -77,7 +77,7 @@ export class FolderProcess {
     this.#child = spawn(process.execPath, [...(IS_NODE ? SMALL_PROCESS : []), ...options, program, folder], {
       // Run in the program's folder, because the node's current directory may have been deleted.
       cwd: dirname(program),
-      env: ownEnvironment(),
+      env: childEnvironment(),
       stdio: ['ignore', 'ignore', 'pipe', 'pipe'],
       windowsHide: true,
     })
@@ -86,7 +86,7 @@ export class FolderProcess {
     this.#child.on('exit', () => FolderProcess.#stuck.delete(this.#child))
     this.#child.on('close', (code, signal) => this.#ended(`ended (${signal ?? `exit code ${code}`})`))
     this.#child.stderr?.on('data', (text: Buffer) => {
-      this.#lastWords = (this.#lastWords + text.toString()).slice(-LAST_WORDS_CHARS)
+      this.#lastWords = (this.#lastWords + text.toString()).slice(-STDERR_TAIL_CHARS)
     })
     this.#pipe = this.#child.stdio?.[PIPE_FD] as Socket | undefined
     const reader = new FrameReader((head, body) => this.#answered(head as FolderAnswer, body))
@@ -159,7 +159,7 @@ export class FolderProcess {
     return new Promise((resolve, reject) => {
       // Defer the timeout with `setImmediate`, so that an answer which arrived while this process was busy is read
       // first.
-      const timer = setTimeout(() => setImmediate(() => this.#late(id, timeoutMs, what)), timeoutMs)
+      const timer = setTimeout(() => setImmediate(() => this.#onTimeout(id, timeoutMs, what)), timeoutMs)
       this.#waiting.set(id, { timer, resolve, reject })
     })
   }
@@ -170,7 +170,7 @@ export class FolderProcess {
     else waiting?.reject(Object.assign(new Error(error.message), error))
   }
 
-  #late(id: number, timeoutMs: number, what: string): void {
+  #onTimeout(id: number, timeoutMs: number, what: string): void {
     const waiting = this.#take(id)
     if (waiting === undefined) return
     waiting.reject(
@@ -239,7 +239,7 @@ function programOf(): { readonly program: string; readonly options: readonly str
  * Returns the child's environment. Settings meant only for the parent, such as an inspector port or a small thread
  * pool, are left out.
  */
-function ownEnvironment(): NodeJS.ProcessEnv {
+function childEnvironment(): NodeJS.ProcessEnv {
   const isOwn = ([name]: [string, unknown]): boolean => !/^(NODE_|UV_THREADPOOL_SIZE$)/i.test(name)
   return Object.fromEntries(Object.entries(process.env).filter(isOwn))
 }

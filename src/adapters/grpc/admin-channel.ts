@@ -27,14 +27,14 @@ import { statusText } from './status-text.ts'
 const HTTP_STATUS = /^Received HTTP status code (\d{3})$/
 
 /** A connection, and the number of its calls that have not ended. */
-interface Line {
+interface AdminConnection {
   readonly client: Client
   calls: number
 }
 
 export class AdminChannel {
   readonly address: string
-  #line: Line
+  #line: AdminConnection
   readonly #definition: ServiceDefinition
   readonly #credentials: ConnectorCredentials | undefined
   readonly #token: (() => string | Promise<string>) | undefined
@@ -55,7 +55,7 @@ export class AdminChannel {
     this.address = address
     this.#definition = definition
     this.#credentials = tls && new ConnectorCredentials(tls, address)
-    this.#line = this.#newLine()
+    this.#line = this.#newConnection()
   }
 
   /** @throws CacheError UNAVAILABLE when nothing answers, TIMEOUT, or the node's error */
@@ -79,7 +79,7 @@ export class AdminChannel {
         (error: ServiceError | null, reply?: object) => {
           this.#ended(line, error)
           if (error === null && reply !== undefined) resolve(reply)
-          else reject(this.#unsafe(error) ?? errorOf(error, type, this.address))
+          else reject(this.#tlsFailure(error) ?? errorOf(error, type, this.address))
         },
       )
       line.calls++
@@ -93,7 +93,7 @@ export class AdminChannel {
     this.#line.client.close()
   }
 
-  #newLine(): Line {
+  #newConnection(): AdminConnection {
     const client = new Client(this.address, this.#credentials ?? credentials.createInsecure(), {
       'grpc.enable_http_proxy': 0,
       'grpc.use_local_subchannel_pool': 1,
@@ -104,12 +104,12 @@ export class AdminChannel {
     return { client, calls: 0 }
   }
 
-  #ended(line: Line, error: ServiceError | null): void {
+  #ended(line: AdminConnection, error: ServiceError | null): void {
     line.calls--
     if (line === this.#line && error?.code === Status.DEADLINE_EXCEEDED) {
       // Replace only an established connection. A connection that is slow to open may keep trying.
       const state = line.client.getChannel().getConnectivityState(false)
-      if (state === connectivityState.READY) this.#line = this.#newLine()
+      if (state === connectivityState.READY) this.#line = this.#newConnection()
     }
     if (line !== this.#line && line.calls === 0) line.client.close()
   }
@@ -118,7 +118,7 @@ export class AdminChannel {
    * Returns the TLS error that prevented the connection, if any. grpc-js itself reports such a failure only as a
    * string.
    */
-  #unsafe(error: ServiceError | null): CacheError | undefined {
+  #tlsFailure(error: ServiceError | null): CacheError | undefined {
     return error?.code === Status.UNAVAILABLE ? this.#credentials?.failure : undefined
   }
 }

@@ -16,7 +16,10 @@ import type { Remote } from '../../wire/transport.ts'
 import { remoteCertificate } from '../tls/remote-certificate.ts'
 
 /** The members of a unary or streaming call that are needed to identify the caller. */
-export type CalledBy = Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'getPeer' | 'getAuthContext'>
+export type IdentifiableCall = Pick<
+  ServerUnaryCall<unknown, unknown>,
+  'metadata' | 'getPeer' | 'getAuthContext'
+>
 
 export interface CallPorts {
   readonly callers: Callers
@@ -29,7 +32,7 @@ export interface CallPorts {
  * @throws CacheError UNAUTHENTICATED, which is recorded in the audit log as a refusal of `action`
  */
 export async function callerOf(
-  call: CalledBy,
+  call: IdentifiableCall,
   action: AuditAction,
   { callers, audit }: CallPorts,
 ): Promise<Caller> {
@@ -49,7 +52,7 @@ export async function callerOf(
  * Returns the caller's certificate unless it has expired. grpc-js exposes only certificates that a trusted authority
  * has signed.
  */
-function certificateOf(call: CalledBy): Remote['tls'] & object {
+function certificateOf(call: IdentifiableCall): Remote['tls'] & object {
   const { sslPeerCertificate } = call.getAuthContext()
   if (sslPeerCertificate === undefined) return {}
   const certificate = remoteCertificate(new X509Certificate(sslPeerCertificate.raw))

@@ -3,7 +3,7 @@
 import { CacheError, type ConnectionFailure } from '../../kernel/errors.ts'
 import { statusText } from './status-text.ts'
 
-const NO_WAY: ReadonlySet<string> = new Set([
+const UNREACHABLE_CODES: ReadonlySet<string> = new Set([
   'EHOSTUNREACH',
   'ENETUNREACH',
   'EHOSTDOWN',
@@ -49,7 +49,7 @@ function failureOf(error: Error | undefined): { failure?: ConnectionFailure } {
   if (codes.includes('ETIMEDOUT')) return { failure: 'timeout' }
   // Leave the failure unclassified, because an unresolved name or an unreachable network says nothing about the peer's
   // process.
-  if (codes.some((code) => code !== undefined && NO_WAY.has(code))) return {}
+  if (codes.some((code) => code !== undefined && UNREACHABLE_CODES.has(code))) return {}
   return { failure: 'reset' }
 }
 

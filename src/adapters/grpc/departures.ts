@@ -53,12 +53,12 @@ export class Departures {
       // the same.
       const handle: { onread?: () => void } | null = Reflect.get(socket, '_handle')
       if (handle) handle.onread = () => {}
-      this.#releases.await(() => destroy.call(socket, error, done))
+      this.#releases.enqueue(() => destroy.call(socket, error, done))
     }
     // Queue the call of `end` too. Without `allowHalfOpen`, Node.js would make that system call in the same event-loop
     // turn in which the peer ends its side.
     socket.allowHalfOpen = true
-    socket.once('end', () => this.#releases.await(() => socket.destroyed || socket.end()))
+    socket.once('end', () => this.#releases.enqueue(() => socket.destroyed || socket.end()))
   }
 
   /** Registers a client's connection, so that `probe` may ping it. */

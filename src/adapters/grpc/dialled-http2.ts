@@ -65,7 +65,7 @@ export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
     })
     stream.on('error', broke)
     stream.on('response', (headers) => this.#responded(headers))
-    stream.on('trailers', (trailers) => this.#note(trailers))
+    stream.on('trailers', (trailers) => this.#recordStatus(trailers))
   }
 
   ping(answered: () => void): void {
@@ -87,7 +87,7 @@ export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
 
   /** Handles the response headers, with which a node accepts the stream. */
   #responded(headers: IncomingHttpHeaders & { ':status'?: number | undefined }): void {
-    this.#note(headers)
+    this.#recordStatus(headers)
     const httpStatus = headers[':status'] ?? 0
     const type = headers['content-type'] ?? ''
     const status = this.#status
@@ -98,7 +98,7 @@ export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
     else this.onAnswer(errorOfHttp(httpStatus, type, this.#address))
   }
 
-  #note(headers: IncomingHttpHeaders): void {
+  #recordStatus(headers: IncomingHttpHeaders): void {
     const code = headers['grpc-status']
     if (code === undefined) return
     const details = headers['grpc-message']

@@ -66,7 +66,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     if (!this.#isOpen()) return true
     noteTraffic(message.length)
     this.#outlet.send(message)
-    return this.#mayGoOn()
+    return this.#hasRoomAfterWrite()
   }
 
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void = () => {}): boolean {
@@ -76,7 +76,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
       return mayGoOn
     }
     this.#outlet.sendParts(head, parts, sent)
-    return this.#mayGoOn()
+    return this.#hasRoomAfterWrite()
   }
 
   awaitDrain(): void {
@@ -215,7 +215,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   }
 
   /** Returns whether the send queue has room for more data. Call this method after each write. */
-  #mayGoOn(): boolean {
+  #hasRoomAfterWrite(): boolean {
     this.isUnanswered = true
     if (this.#outlet.queuedBytes <= QUEUE_HIGH_BYTES) return true
     this.#aboveMark = true

@@ -15,7 +15,7 @@ interface Meaning {
   readonly advice: string
 }
 
-const AWAY: Meaning = {
+const NODE_UNREACHABLE: Meaning = {
   code: 'UNAVAILABLE',
   advice: 'a proxy may be unable to reach the node; check that the node is running',
 }
@@ -34,9 +34,9 @@ const MEANINGS: Readonly<Record<number, Meaning>> = {
     advice: 'correct the address, or let the proxy there forward the paths /ringcache.v1.*',
   },
   429: { code: 'UNAVAILABLE', advice: 'a proxy in front of the node limits calls: raise its limit' },
-  502: AWAY,
-  503: AWAY,
-  504: AWAY,
+  502: NODE_UNREACHABLE,
+  503: NODE_UNREACHABLE,
+  504: NODE_UNREACHABLE,
 }
 const OTHER: Meaning = {
   code: 'PROTOCOL_ERROR',

@@ -15,7 +15,7 @@ const BUFFER_BYTES_MAX = 128 * 1024
 const MESSAGES_PER_BUFFER = 8
 
 /** A pool of unused buffers of one size. All streams share the pool, so that an idle stream holds no such buffer. */
-class Spares {
+class OutBufferPool {
   readonly bytes: number
   readonly #countMax: number
   readonly #free: OutBuffer[] = []
@@ -44,8 +44,8 @@ class Spares {
  * The shared buffer pools. A BURSTS buffer fits a burst of frames, and a RESPONSES buffer fits a full response
  * including its last value.
  */
-const BURSTS = new Spares(BUFFER_BYTES_MAX, 16)
-const RESPONSES = new Spares(336 * 1024, 8)
+const BURSTS = new OutBufferPool(BUFFER_BYTES_MAX, 16)
+const RESPONSES = new OutBufferPool(336 * 1024, 8)
 /** Marks a writer that has returned its buffer to BURSTS. */
 const RETURNED = emptyBuffer(0)
 

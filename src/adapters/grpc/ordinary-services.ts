@@ -10,7 +10,7 @@ import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
 import type { Identity } from '../../security/identity.ts'
 import type { CacheCalls } from '../../wire/cache-service.ts'
 import type { CacheStreams } from '../../wire/cache-streams.ts'
-import { type CalledBy, type CallPorts, callerOf } from './call-caller.ts'
+import { type CallPorts, callerOf, type IdentifiableCall } from './call-caller.ts'
 import type { GrpcService, LateService } from './server.ts'
 import { streamMethods } from './stream-methods.ts'
 import { adminService, cacheMethods, statusOf } from './unary-service.ts'
@@ -67,17 +67,23 @@ const reflection = (protos: () => Promise<Protos>, ports: CallPorts): LateServic
       import('@grpc/proto-loader'),
       protos(),
     ])
-    const service = new ReflectionService({ ...onceEach(all), ...onceEach(loadSync(protoPath)) })
+    const service = new ReflectionService({
+      ...firstDefinitionOnly(all),
+      ...firstDefinitionOnly(loadSync(protoPath)),
+    })
     // The cast is safe, because the reflection service calls only `addService`, which the wrapper provides.
-    return (server) => service.addToServer(forCallers(server, ports) as never)
+    return (server) => service.addToServer(withAuthentication(server, ports) as never)
   },
 })
 
 type Implementation = Parameters<Parameters<GrpcService>[0]['addService']>[1]
-type Handler = (call: CalledBy & EventEmitter, ...rest: unknown[]) => void
+type Handler = (call: IdentifiableCall & EventEmitter, ...rest: unknown[]) => void
 
 /** Wraps a server so that every service added through the wrapper authenticates its callers first. */
-function forCallers(server: Parameters<GrpcService>[0], ports: CallPorts): Parameters<GrpcService>[0] {
+function withAuthentication(
+  server: Parameters<GrpcService>[0],
+  ports: CallPorts,
+): Parameters<GrpcService>[0] {
   return {
     addService: (definition, implementation) => {
       const asking = Object.entries(implementation).map(([method, handle]): [string, Handler] => [
@@ -101,7 +107,7 @@ function forCallers(server: Parameters<GrpcService>[0], ports: CallPorts): Param
  * Reduces a package to a single definition, so that `ReflectionService` reads each proto file only once. The service
  * reads the files of every definition, and each definition lists all files.
  */
-function onceEach(protos: PackageDefinition): PackageDefinition {
+function firstDefinitionOnly(protos: PackageDefinition): PackageDefinition {
   return Object.fromEntries(
     Object.entries(protos)
       .filter(([, one]) => 'fileDescriptorProtos' in one)

@@ -145,7 +145,7 @@ export class StreamPings {
 
   #pongIsDue(): void {
     this.#pongTimer = undefined
-    if (this.#isPaused) this.#lookWhilePaused()
+    if (this.#isPaused) this.#checkActivityWhilePaused()
     if (this.#owesPong || this.#isPaused) this.#pong()
     if (this.#isPaused) this.#owePong()
   }
@@ -154,7 +154,7 @@ export class StreamPings {
    * Infers the peer's activity from the buffer sizes, because a paused stream does not read the peer's answers. The
    * peer counts as silent only if it neither sends data nor reads the data that is queued for it.
    */
-  #lookWhilePaused(): void {
+  #checkActivityWhilePaused(): void {
     const { queuedBytes, unreadBytes } = this.#stream
     if (queuedBytes === 0 || queuedBytes < this.#queuedBytes || unreadBytes > this.#unreadBytes)
       this.#noteActivity()

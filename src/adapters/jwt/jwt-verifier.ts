@@ -71,7 +71,7 @@ export class JwtVerifier implements TokenVerifier {
     if (!algorithms.includes(alg))
       throw refused(`it is signed with ${shown(alg)}, not with one of ${algorithms.join(', ')}`)
     for (const jwk of await this.#keys.find(kid)) {
-      const key = await this.#fitting(jwk, alg)
+      const key = await this.#keyForAlgorithm(jwk, alg)
       const payload = key && (await this.#payload(token, key, alg))
       if (payload === undefined) continue
       const identity = this.#identity(payload)
@@ -87,7 +87,7 @@ export class JwtVerifier implements TokenVerifier {
   }
 
   /** Returns the verification key for `jwk`, or undefined if the key does not fit the algorithm `alg`. */
-  async #fitting(jwk: JWK, alg: string): Promise<Key | undefined> {
+  async #keyForAlgorithm(jwk: JWK, alg: string): Promise<Key | undefined> {
     if (jwk.kty === 'oct')
       return SHARED.includes(alg) && (jwk.alg ?? alg) === alg
         ? Buffer.from(jwk.k ?? '', 'base64url')

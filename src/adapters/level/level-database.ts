@@ -32,7 +32,7 @@ const LOG_BYTES_MAX = WRITE_BUFFER_BYTES / 2
 /** An upper bound on an entry's memory overhead, in addition to its key and value. */
 const ENTRY_BYTES = 256
 /** A key that sorts after all stored keys, used to compact an empty range. */
-const NOWHERE = '\u{7f}'
+const AFTER_ALL_KEYS = '\u{7f}'
 /** The file suffix of the hard link that preserves a log with a gap. LevelDB ignores files with this suffix. */
 const HOLED = '.holed'
 
@@ -69,7 +69,7 @@ export class LevelDatabase implements DurableStore {
     } catch (error) {
       // Releases a half-opened database, so that a later attempt does not find it locked.
       await database.close().catch(() => {})
-      if (log !== undefined) await forget(log)
+      if (log !== undefined) await removeSalvageLink(log)
       throw error
     }
     return database
@@ -107,7 +107,7 @@ export class LevelDatabase implements DurableStore {
   /** Moves everything to tables and begins a new log. `compactRange` does not report whether that succeeded. */
   async #beginLog(): Promise<void> {
     const before = await lastLog(this.#folder)
-    await this.#db.compactRange(NOWHERE, NOWHERE)
+    await this.#db.compactRange(AFTER_ALL_KEYS, AFTER_ALL_KEYS)
     if ((await lastLog(this.#folder)) === before)
       throw new Error(`LevelDB could not begin a new log in ${this.#folder}`)
     this.#logBytes = 0
@@ -148,7 +148,7 @@ async function holedLog(folder: string): Promise<HoledLog | undefined> {
  * Removes the hard link after the database failed to open, provided that the original log still exists. As long as that
  * log exists, it is the more complete source.
  */
-async function forget({ path }: HoledLog): Promise<void> {
+async function removeSalvageLink({ path }: HoledLog): Promise<void> {
   const log = path.replace(HOLED, '.log')
   const isThere = await access(log).then(
     () => true,

@@ -65,7 +65,7 @@ const BLOCK_BYTES = 1024
 const FILE_BYTES = 32 * 1024 * 1024
 const IF_DAMAGED = 'move it away; its snapshots are lost, and the node copies its data from the other nodes'
 /** A key that sorts after all stored keys, used to compact an empty range. */
-const NOWHERE = '\u{7f}'
+const AFTER_ALL_KEYS = '\u{7f}'
 
 export class LevelSnapshotStore implements SnapshotStore {
   readonly #folder: string
@@ -153,7 +153,7 @@ export class LevelSnapshotStore implements SnapshotStore {
 
   write(changes: readonly DurableChange[], { sync }: { readonly sync: boolean }): Promise<void> {
     return this.#database.change('writing', async (db) => {
-      if (sync) await db.compactRange(NOWHERE, NOWHERE)
+      if (sync) await db.compactRange(AFTER_ALL_KEYS, AFTER_ALL_KEYS)
       const batch = changes.map(({ key, value }) =>
         value === undefined ? { type: 'del' as const, key } : { type: 'put' as const, key, value },
       )

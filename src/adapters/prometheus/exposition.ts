@@ -1,6 +1,6 @@
 /** Formats metrics in the text format of Prometheus (https://prometheus.io/docs/instrumenting/exposition_formats/). */
 
-import { onItsLines } from '../../kernel/one-line.ts'
+import { escapeExceptNewlines } from '../../kernel/one-line.ts'
 import type { MetricFamily, MetricSample } from '../../observability/metric-families.ts'
 
 /** @param families the metric families. Their names must be distinct, and so must the series within each family. */
@@ -29,7 +29,7 @@ function labelText({ labels }: MetricSample): string {
  * other characters that could affect a terminal are replaced by visible text.
  */
 function escaped(text: string): string {
-  return onItsLines(text).replaceAll('\\', '\\\\').replaceAll('\n', '\\n')
+  return escapeExceptNewlines(text).replaceAll('\\', '\\\\').replaceAll('\n', '\\n')
 }
 
 function valueText(value: number): string {

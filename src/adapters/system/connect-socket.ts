@@ -5,11 +5,11 @@ import type { Address } from '../../kernel/address.ts'
 
 /** @param signal aborts the connection attempt */
 export function connectPlain({ host, port }: Address, signal: AbortSignal): Promise<Socket> {
-  return settled(connect({ host, port, noDelay: true }), 'connect', signal)
+  return whenConnected(connect({ host, port, noDelay: true }), 'connect', signal)
 }
 
 /** Resolves when the socket emits `event`, which signals that the connection is established. */
-export function settled<S extends Socket>(socket: S, event: string, signal: AbortSignal): Promise<S> {
+export function whenConnected<S extends Socket>(socket: S, event: string, signal: AbortSignal): Promise<S> {
   return new Promise((resolve, reject) => {
     const abort = (): void => {
       socket.destroy()

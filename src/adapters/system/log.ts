@@ -6,7 +6,7 @@
 import { pino } from 'pino'
 import { boundedDetails } from '../../kernel/bounded-details.ts'
 import type { Log } from '../../kernel/log.ts'
-import { onOneLine, shortened } from '../../kernel/one-line.ts'
+import { escapeControlCharacters, shortened } from '../../kernel/one-line.ts'
 import { openLogOutput } from './log-output.ts'
 
 export const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const
@@ -51,7 +51,7 @@ export function createSystemLog(options: SystemLogOptions = {}): SystemLog {
       timestamp: () => `,"time":"${time()}"`,
       formatters: { level: (label) => ({ level: label }) },
     },
-    { write: (line: string) => output.write(`${onOneLine(line.trimEnd())}\n`) },
+    { write: (line: string) => output.write(`${escapeControlCharacters(line.trimEnd())}\n`) },
   )
   const reserved = ['level', 'time', 'msg', ...Object.keys(fields)]
   const write =
@@ -59,7 +59,7 @@ export function createSystemLog(options: SystemLogOptions = {}): SystemLog {
     (message, details) => {
       if (LOG_LEVELS.indexOf(label) >= LOG_LEVELS.indexOf(level) || always.includes(message))
         logger[label](
-          apartFrom(reserved, boundedDetails(details ?? {})),
+          renameReservedKeys(reserved, boundedDetails(details ?? {})),
           shortened(message, MESSAGE_LENGTH_MAX),
         )
     }
@@ -76,7 +76,7 @@ export function createSystemLog(options: SystemLogOptions = {}): SystemLog {
  * Appends an underscore to any detail whose name clashes with a `reserved` field. Otherwise pino would write the same
  * key twice.
  */
-function apartFrom(reserved: readonly string[], details: object): object {
+function renameReservedKeys(reserved: readonly string[], details: object): object {
   const free = (name: string): string => (reserved.includes(name) ? free(`${name}_`) : name)
   return Object.fromEntries(Object.entries(details).map(([name, value]) => [free(name), value]))
 }

@@ -15,7 +15,7 @@ import { setTimeout } from 'node:timers/promises'
 import { createSecureContext, type SecureContext } from 'node:tls'
 import { CacheError } from '../../kernel/errors.ts'
 import { shownPath, textOfFile, unreadable } from '../../kernel/secret-places.ts'
-import { ANOTHER, type Flaws, flawsOf } from './certificate-flaws.ts'
+import { type Flaws, flawsOf, REISSUE_ADVICE } from './certificate-flaws.ts'
 import { isPem, type PemBlock, pemBlocks } from './pem.ts'
 import { remoteCertificate } from './remote-certificate.ts'
 
@@ -116,7 +116,7 @@ export class CertificateFiles {
   }
 
   /** Calls `refresh`, unless the files were checked within the last LOOK_AGAIN_MS. */
-  async refreshNowAndThen(): Promise<void> {
+  async refreshIfDue(): Promise<void> {
     if (performance.now() - this.#lookedMs < LOOK_AGAIN_MS) return
     await this.refresh()
   }
@@ -127,7 +127,7 @@ export class CertificateFiles {
     if (own !== undefined && Date.parse(own.validTo) <= Date.now()) return
     const flaw = Object.entries(flaws).find(([kind]) => !(kind in known))
     if (flaw !== undefined)
-      throw wrong(`the certificate ${shownSource(this.#sources.cert, 'cert')} ${flaw[1]}`)
+      throw configurationError(`the certificate ${shownSource(this.#sources.cert, 'cert')} ${flaw[1]}`)
   }
 
   async #refresh(): Promise<boolean> {
@@ -175,7 +175,7 @@ async function stampOf(sources: CertificateSources): Promise<string> {
 
 async function read(sources: CertificateSources, number: number): Promise<Certificates> {
   if ((sources.cert === undefined) !== (sources.key === undefined))
-    throw wrong('a certificate needs its key: give `cert` and `key`, or neither')
+    throw configurationError('a certificate needs its key: give `cert` and `key`, or neither')
   const texts: { ca?: string; cert?: string; key?: string } = {}
   const [caName = '', certName = '', keyName = ''] = NAMES.map((name) => shownSource(sources[name], name))
   let authorities: X509Certificate[] = []
@@ -191,7 +191,9 @@ async function read(sources: CertificateSources, number: number): Promise<Certif
     const key = privateKeyIn(texts.key, keyName)
     const own = given.find((one) => one.checkPrivateKey(key))
     if (own === undefined)
-      throw wrong(`the key ${keyName} does not belong to the certificate ${certName}: replace both`)
+      throw configurationError(
+        `the key ${keyName} does not belong to the certificate ${certName}: replace both`,
+      )
     if (sources.host !== undefined) checkServer(own, sources.host, certName)
     chain = [own, ...given.filter((one) => one !== own)]
     texts.cert = chain.join('')
@@ -203,12 +205,12 @@ async function read(sources: CertificateSources, number: number): Promise<Certif
     provesToPeers !== 'none',
   )
   if (provesToPeers === 'now' && flaws.usage !== undefined)
-    throw wrong(`the certificate ${certName} ${flaws.usage}`)
+    throw configurationError(`the certificate ${certName} ${flaws.usage}`)
   try {
     const context = createSecureContext({ ...texts, minVersion: TLS_VERSION_MIN })
     return { number, texts, own: chain[0], all: [...chain, ...authorities], flaws, context }
   } catch (cause) {
-    throw wrong(`the certificate ${certName} can't be used: ${reasonOf(cause)}`)
+    throw configurationError(`the certificate ${certName} can't be used: ${reasonOf(cause)}`)
   }
 }
 
@@ -232,23 +234,24 @@ async function textOf(source: string): Promise<string> {
         : (cause as NodeJS.ErrnoException).code === 'ENOENT'
           ? '. `ringcache cert init` creates certificates for the nodes of cluster.yaml, `ringcache cert issue NAME` those of others'
           : ''
-    throw wrong(unreadable(source, cause) + advice)
+    throw configurationError(unreadable(source, cause) + advice)
   }
 }
 
 /** Parses the certificates among the PEM blocks, and throws unless there is at least one certificate. */
 function certificatesIn(blocks: readonly PemBlock[] | undefined, name: string): X509Certificate[] {
   if (blocks === undefined)
-    throw wrong(
+    throw configurationError(
       `${name} holds no certificate, or one that is incomplete: -----END CERTIFICATE----- is missing`,
     )
   const found = blocks.filter(({ label }) => label === 'CERTIFICATE')
-  if (found.length === 0) throw wrong(`${name} holds no certificate in PEM (-----BEGIN CERTIFICATE-----)`)
+  if (found.length === 0)
+    throw configurationError(`${name} holds no certificate in PEM (-----BEGIN CERTIFICATE-----)`)
   return found.map(({ text }, i) => {
     try {
       return new X509Certificate(text)
     } catch {
-      throw wrong(`certificate ${i + 1} of ${name} is damaged or incomplete`)
+      throw configurationError(`certificate ${i + 1} of ${name} is damaged or incomplete`)
     }
   })
 }
@@ -262,12 +265,12 @@ function keyBlockIn(text: string): string {
 function checkServer(certificate: X509Certificate, host: string, name: string): void {
   const { covers, isServer } = remoteCertificate(certificate)
   if (!isServer)
-    throw wrong(
-      `the certificate ${name} is not valid for servers (extended key usage serverAuth): ${ANOTHER}`,
+    throw configurationError(
+      `the certificate ${name} is not valid for servers (extended key usage serverAuth): ${REISSUE_ADVICE}`,
     )
   if (!covers(host))
-    throw wrong(
-      `the certificate ${name} is not for ${host}, where others reach this node, but for ${certificate.subjectAltName ?? 'no host'}: ${ANOTHER}`,
+    throw configurationError(
+      `the certificate ${name} is not for ${host}, where others reach this node, but for ${certificate.subjectAltName ?? 'no host'}: ${REISSUE_ADVICE}`,
     )
 }
 
@@ -277,7 +280,7 @@ function privateKeyIn(text: string, name: string): KeyObject {
   } catch {
     // Leave out the original error, because its message may quote the private key.
     const isEncrypted = /ENCRYPTED/.test(text)
-    throw wrong(
+    throw configurationError(
       isEncrypted
         ? `the key ${name} needs a password: store it without one, readable for this user only`
         : `${name} holds no private key in PEM, or an incomplete one`,
@@ -293,6 +296,6 @@ function reasonOf(cause: unknown): string {
   return cause instanceof Error ? cause.message : String(cause)
 }
 
-function wrong(message: string): CacheError {
+function configurationError(message: string): CacheError {
   return new CacheError('CONFIGURATION', message)
 }

@@ -6,7 +6,8 @@
 import type { X509Certificate } from 'node:crypto'
 import { allows, CLIENT_USAGE } from './remote-certificate.ts'
 
-export const ANOTHER = 'create another one, with `ringcache cert issue NAME --force` if it came from there'
+export const REISSUE_ADVICE =
+  'create another one, with `ringcache cert issue NAME --force` if it came from there'
 
 /**
  * A message for each kind of flaw that was found. Each message completes a sentence that begins with "the certificate".
@@ -25,11 +26,11 @@ export function flawsOf(
 ): Flaws {
   const flaws: Flaws = {}
   if (own === undefined) return flaws
-  if (Date.parse(own.validTo) <= Date.now()) flaws.time = `expired on ${own.validTo}: ${ANOTHER}`
+  if (Date.parse(own.validTo) <= Date.now()) flaws.time = `expired on ${own.validTo}: ${REISSUE_ADVICE}`
   if (Date.parse(own.validFrom) > Date.now())
     flaws.time = `is valid from ${own.validFrom} only, and is used from then on`
   if (isShownAsClient && !allows(own, CLIENT_USAGE))
-    flaws.usage = `is not valid for clients (extended key usage clientAuth), which it needs to connect to nodes. Ask its issuer for that usage, or ${ANOTHER}. Nodes with auth.secret and \`clients: optional\` need none`
+    flaws.usage = `is not valid for clients (extended key usage clientAuth), which it needs to connect to nodes. Ask its issuer for that usage, or ${REISSUE_ADVICE}. Nodes with auth.secret and \`clients: optional\` need none`
   if (authorities !== undefined && !isTrusted(own, intermediate, authorities))
     flaws.trust =
       'does not chain to a root authority in `ca`: put intermediate certificates after it in its file, and their root into `ca`. If other nodes need not trust it, restart the node'

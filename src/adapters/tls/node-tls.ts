@@ -18,7 +18,7 @@ export interface NodeTlsPorts extends FailurePorts {
 const LOOK_MS = 2_000
 const DAY_MS = 24 * 3600 * 1000
 /** A warning is raised this long before a certificate expires. */
-const SOON_MS = 14 * DAY_MS
+const EXPIRY_WARNING_MS = 14 * DAY_MS
 
 export class NodeTls {
   /** The connector for outgoing connections to other nodes. */
@@ -68,19 +68,19 @@ export class NodeTls {
     this.#observer = ports.observer
     this.#failed = new FailedConnections(ports)
     this.#files.changed = () => this.#replaced(ports)
-    this.#checkEnd(ports)
-    this.#timer = every(ports.scheduler, LOOK_MS, () => void this.#look(ports))
+    this.#checkExpiry(ports)
+    this.#timer = every(ports.scheduler, LOOK_MS, () => void this.#runChecks(ports))
   }
 
   close(): void {
     this.#timer?.cancel()
   }
 
-  async #look(ports: NodeTlsPorts): Promise<void> {
+  async #runChecks(ports: NodeTlsPorts): Promise<void> {
     this.#failed?.report()
     await this.#files.refresh()
     this.#checkFiles(ports)
-    this.#checkEnd(ports)
+    this.#checkExpiry(ports)
   }
 
   /**
@@ -114,7 +114,7 @@ export class NodeTls {
   }
 
   /** Warns about certificates that have expired or will expire soon. The check runs once a day. */
-  #checkEnd({ clock, log, observer }: NodeTlsPorts): void {
+  #checkExpiry({ clock, log, observer }: NodeTlsPorts): void {
     const nowMs = clock.wallMs()
     const day = Math.floor(nowMs / DAY_MS)
     if (day === this.#checkedDay) return
@@ -123,7 +123,7 @@ export class NodeTls {
       const { subject = alternativeName(certificate), validTo } = certificate
       const leftMs = Date.parse(validTo) - nowMs
       const name = subject.replaceAll('\n', ', ')
-      if (leftMs > SOON_MS) observer.settle('certificate.ends', name)
+      if (leftMs > EXPIRY_WARNING_MS) observer.settle('certificate.ends', name)
       else {
         const message = `the certificate of ${name} ${leftMs > 0 ? 'expires' : 'expired'} on ${validTo}`
         log.warn(message)

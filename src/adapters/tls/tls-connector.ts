@@ -12,7 +12,7 @@
 import { isIP, type Socket } from 'node:net'
 import { connect, type TLSSocket } from 'node:tls'
 import type { Address } from '../../kernel/address.ts'
-import { connectPlain, settled } from '../system/connect-socket.ts'
+import { connectPlain, whenConnected } from '../system/connect-socket.ts'
 import type { CertificateFiles } from './certificate-files.ts'
 import { isOtherProtocol, tlsError } from './tls-error.ts'
 
@@ -49,7 +49,7 @@ export class TlsConnector {
     const name = nameOf(address)
     if (this.#fallsBack && (this.#plainUntilMs.get(name) ?? 0) > Date.now())
       return opened ?? (await connectPlain(address, signal))
-    await this.#files.refreshNowAndThen()
+    await this.#files.refreshIfDue()
     try {
       return await this.#encrypted(address, signal, opened)
     } catch (error) {
@@ -83,7 +83,7 @@ export class TlsConnector {
       if (this.#sessions.size >= SESSIONS_MAX) this.#sessions.clear()
       this.#sessions.set(name, { ticket, number, endsMs })
     })
-    return settled(socket, 'secureConnect', signal)
+    return whenConnected(socket, 'secureConnect', signal)
   }
 }
 

@@ -53,7 +53,7 @@ export function tlsError(error: unknown, address: string): CacheError | undefine
       node,
     )
   }
-  const meaning = MEANINGS[code] ?? (isOfAuthority(code) ? unknownAuthority(code) : undefined)
+  const meaning = MEANINGS[code] ?? (isTrustError(code) ? unknownAuthority(code) : undefined)
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
     const { host, cert } = error as { host?: string; cert?: { subjectaltname?: string } }
     const names = cert?.subjectaltname ?? 'no name'
@@ -69,7 +69,7 @@ export function tlsError(error: unknown, address: string): CacheError | undefine
   return new CacheError('UNAVAILABLE', `no TLS connection to ${address}: ${messageOf(error)}`, node)
 }
 
-function isOfAuthority(code: string): boolean {
+function isTrustError(code: string): boolean {
   return /^(?:UNABLE_TO_|SELF_SIGNED_|DEPTH_ZERO_|CERT_(?:UNTRUSTED|REJECTED|CHAIN|SIGNATURE)|INVALID_CA|ERROR_IN_CERT|PATH_LENGTH)/.test(
     code,
   )

@@ -133,7 +133,7 @@ export class TlsPort {
   }
 
   #enqueue(socket: Socket, step: () => void): void {
-    this.#steps.await(() => {
+    this.#steps.enqueue(() => {
       if (!socket.destroyed) step()
     })
   }

@@ -102,7 +102,7 @@ export class EntryLines {
    */
   read(text: string, nowMs: number): Line {
     const { line, isConverted } = parse(text, this.#largeIntegers)
-    if (line['ringcache'] !== undefined) return readFrame(line)
+    if (line['ringcache'] !== undefined) return readHeadOrEndLine(line)
     const unknown = Object.keys(line).find((name) => !MEMBERS.includes(name))
     if (unknown !== undefined)
       throw serializationError(
@@ -171,7 +171,7 @@ function parse(
   return { line: line as Record<string, unknown>, isConverted }
 }
 
-function readFrame(line: Record<string, unknown>): HeadLine | EndLine {
+function readHeadOrEndLine(line: Record<string, unknown>): HeadLine | EndLine {
   if (line['ringcache'] === 'end') {
     const { entries } = line
     if (typeof entries !== 'number')

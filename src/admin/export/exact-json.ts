@@ -56,7 +56,7 @@ function convert(text: string, largeIntegers: LargeIntegers, remedy: string): st
         parts.push(text.slice(copied, at), largeIntegers === 'text' ? `"${token}"` : `{"$bigint":"${token}"}`)
         copied = end
       } else if (isChanged(token)) {
-        throw changed(token, at, remedy)
+        throw inexactNumberError(token, at, remedy)
       }
       at = end
     } else {
@@ -66,7 +66,7 @@ function convert(text: string, largeIntegers: LargeIntegers, remedy: string): st
   return copied === 0 ? undefined : parts.join('') + text.slice(copied)
 }
 
-function changed(token: string, at: number, remedy: string): CacheError {
+function inexactNumberError(token: string, at: number, remedy: string): CacheError {
   const shown = token.length > 40 ? `${token.slice(0, 40)}…` : token
   const reason = INTEGER.test(token)
     ? `is beyond 2^53, where a number loses digits: write {"$bigint":"${shown}"}, or a string in quotes${remedy}`

@@ -162,22 +162,22 @@ export class Importer {
   }
 
   async #take(line: TextLine): Promise<void> {
-    if (line.text === undefined) return this.#bad(line, line.problem)
+    if (line.text === undefined) return this.#reportBadLine(line, line.problem)
     let read: ReturnType<EntryLines['read']>
     try {
       read = this.#lines.read(line.text, this.#ports.clock.wallMs())
     } catch (error) {
       const { code, message } = toCacheError(error)
       if (code === 'UNSUPPORTED') throw new CacheError(code, `${this.#where(line)}: ${message}`)
-      return this.#bad(line, message)
+      return this.#reportBadLine(line, message)
     }
     if (read.kind === 'entry') return this.#store(line, read)
     this.#unended += read.kind === 'head' ? 1 : -1
     this.counts.isCutOff = this.#unended > 0
-    if (read.kind === 'head') await this.#learn(read)
+    if (read.kind === 'head') await this.#applyHeader(read)
   }
 
-  async #learn({ regions }: HeadLine): Promise<void> {
+  async #applyHeader({ regions }: HeadLine): Promise<void> {
     for (const region of regions) {
       this.#exported.set(region.name, region)
       const target = this.#undescribed.get(region.name)
@@ -258,7 +258,7 @@ export class Importer {
   #failed(line: TextLine, error: CacheError): void {
     if (LINE_FAULTS.includes(error.code)) {
       try {
-        this.#bad(line, error.message)
+        this.#reportBadLine(line, error.message)
         return
       } catch (bad) {
         this.#failure ??= toCacheError(bad)
@@ -273,7 +273,7 @@ export class Importer {
    * Records an invalid line.
    * @throws CacheError unless `skipBadLines` is set
    */
-  #bad(line: TextLine, problem: string): void {
+  #reportBadLine(line: TextLine, problem: string): void {
     const message = `${this.#where(line)}: ${problem}`
     if (!this.#options.skipBadLines) {
       throw new CacheError('SERIALIZATION', `${message}; use --skip-bad-lines to skip invalid lines`)

@@ -1,7 +1,7 @@
 /** `ringcache cluster apply`: applies the access rules and regions in the configuration file to a running cluster. */
 
 import { isDeepStrictEqual } from 'node:util'
-import { type Applied, planOf, type Step, type Used } from '../../config/apply-plan.ts'
+import { type Applied, type LiveSettings, planOf, type Step } from '../../config/apply-plan.ts'
 import { loadEarlierConfig } from '../../config/earlier-config.ts'
 import { isSameAccess } from '../../config/grants.ts'
 import { loadClusterConfig } from '../../config/load.ts'
@@ -60,12 +60,12 @@ function isUnedited(wanted: Applied, earlier: Applied): boolean {
   return isDeepStrictEqual(parts(wanted), parts(earlier))
 }
 
-async function usedBy(api: AdminApi): Promise<Used> {
+async function usedBy(api: AdminApi): Promise<LiveSettings> {
   return { ...(await api.listAccess({})), ...(await api.listRegions({})), ...(await api.listGroups({})) }
 }
 
 /** @returns the access rules, if the step changed them */
-async function perform(api: AdminApi, step: Step): Promise<Used['rules'] | undefined> {
+async function perform(api: AdminApi, step: Step): Promise<LiveSettings['rules'] | undefined> {
   switch (step.kind) {
     case 'allow':
     case 'deny': {

@@ -2,7 +2,7 @@
 
 import type { ClusterEvent, Events } from '../../admin/events.ts'
 import type { SilentNode } from '../../admin/every-node.ts'
-import { onOneLine } from '../../kernel/one-line.ts'
+import { escapeControlCharacters } from '../../kernel/one-line.ts'
 import { listed } from '../arguments/listed.ts'
 import { duration } from '../arguments/quantities.ts'
 import { wholeNumber } from '../arguments/whole-number.ts'
@@ -78,7 +78,7 @@ function isAmong({ address }: SilentNode, nodes: readonly SilentNode[]): boolean
 
 function eventText({ timeMs, severity, nodeId, kind, message, count, lastMs }: ClusterEvent): string {
   const again = count === 1 ? '' : ` (${count} times, last ${timeText(lastMs)})`
-  return `${timeText(timeMs)}  ${severity.padEnd(7)}  ${nodeId}  ${kind}  ${onOneLine(message)}${again}`
+  return `${timeText(timeMs)}  ${severity.padEnd(7)}  ${nodeId}  ${kind}  ${escapeControlCharacters(message)}${again}`
 }
 
 function timeText(ms: number): string {

@@ -84,7 +84,7 @@ name: '${clusterNameOf(config)}'
 nodes:
 ${lines.join('\n')}
 
-# This number balances up to ${balancedNodesMax(partitionCount)} nodes. It is fixed when the cluster first starts.
+# ${partitionCount} partitions spread the keys evenly over up to ${balancedNodesMax(partitionCount)} nodes. The number is fixed when the cluster first starts.
 replication:
   partitions: ${partitionCount}
 

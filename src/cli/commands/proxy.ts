@@ -8,8 +8,13 @@ import { LISTEN_DEFAULT, type ProxyOptions } from '../../proxy/options.ts'
 import { startCheckedProxy } from '../../proxy/start.ts'
 import { listed } from '../arguments/listed.ts'
 import type { Command } from '../command.ts'
-import { addressesOf, ClusterCommand, meantBy, type SharedOptions } from '../connection/connection.ts'
-import { requireMeant } from '../connection/meant-cluster.ts'
+import {
+  addressesOf,
+  ClusterCommand,
+  expectedClusterOf,
+  type SharedOptions,
+} from '../connection/connection.ts'
+import { requireExpectedCluster } from '../connection/meant-cluster.ts'
 import { tlsOf } from '../connection/tls.ts'
 
 interface Flags extends SharedOptions, Pick<ProxyOptions, 'lazy' | 'insecure' | 'http'> {
@@ -47,16 +52,16 @@ export function proxyCommand(): Command {
 async function run(flags: Flags): Promise<void> {
   optimizeSooner()
   limitHeapGrowth()
-  const meant = flags.embedded ? undefined : await meantBy(flags)
-  const proxy = await startCheckedProxy(await optionsOf(flags), (name) => requireMeant(meant, name)).catch(
-    (error: unknown) => {
-      if (!(error instanceof CacheError) || error.code !== 'UNAVAILABLE') throw error
-      throw new CacheError(
-        error.code,
-        `${error.message}. Start the cluster, or pass --lazy to wait for it, or --embedded to run without one`,
-      )
-    },
-  )
+  const meant = flags.embedded ? undefined : await expectedClusterOf(flags)
+  const proxy = await startCheckedProxy(await optionsOf(flags), (name) =>
+    requireExpectedCluster(meant, name),
+  ).catch((error: unknown) => {
+    if (!(error instanceof CacheError) || error.code !== 'UNAVAILABLE') throw error
+    throw new CacheError(
+      error.code,
+      `${error.message}. Start the cluster, or pass --lazy to wait for it, or --embedded to run without one`,
+    )
+  })
   const stopped = new Promise((resolve) => {
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, resolve)
   })

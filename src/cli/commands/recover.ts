@@ -32,7 +32,7 @@ export function recoverCommand(): Command {
         )
       if (force) {
         const reply = await admin.forceRecovery(dryRun ? { dryRun } : { acceptLoss: true })
-        print(options, reply, () => `${planText(reply)}\n\n${dryRun ? beforeText(reply) : AFTER}`)
+        print(options, reply, () => `${planText(reply)}\n\n${dryRun ? beforeText(reply) : RECOVERED_TEXT}`)
         report(SECOND_CLUSTER)
         return
       }
@@ -48,7 +48,7 @@ export function recoverCommand(): Command {
 const SECOND_CLUSTER =
   'Warning: the cluster.yaml of each replacement must list a survivor. If you replace all founders and their file lists only each other, they form a second cluster, and both accept writes.'
 
-const AFTER =
+const RECOVERED_TEXT =
   'The cluster is recovered, and serves within seconds. Start the lost nodes with empty data directories, and run `ringcache cluster safe --wait`.'
 
 function beforeText({ lost }: ForceRecoveryReply): string {

@@ -7,13 +7,13 @@ import { roundedSize } from '../../kernel/unit-text.ts'
 import {
   CHANGEABLE_SETTINGS,
   DEFAULT_SETTINGS,
+  formatSetting,
   type GivenSettings,
   type NewRegion,
   REGION_SETTINGS,
   SETTINGS,
   type SettingName,
   settingOf,
-  typedValue,
 } from '../../topology/region-settings.ts'
 import type { RegionMessage } from '../../wire/admin.ts'
 import { RECORD_STATES } from '../../wire/pending.ts'
@@ -233,5 +233,5 @@ function cellOf(region: GivenSettings, name: SettingName): string | number {
   const value = settingOf(region, name)
   if (values.kind === 'flag') return value ? 'yes' : 'no'
   if (values.kind === 'count' && !values.isLimit) return Number(value)
-  return value ? typedValue(name, value) : 'none'
+  return value ? formatSetting(name, value) : 'none'
 }

@@ -4,7 +4,7 @@ import { systemClock } from '../../adapters/system/clock.ts'
 import type { Admin } from '../../admin/admin.ts'
 import type { ClusterStatus } from '../../admin/status.ts'
 import { toCacheError } from '../../kernel/errors.ts'
-import { onItsLines, onOneLine } from '../../kernel/one-line.ts'
+import { escapeControlCharacters, escapeExceptNewlines } from '../../kernel/one-line.ts'
 import type { NodeViewMessage } from '../../wire/admin.ts'
 import type { Command } from '../command.ts'
 import { ClusterCommand, pause, type SharedOptions } from '../connection/connection.ts'
@@ -51,7 +51,9 @@ async function watch(admin: Admin, { output }: StatusOptions): Promise<never> {
     )
     if (text === shown) continue
     shown = text
-    console.log(isJson ? text : `${start}since ${timeText(systemClock.wallMs())}\n\n${onItsLines(text)}\n`)
+    console.log(
+      isJson ? text : `${start}since ${timeText(systemClock.wallMs())}\n\n${escapeExceptNewlines(text)}\n`,
+    )
   }
 }
 
@@ -72,7 +74,7 @@ async function statusText(admin: Admin, status: ClusterStatus): Promise<string> 
     ['rebalance', progressText(status.progress)],
     ...(await safetyLines(admin, status)).map((line, at) => [at === 0 ? 'safe' : '', line] as const),
   ])
-  const problem = status.problem === '' ? [] : [`critical: ${onOneLine(status.problem)}`]
+  const problem = status.problem === '' ? [] : [`critical: ${escapeControlCharacters(status.problem)}`]
   return [overview, nodeTable(status.members), ...problem].join('\n\n')
 }
 

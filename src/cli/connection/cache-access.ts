@@ -18,8 +18,8 @@ import { type ConnectOptions, resolveSettings } from '../../client/options/clien
 import type { EncryptionOptions } from '../../client/options/encryption.ts'
 import { RawClientCore } from '../../client/raw-client.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { addressesOf, meantBy, type SharedOptions } from './connection.ts'
-import { requireMeant } from './meant-cluster.ts'
+import { addressesOf, expectedClusterOf, type SharedOptions } from './connection.ts'
+import { requireExpectedCluster } from './meant-cluster.ts'
 import { connectorOf } from './tls.ts'
 
 export interface CacheAccess {
@@ -59,12 +59,12 @@ export async function withCache(
   run: (access: CacheAccess) => Promise<void>,
 ): Promise<void> {
   const settings = resolveSettings(await connectOptions(options, timeoutMs))
-  const meant = await meantBy(options)
+  const meant = await expectedClusterOf(options)
   const core = new RawClientCore(await portsOf(options), settings)
   const client = new CacheClient<RawValue>(core, new RegionHandle(region, settings.keyPrefix))
   try {
     await core.contact()
-    requireMeant(meant, core.router.topology.clusterName)
+    requireExpectedCluster(meant, core.router.topology.clusterName)
     await run({ client, topology: () => core.router.topology })
   } finally {
     await client.close()

@@ -20,7 +20,7 @@ import { listed } from '../arguments/listed.ts'
 import { duration } from '../arguments/quantities.ts'
 import { COMMON_OPTIONS, Command } from '../command.ts'
 import { type OutputOptions, outputOption } from '../terminal/output.ts'
-import { type MeantCluster, onlyMeant } from './meant-cluster.ts'
+import { type ExpectedCluster, withClusterNameCheck } from './meant-cluster.ts'
 import { connectorOf } from './tls.ts'
 
 export interface SharedOptions extends OutputOptions {
@@ -97,14 +97,14 @@ async function withEveryNode<T>(options: SharedOptions, run: (nodes: EveryNode) 
   try {
     return await run(nodes)
   } catch (error) {
-    throw await withDangers(error, nodes)
+    throw await withClusterProblems(error, nodes)
   } finally {
     nodes.close()
   }
 }
 
 /** Extends an error's message with any current cluster problems that can make every command fail. */
-async function withDangers(error: unknown, nodes: EveryNode): Promise<unknown> {
+async function withClusterProblems(error: unknown, nodes: EveryNode): Promise<unknown> {
   if (!(error instanceof CacheError) || !UNEXPLAINED.includes(error.code)) return error
   const limit = new AbortController()
   const check = await Promise.race([
@@ -125,10 +125,10 @@ async function withDangers(error: unknown, nodes: EveryNode): Promise<unknown> {
 async function channelOpener(options: SharedOptions): Promise<(address: string) => AdminChannelPort> {
   const definition = loadAdminService()
   const tls = await connectorOf(options.config, options.variables)
-  const meant = await meantBy(options)
+  const meant = await expectedClusterOf(options)
   return (address) => {
     const channel = new AdminChannel(address, definition, tls, () => tokenOfCommand(options))
-    return meant === undefined ? channel : onlyMeant(channel, meant)
+    return meant === undefined ? channel : withClusterNameCheck(channel, meant)
   }
 }
 
@@ -145,7 +145,10 @@ export function pause(delayMs: number): Promise<void> {
  * Returns the cluster that the command is meant for, or undefined if any cluster is acceptable. `--address` overrides
  * any configuration file, and RINGCACHE_ADDRESS overrides the default file in the current folder.
  */
-export async function meantBy({ address, config }: SharedOptions): Promise<MeantCluster | undefined> {
+export async function expectedClusterOf({
+  address,
+  config,
+}: SharedOptions): Promise<ExpectedCluster | undefined> {
   if (address !== undefined || !existsSync(config)) return undefined
   if (config === DEFAULT_CONFIG && process.env['RINGCACHE_ADDRESS'] !== undefined) return undefined
   const { name, isUnnamed } = await loadClusterConfig(config)

@@ -7,7 +7,7 @@ import type { AdminChannelPort } from '../../admin/admin-client.ts'
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
 import type { StatusReply } from '../../wire/admin.ts'
 
-export interface MeantCluster {
+export interface ExpectedCluster {
   readonly name: string
   /** The path of the configuration file that contains the name. */
   readonly file: string
@@ -20,7 +20,7 @@ export interface MeantCluster {
 const TOLERATED_CODES: readonly ErrorCode[] = ['NOT_READY', 'PERMISSION_DENIED']
 
 /** @throws CacheError CONFIGURATION if `found` is the name of another cluster */
-export function requireMeant(meant: MeantCluster | undefined, found: string): void {
+export function requireExpectedCluster(meant: ExpectedCluster | undefined, found: string): void {
   if (meant === undefined || meant.name === found) return
   throw new CacheError(
     'CONFIGURATION',
@@ -32,11 +32,14 @@ export function requireMeant(meant: MeantCluster | undefined, found: string): vo
  * Wraps a channel so that the cluster's name is checked before the first call. The check is repeated after a failure,
  * because a different process may answer by then.
  */
-export function onlyMeant(channel: AdminChannelPort, meant: MeantCluster): AdminChannelPort {
+export function withClusterNameCheck(channel: AdminChannelPort, meant: ExpectedCluster): AdminChannelPort {
   let isChecked = false
   const check = async (timeoutMs: number): Promise<void> => {
     try {
-      requireMeant(meant, ((await channel.call('status', {}, timeoutMs)) as StatusReply).clusterName)
+      requireExpectedCluster(
+        meant,
+        ((await channel.call('status', {}, timeoutMs)) as StatusReply).clusterName,
+      )
       isChecked = true
     } catch (error) {
       if (!TOLERATED_CODES.includes(toCacheError(error).code)) throw error

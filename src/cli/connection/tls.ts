@@ -30,13 +30,18 @@ export async function tlsOf(
   if (given !== undefined) return { sources: given, isOptional: false }
   if (!existsSync(config)) return undefined
   const { tls } = await loadClusterConfig(config)
-  return tls && { sources: withOwn(certificatesOf(tls, ADMIN)), isOptional: tls.mode === 'optional' }
+  return (
+    tls && {
+      sources: withCertificateIfPresent(certificatesOf(tls, ADMIN)),
+      isOptional: tls.mode === 'optional',
+    }
+  )
 }
 
 /**
  * Includes the client certificate only if its files exist. The files may be missing if the cluster does not require
  * client certificates.
  */
-function withOwn({ ca, cert, key }: Required<TlsSources>): TlsSources {
+function withCertificateIfPresent({ ca, cert, key }: Required<TlsSources>): TlsSources {
   return existsSync(cert) && existsSync(key) ? { ca, cert, key } : { ca }
 }

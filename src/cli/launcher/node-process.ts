@@ -203,7 +203,7 @@ export class NodeProcess {
     const logBytes = this.#logBytes()
     const { limitMs, stillMs } = limits
     const unsaved = `${stillMs === undefined ? '' : 'Its last changes may be in no snapshot. '}See ${this.logFile}.`
-    if (!(await this.#end('SIGTERM', lateness(limits)))) {
+    if (!(await this.#end('SIGTERM', newOverdueCheck(limits)))) {
       await this.kill()
       const still = stillMs === undefined ? '' : `, saved nothing for ${stillMs / 1000} s,`
       return `${this.id} did not stop within ${limitMs / 1000} s${still} and was killed. ${unsaved}`
@@ -264,7 +264,7 @@ export class NodeProcess {
 }
 
 /** Returns a function that checks whether a stop that begins now has run out of time. */
-function lateness({ limitMs, stillMs = 0, saved = () => '' }: StopLimits): () => boolean {
+function newOverdueCheck({ limitMs, stillMs = 0, saved = () => '' }: StopLimits): () => boolean {
   const begunMs = systemClock.monotonicMs()
   let seen = { state: saved(), sinceMs: begunMs, atMs: begunMs }
   return () => {

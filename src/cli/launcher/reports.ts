@@ -3,7 +3,7 @@
 import { join, relative } from 'node:path'
 import { dashboardUrl } from '../../config/http-url.ts'
 import { certificatesOf } from '../../config/tls.ts'
-import { onItsLines } from '../../kernel/one-line.ts'
+import { escapeExceptNewlines } from '../../kernel/one-line.ts'
 import { ADMIN } from '../connection/tls.ts'
 import { table } from '../terminal/table.ts'
 import type { LocalCluster } from './local-cluster.ts'
@@ -23,8 +23,9 @@ export function welcomeText({ config, home, nodes }: LocalCluster, hints: readon
   const dashboard = shown ? dashboardUrl(shown, config) : 'none, because no node has an `http` address'
   const files = config.tls && certificatesOf(config.tls, ADMIN)
   const tls =
-    files && `, tls: { ca: '${near(files.ca)}', cert: '${near(files.cert)}', key: '${near(files.key)}' }`
-  return onItsLines(`ready  ${subject} at ${addresses.join(', ')}
+    files &&
+    `, tls: { ca: '${displayPath(files.ca)}', cert: '${displayPath(files.cert)}', key: '${displayPath(files.key)}' }`
+  return escapeExceptNewlines(`ready  ${subject} at ${addresses.join(', ')}
 
 Dashboard: ${dashboard}
 
@@ -37,7 +38,7 @@ Try it: put this into try.mjs in this folder and run \`node try.mjs\`.
   console.log(await cache.get('user:1'))
   await cache.close()
 
-${[`Logs: ${near(join(home.folder, '*.log'))}`, ...hints].join(' · ')}
+${[`Logs: ${displayPath(join(home.folder, '*.log'))}`, ...hints].join(' · ')}
 `)
 }
 
@@ -52,7 +53,7 @@ export function stateTable({ nodes }: LocalCluster, states: readonly LocalState[
   return table(['NODE', 'ADDRESS', 'STATE', 'PID', 'UP', 'MEMORY'], rows)
 }
 
-function near(file: string): string {
+function displayPath(file: string): string {
   const path = relative(process.cwd(), file)
   return path.startsWith('..') ? file : path
 }

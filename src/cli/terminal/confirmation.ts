@@ -14,7 +14,7 @@ export async function confirm(what: string, isAgreed: boolean): Promise<void> {
     throw invalidArgument(
       `this would ${what}. There is no terminal to ask for confirmation: add --yes to proceed`,
     )
-  if (!(await asked(`This will ${what}. Continue? [y/N] `)))
+  if (!(await promptYesNo(`This will ${what}. Continue? [y/N] `)))
     throw new CacheError('ABORTED', 'nothing was changed')
 }
 
@@ -22,7 +22,7 @@ export function canAsk(): boolean {
   return process.stdin.isTTY && process.stderr.isTTY
 }
 
-async function asked(question: string): Promise<boolean> {
+async function promptYesNo(question: string): Promise<boolean> {
   // Prompt on stderr, because stdout is reserved for the command's result.
   const lines = createInterface({ input: process.stdin, output: process.stderr })
   const stop = new AbortController()

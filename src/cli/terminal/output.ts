@@ -4,7 +4,7 @@
 
 import { Option } from 'commander'
 import type { SilentNode } from '../../admin/every-node.ts'
-import { onItsLines } from '../../kernel/one-line.ts'
+import { escapeExceptNewlines } from '../../kernel/one-line.ts'
 import type { ProgressMessage } from '../../wire/admin.ts'
 import { EXIT } from '../exit-codes.ts'
 import { shownJson } from './shown-text.ts'
@@ -19,12 +19,12 @@ export function outputOption(): Option {
 
 /** @param text builds the text output, and is called only if the output is not JSON */
 export function print(options: OutputOptions, answer: object, text: () => string): void {
-  console.log(options.output === 'json' ? shownJson(answer, 2) : onItsLines(text()))
+  console.log(options.output === 'json' ? shownJson(answer, 2) : escapeExceptNewlines(text()))
 }
 
 /** Prints progress, a warning or an error to stderr, apart from the command's result. */
 export function report(text: string): void {
-  console.error(onItsLines(text))
+  console.error(escapeExceptNewlines(text))
 }
 
 export function printDeleted(

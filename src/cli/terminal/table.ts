@@ -5,7 +5,7 @@
  * each row is one line with all columns, for `grep` and `awk`.
  */
 
-import { onOneLine } from '../../kernel/one-line.ts'
+import { escapeControlCharacters } from '../../kernel/one-line.ts'
 import { widthOf } from './shown-text.ts'
 
 type Cell = string | number
@@ -35,7 +35,9 @@ export function table(
   width: number = terminalWidth(),
 ): string {
   const all = head.map((column, c) => {
-    const cells = rows.map((row) => (typeof row[c] === 'number' ? row[c] : onOneLine(row[c] ?? '')))
+    const cells = rows.map((row) =>
+      typeof row[c] === 'number' ? row[c] : escapeControlCharacters(row[c] ?? ''),
+    )
     if (typeof column === 'string') return { title: column, cells, isUsual: false }
     const { title, usual } = column
     return { title, cells, isUsual: usual === undefined || cells.every((cell) => cell === usual) }
@@ -53,7 +55,7 @@ export function table(
   if (widths === undefined) return lists(titles, shown, width)
   return [titles, ...shown]
     .map((cells) =>
-      beside(
+      joinSideBySide(
         cells.map((cell, c) => {
           const columnWidth = widths[c] as number
           return typeof cell === 'number' ? [String(cell).padStart(columnWidth)] : wrapped(cell, columnWidth)
@@ -72,13 +74,15 @@ export function namedValues(
   const nameWidth = Math.max(...values.map(([name]) => name.length))
   const rest = Math.max(COLUMN_MIN, width - nameWidth - GAP.length)
   return values
-    .map(([name, value]) => beside([[name], wrapped(onOneLine(value), rest)], [nameWidth, rest]))
+    .map(([name, value]) =>
+      joinSideBySide([[name], wrapped(escapeControlCharacters(value), rest)], [nameWidth, rest]),
+    )
     .join('\n')
 }
 
 /** Wraps a text at the width of the terminal. */
 export function paragraph(text: string): string {
-  return wrapped(onOneLine(text), terminalWidth(), WORDS).join('\n')
+  return wrapped(escapeControlCharacters(text), terminalWidth(), WORDS).join('\n')
 }
 
 function terminalWidth(): number {
@@ -142,7 +146,7 @@ function lists(titles: readonly string[], rows: readonly (readonly Cell[])[], wi
 }
 
 /** Joins multi-line cells side by side. */
-function beside(cells: readonly (readonly string[])[], widths: readonly number[]): string {
+function joinSideBySide(cells: readonly (readonly string[])[], widths: readonly number[]): string {
   const height = Math.max(...cells.map((lines) => lines.length))
   return Array.from({ length: height }, (_, i) =>
     cells

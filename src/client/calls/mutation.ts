@@ -12,12 +12,12 @@ import { specOf } from '../../wire/operation-specs.ts'
 import {
   ConditionCode,
   Flag,
-  OF_VALUE,
   type Opcode,
   TAG_BYTES_MAX,
   TAGS_MAX,
   TTL_KEPT,
   TTL_KEPT_VERSION,
+  VALUE_VERSION_OFFSET,
   VALUES_VERSION,
   writeOperationId,
   writeOperationStart,
@@ -133,7 +133,7 @@ export class Mutation {
       const version: unknown = isValueVersion ? when.valueVersion : (when as { version?: unknown }).version
       if (!isVersion(version)) throw invalidArgument(`when.${name} must be a version that a call returned`)
       warnOfUnknown(when, [name], 'a condition')
-      this.conditionEpoch = version.partitionEpoch + (isValueVersion ? OF_VALUE : 0)
+      this.conditionEpoch = version.partitionEpoch + (isValueVersion ? VALUE_VERSION_OFFSET : 0)
       this.conditionSequence = version.sequence
       this.conditionCluster = clusterOf(version)
       this.flags |= ConditionCode.version << 4
@@ -203,7 +203,7 @@ export class Mutation {
 }
 
 /**
- * Returns the epoch to send for a version condition. A condition on a value's version has OF_VALUE added to its epoch.
+ * Returns the epoch to send for a version condition. A condition on a value's version has VALUE_VERSION_OFFSET added to its epoch.
  * That offset is removed for older nodes, which know only the entry's version. A version from another cluster gets
  * epoch 0, which no entry has, so the condition fails.
  */
@@ -214,8 +214,8 @@ export function conditionEpochToSend(
   { protocolVersion }: Link,
 ): number {
   if (clusterId !== undefined && clusterId !== topology.clusterId) return 0
-  return conditionEpoch >= OF_VALUE && protocolVersion < VALUES_VERSION
-    ? conditionEpoch - OF_VALUE
+  return conditionEpoch >= VALUE_VERSION_OFFSET && protocolVersion < VALUES_VERSION
+    ? conditionEpoch - VALUE_VERSION_OFFSET
     : conditionEpoch
 }
 

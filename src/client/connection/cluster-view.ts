@@ -10,7 +10,7 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { disproves, readPartitionChanges } from '../../topology/partition-changes.ts'
 import { NO_RING, type NodeRecord, type Topology } from '../../topology/topology.ts'
@@ -226,7 +226,7 @@ export class ClusterView {
     if (topology === former || this.isClosed) return
     // A topology whose epoch is not higher is adopted only if it proves a record of the current topology wrong
     // (partition-changes.ts). `acceptsOlderEpoch` is false only in tests that break this rule.
-    const acceptsOlderEpoch = keeps(this.#options.brokenRules, 'client-drops-disproved-record')
+    const acceptsOlderEpoch = isRuleEnabled(this.#options.brokenRules, 'client-drops-disproved-record')
     if (topology.epoch <= former.epoch && !(acceptsOlderEpoch && disproves(topology, former))) return
     this.#setTopology(topology, former)
     this.#events.topologyChanged()
@@ -245,7 +245,7 @@ export class ClusterView {
       })
     } else this.#adoptNodes(topology, former.nodes, replaced)
     this.#events.primariesUpdated()
-    if (keeps(this.#options.brokenRules, 'unanswered-calls-move'))
+    if (isRuleEnabled(this.#options.brokenRules, 'unanswered-calls-move'))
       for (const link of replaced) this.#events.primaryReplaced(link)
   }
 

@@ -8,7 +8,7 @@ import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { isOfPrimary, ReadCode } from '../../wire/operations.ts'
+import { needsPrimary, ReadCode } from '../../wire/operations.ts'
 import { finalError } from '../calls/final-error.ts'
 import { type Call, type FailureStage, reserve } from '../calls/pending.ts'
 import { defaultRetryPolicy, isTransient, type RetryPolicy, RetryQueue } from '../calls/retry.ts'
@@ -331,7 +331,7 @@ export class Router {
       if (this.#view.isClosed) throw new CacheError('CLOSED', 'the client was closed')
       throw noPrimaryError(topology, target.partition)
     }
-    if (isOfPrimary(readKind)) return requireRole(primary)
+    if (needsPrimary(readKind)) return requireRole(primary)
     const inSync = topology.partitions[target.partition]?.inSync ?? []
     if (readKind === ReadCode.replica)
       return this.#nextRoundRobin(inSync.length > 1 ? inSync.slice(1) : inSync) ?? requireRole(primary)
@@ -399,7 +399,7 @@ export class Router {
       return true
     }
     if (this.#view.primaries[target.partition] === link) return true
-    const replicaIndexes = isOfPrimary(readKindOf(call.readKind, target.regionRead))
+    const replicaIndexes = needsPrimary(readKindOf(call.readKind, target.regionRead))
       ? []
       : target.topology.partitions[target.partition]?.inSync
     return replicaIndexes?.some((node) => this.#view.links.byNodeIndex[node] === link) ?? false

@@ -15,7 +15,7 @@
 
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { sleep, within } from '../../kernel/sleep.ts'
 import { FetchMode } from '../../wire/operations.ts'
 import { isRateLimitState } from '../codecs/rate-limit-state.ts'
@@ -470,7 +470,7 @@ export class GetOrSet {
 
   #isWriteBehind({ region, isBehind = false }: LoadCall): boolean {
     const { router, brokenRules } = this.#services.core
-    if (!keeps(brokenRules, 'behind-needs-cluster')) return false
+    if (!isRuleEnabled(brokenRules, 'behind-needs-cluster')) return false
     if (!router.hasTopology) return isBehind
     return router.topology.regions.some(({ name, write }) => name === region.name && write === 'behind')
   }

@@ -3,7 +3,7 @@
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { type Random, randomHex } from '../../kernel/random.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { type Attempt, type LockToken, NO_TOKEN } from '../../wire/locks.ts'
 import { type CallServices, watchSignal } from '../calls/call.ts'
@@ -47,9 +47,9 @@ export class Locking {
   constructor(ports: LockingPorts) {
     this.#ports = ports
     this.#clientId = randomHex(ports.random, 16)
-    this.#readsClock = keeps(ports.brokenRules, 'lock-reads-clock')
-    this.#countsFromSend = keeps(ports.brokenRules, 'lock-from-send')
-    this.#releasesUnwantedGrants = keeps(ports.brokenRules, 'lock-unwanted-released')
+    this.#readsClock = isRuleEnabled(ports.brokenRules, 'lock-reads-clock')
+    this.#countsFromSend = isRuleEnabled(ports.brokenRules, 'lock-from-send')
+    this.#releasesUnwantedGrants = isRuleEnabled(ports.brokenRules, 'lock-unwanted-released')
   }
 
   /** Acquires a lock. Resolves to undefined if other clients hold it for all of `waitMs`. */

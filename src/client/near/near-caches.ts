@@ -4,7 +4,7 @@
  */
 
 import type { Clock } from '../../kernel/clock.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { Sampler } from '../../kernel/sampler.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/scheduler.ts'
 import type { Topology } from '../../topology/topology.ts'
@@ -85,9 +85,9 @@ export class NearCaches {
   readonly #trustsFromSend: boolean
 
   constructor(ports: NearCachesPorts) {
-    this.#isPerStream = keeps(ports.brokenRules, 'near-per-stream')
-    this.#dropsOwnWrites = keeps(ports.brokenRules, 'near-own-writes')
-    this.#trustsFromSend = keeps(ports.brokenRules, 'near-from-send')
+    this.#isPerStream = isRuleEnabled(ports.brokenRules, 'near-per-stream')
+    this.#dropsOwnWrites = isRuleEnabled(ports.brokenRules, 'near-own-writes')
+    this.#trustsFromSend = isRuleEnabled(ports.brokenRules, 'near-from-send')
     this.#ports = ports
     this.#sampler = new Sampler(ports.clock.monotonicMs() * 1000)
     this.#heartbeatMs = Math.min(HEARTBEAT_MAX_MS, ports.settings.stalenessMs / 4)
@@ -110,7 +110,7 @@ export class NearCaches {
       const { clock, values, settings } = this.#ports
       cache = new NearCache({
         clock,
-        readsClock: keeps(this.#ports.brokenRules, 'near-reads-clock'),
+        readsClock: isRuleEnabled(this.#ports.brokenRules, 'near-reads-clock'),
         values,
         settings,
         sampler: this.#sampler,

@@ -6,7 +6,7 @@ import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
 import { refuseUnknown } from '../../kernel/option-checks.ts'
 import { type Bytes, parseBytes } from '../../kernel/units.ts'
 import {
-  isOddLimit,
+  isToleratedLimit,
   type Mistake,
   mistakesIn,
   mistakeText,
@@ -204,5 +204,5 @@ function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
 
 /** Whether earlier releases accepted this mistake. It then causes only a warning, so that programs keep working. */
 function isTolerated(mistake: Mistake, hasStore: boolean): boolean {
-  return isOddLimit(mistake) || (hasStore && ['ttlMs', 'maxPendingBytes'].includes(mistake.setting))
+  return isToleratedLimit(mistake) || (hasStore && ['ttlMs', 'maxPendingBytes'].includes(mistake.setting))
 }

@@ -11,7 +11,7 @@
 
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import { slotOf } from '../../kernel/key-table.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { type Call, type Link, type PendingBudget, reserveBytes } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
@@ -86,7 +86,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
 
   constructor(parts: CallOrderParts) {
     this.#parts = parts
-    this.#keepsOrder = keeps(parts.brokenRules, 'calls-keep-order')
+    this.#keepsOrder = isRuleEnabled(parts.brokenRules, 'calls-keep-order')
   }
 
   of({ name }: RegionHandle): RegionQueues<PendingOperation> {

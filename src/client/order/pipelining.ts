@@ -12,7 +12,7 @@
  * had an operation sent back.
  */
 
-import { FOLLOWS_VERSION, isOfPrimary } from '../../wire/operations.ts'
+import { FOLLOWS_VERSION, needsPrimary } from '../../wire/operations.ts'
 import type { Link } from '../calls/pending.ts'
 import type { QueueEntry } from './key-queue.ts'
 import type { PendingOperation } from './pending-operation.ts'
@@ -49,14 +49,16 @@ export function mayBeSent(operation: PendingOperation, route: Route | undefined)
 export function needsLoggedAnswer({ operation, queue, writesBefore }: QueueEntry<PendingOperation>): boolean {
   if (operation.access === 'write') return queue.round > 0 && operation.call.lane === 'operations'
   const waitingWrites = queue.writesEntered - writesBefore
-  return waitingWrites >= WAITING_WRITES_MIN && operation.access === 'read' && isOfPrimary(operation.readKind)
+  return (
+    waitingWrites >= WAITING_WRITES_MIN && operation.access === 'read' && needsPrimary(operation.readKind)
+  )
 }
 
 function queueAllowsSending(entry: QueueEntry<PendingOperation>, route: Route | undefined): boolean {
   const { operation, queue, earlierWrite } = entry
   if (queue.backgroundStores > 0) return false
   // A read that a follower may answer can be stale anyway, so it need not wait for earlier operations.
-  if (!isOfPrimary(operation.readKind)) return true
+  if (!needsPrimary(operation.readKind)) return true
   if (queue.firstHeld !== undefined && queue.firstHeld.operation.number < operation.number) return false
   if (operation.access === 'write') {
     if (queue.unconfirmedAttempts > 0 || (earlierWrite !== undefined && !queue.hasRoomFor(entry)))
@@ -74,7 +76,7 @@ function maySendBehindRead(
   route: Route | undefined,
 ): boolean {
   const read = entry.operation
-  if (!isOfPrimary(read.readKind)) return true
+  if (!needsPrimary(read.readKind)) return true
   const hasRoom = (write.predecessors?.length ?? 0) < FOLLOWED_READS_MAX
   if (read.access === 'read') return read.isRecorded && hasRoom && tryPipelineBehind(write, entry, route)
   // A fetch (the read of `getOrSet`) may wait at the node for a loader, and no write should wait that long. The write

@@ -20,7 +20,7 @@ import { CacheError, quoteKey, throwIfAborted, toCacheError } from '../../kernel
 import { Glob } from '../../kernel/glob.ts'
 import { GlobIndex } from '../../kernel/glob-index.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { within } from '../../kernel/sleep.ts'
 import { Flag, RECORD_VERSION, writeBefore } from '../../wire/operations.ts'
 import { Members } from '../calls/members.ts'
@@ -111,7 +111,8 @@ class Invalidation implements LaterInvalidation {
   constructor(calls: RegionCalls, scope: Scope) {
     this.#calls = calls
     this.scope = scope
-    if ('tags' in scope && keeps(calls.core.brokenRules, 'overtaken-write-is-older')) [this.#tag] = scope.tags
+    if ('tags' in scope && isRuleEnabled(calls.core.brokenRules, 'overtaken-write-is-older'))
+      [this.#tag] = scope.tags
   }
 
   stampOrTag(partition: number): number | string | undefined {

@@ -6,7 +6,7 @@
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { Opcode } from '../../wire/operations.ts'
 import type { SearchAnswer } from '../../wire/searches.ts'
@@ -49,7 +49,7 @@ export async function search(
       for (const partition of answer.found) found.push(partition)
       for (const partition of answer.left) left.push(partition)
     }
-    if (left.length === 0 || !keeps(core.brokenRules, 'invalidation-by-partition')) return found
+    if (left.length === 0 || !isRuleEnabled(core.brokenRules, 'invalidation-by-partition')) return found
     if (left.length === lists.reduce((sum, list) => sum + list.partitions.length, 0))
       throw new CacheError('PROTOCOL_ERROR', 'a search covered none of its partitions')
     lists = groupByPrimary(

@@ -14,7 +14,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { compareVersions, type Version } from '../../kernel/ids.ts'
 import { uniform } from '../../kernel/random.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { WriteMode } from '../../topology/region-settings.ts'
 import { RECORD_STATES, SettleMode } from '../../wire/pending.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
@@ -305,7 +305,7 @@ export class FlushPass {
       return link.retryRolledBack(rows, writeResult, this.#retryDeadlineMs, signal, shouldSplit)
     }
     const deletions = items.flatMap(({ deletion }) => deletion ?? [])
-    if (deletions.length === 0 || !keeps(this.#parts.calls.core.brokenRules, 'deletion-first'))
+    if (deletions.length === 0 || !isRuleEnabled(this.#parts.calls.core.brokenRules, 'deletion-first'))
       return write(items.map(({ row }) => row))
     const rejectedDeletions = (await write(deletions)).rejections
     const { rejections, rowsReadBack } = await write(
@@ -366,7 +366,7 @@ export class FlushPass {
    * report a refusal of a write that this pass may store (R140).
    */
   async #adopt(records: readonly PendingRecord[]): Promise<readonly PendingRecord[]> {
-    if (!keeps(this.#parts.calls.core.brokenRules, 'adopt-first')) return records
+    if (!isRuleEnabled(this.#parts.calls.core.brokenRules, 'adopt-first')) return records
     const versions = await this.#settle(
       records.map((record) => ({ record, mode: SettleMode.adopt, of: 'state' })),
     )

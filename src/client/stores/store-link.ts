@@ -9,7 +9,7 @@
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import type { ClientCore } from '../client-core.ts'
 import { Breaker } from '../loading/breaker.ts'
@@ -244,7 +244,8 @@ export class StoreLink {
 
   async #fetchGeneration(owner: string): Promise<number> {
     const { store } = this.settings
-    if (store.generation === undefined || !keeps(this.#core.brokenRules, 'stamp-has-generation')) return 0
+    if (store.generation === undefined || !isRuleEnabled(this.#core.brokenRules, 'stamp-has-generation'))
+      return 0
     const generation = await this.#callStore('generation', async (signal) =>
       store.generation?.(owner, signal),
     )

@@ -7,7 +7,7 @@
  */
 
 import { ByteReader } from '../../kernel/bytes.ts'
-import { Codec, Flag, LIMIT_MARK, Opcode, ReadCode } from '../../wire/operations.ts'
+import { Codec, Flag, Opcode, RATE_LIMIT_MAGIC, ReadCode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import type { CallServices } from '../calls/call.ts'
 import type { Mutation } from '../calls/mutation.ts'
@@ -129,5 +129,5 @@ export async function visitInBatches(
 /** Whether the value is a counter or a rate limit. Nodes interpret those bytes, so a sweep must not change them. */
 export function isCounterOrRateLimit({ codec, bytes }: RawValue): boolean {
   if (codec === Codec.counter) return true
-  return codec === Codec.bytes && bytes.length >= 4 && new ByteReader(bytes).uint32() === LIMIT_MARK
+  return codec === Codec.bytes && bytes.length >= 4 && new ByteReader(bytes).uint32() === RATE_LIMIT_MAGIC
 }

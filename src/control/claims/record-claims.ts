@@ -12,7 +12,7 @@
 
 import type { TopologyLog } from '../../consensus/topology-log.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { voterName, voterNames } from '../../topology/voters.ts'
 import type { VoterRounds } from '../voter-rounds.ts'
@@ -71,8 +71,10 @@ export class RecordClaims {
   /** @param waitMs how long a voter may take to answer */
   constructor(ports: RecordClaimsPorts, waitMs: number) {
     this.#ports = ports
-    this.#holdsBack = keeps(ports.brokenRules, 'far-record-confirmed')
-    this.#waitMs = keeps(ports.brokenRules, 'unrefuted-record-believed') ? waitMs : Number.POSITIVE_INFINITY
+    this.#holdsBack = isRuleEnabled(ports.brokenRules, 'far-record-confirmed')
+    this.#waitMs = isRuleEnabled(ports.brokenRules, 'unrefuted-record-believed')
+      ? waitMs
+      : Number.POSITIVE_INFINITY
   }
 
   isRefuted({ nodeId, incarnation }: Claimant): boolean {

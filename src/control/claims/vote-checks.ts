@@ -10,7 +10,7 @@
 
 import type { TopologyLog } from '../../consensus/topology-log.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { voterName } from '../../topology/voters.ts'
 import type { ControlMessage, Vote } from '../../wire/control-frames.ts'
 import type { Claimant } from './record-claims.ts'
@@ -49,9 +49,9 @@ export class VoteChecks {
 
   constructor(ports: VoteChecksPorts) {
     this.#ports = ports
-    this.#limitsRounds = keeps(ports.brokenRules, 'ballot-can-be-outbid')
-    this.#limitsBallotRate = keeps(ports.brokenRules, 'ballots-leave-pauses')
-    this.#checksValues = keeps(ports.brokenRules, 'value-yields-record')
+    this.#limitsRounds = isRuleEnabled(ports.brokenRules, 'ballot-can-be-outbid')
+    this.#limitsBallotRate = isRuleEnabled(ports.brokenRules, 'ballots-leave-pauses')
+    this.#checksValues = isRuleEnabled(ports.brokenRules, 'value-yields-record')
   }
 
   /** Whether the acceptor gets to see the message of a proposer. */

@@ -6,7 +6,7 @@
  * safe cluster can lose any one node without losing data. A rolling restart waits for this state after each node.
  */
 
-import { takersOf } from '../../topology/placement/groups.ts'
+import { dataNodesOf } from '../../topology/placement/groups.ts'
 import { EXCESS_MAX, partitionCountFor, roundingExcess } from '../../topology/placement/partition-count.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
@@ -78,7 +78,7 @@ export function checkCluster(topology: Topology, liveness: Liveness): Finding[] 
 /** Reports the placement groups that have too few partitions to balance their nodes. */
 export function checkPartitionCounts({ groups, ring }: Pick<Topology, 'groups' | 'ring'>): Finding[] {
   return groups.flatMap((group) => {
-    const nodeCount = Math.max(1, takersOf(ring.nodes, group).length)
+    const nodeCount = Math.max(1, dataNodesOf(ring.nodes, group).length)
     const excess = roundingExcess(group.partitionCount, nodeCount)
     return findingIfAny(
       'partitions-too-few',

@@ -1,13 +1,13 @@
 /** The findings of `cluster check` about placement groups that lack nodes. */
 
-import { ownTakersOf } from '../../topology/placement/groups.ts'
+import { ownDataNodesOf } from '../../topology/placement/groups.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { type Finding, findingIfAny } from './findings.ts'
 
 export function checkGroups({ groups, ring }: Topology): Finding[] {
   return groups.flatMap((group): Finding[] => {
     const { name, nodes, replicationFactor } = group
-    const usableNodes = ownTakersOf(ring.nodes, group)
+    const usableNodes = ownDataNodesOf(ring.nodes, group)
     if (nodes !== undefined && usableNodes.length === 0) {
       const cause = `none of the nodes of the group ${name} (${nodes.join(', ')}) takes data, so others hold it`
       const advice = `bring them back, or name others with \`ringcache group alter ${name} --nodes ID,ID\``

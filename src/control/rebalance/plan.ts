@@ -14,10 +14,10 @@
  */
 
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
-import { standIn } from '../../topology/placement/failovers.ts'
+import { failoverTarget } from '../../topology/placement/failovers.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type NodeIndex, type PartitionRecord, type Topology } from '../../topology/topology.ts'
-import { isBlocked, isKept } from '../../topology/validity.ts'
+import { isBlocked, isInUnsettledSet } from '../../topology/validity.ts'
 import type { HandoffTarget } from '../node-phases.ts'
 
 /** Above this many partitions, the transfer limits grow in proportion, so that the number of commits does not. */
@@ -92,7 +92,7 @@ export function nextMoves(
       // Add no learner while the primary is unreachable, because the learner would have to copy from it.
       if (eligible[node] !== true || reachable[record.primary] !== true) continue
       if (record.inSync.includes(node) || record.learners.some((learner) => learner.node === node)) continue
-      if (isKept(record, node)) continue
+      if (isInUnsettledSet(record, node)) continue
       missingReplicas.push({
         partition,
         node,
@@ -182,7 +182,7 @@ export function wantedHandover(
   if (isPrimaryUnwanted) return wantedNodes.every((node) => inSync.includes(node)) ? first : undefined
   // If an operator has asked for a failover, hand over at once, even if the ring's preferred primary is not in sync or
   // the rebalance is paused.
-  const failoverTarget = standIn(topology, primary, eligible)
+  const failoverTarget = failoverTarget(topology, primary, eligible)
   if (failoverTarget !== undefined) return first === wantedNodes[0] ? first : failoverTarget
   // For balance alone, the only target is the node that the ring wants.
   return first === wantedNodes[0] && !topology.ring.paused ? first : undefined

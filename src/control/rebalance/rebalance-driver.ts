@@ -13,10 +13,10 @@
  * - A restarted node becomes a learner of all partitions that the ring places on it.
  */
 
-import { isNamed } from '../../topology/apply-nodes.ts'
+import { isReferenced } from '../../topology/apply-nodes.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
 import { waitingFor } from '../../topology/kept-partitions.ts'
-import { takersOf } from '../../topology/placement/groups.ts'
+import { dataNodesOf } from '../../topology/placement/groups.ts'
 import type { GroupRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { Absence, type AbsenceOptions } from './absence.ts'
 import { NO_STOPS, nextMoves, type StoppingNodes, type TransferLimits } from './plan.ts'
@@ -149,8 +149,8 @@ export function mayReplace(
 ): boolean {
   const stayingNodes = ring.filter((node) => !gone.includes(node))
   const isRepairable = (group: GroupRecord): boolean =>
-    takersOf(ring, group).some((node) => gone.includes(node)) &&
-    takersOf(stayingNodes, group).length >= group.replicationFactor
+    dataNodesOf(ring, group).some((node) => gone.includes(node)) &&
+    dataNodesOf(stayingNodes, group).length >= group.replicationFactor
   return groups.some(isRepairable)
 }
 
@@ -158,6 +158,6 @@ export function mayReplace(
 function emptyNodeRemovals({ nodes, partitions, voters }: Topology): TopologyChange[] {
   return nodes.flatMap(({ nodeId, incarnation, state }, i): TopologyChange[] => {
     if (state !== 'leaving' || voters.some((voter) => voter.nodeId === nodeId)) return []
-    return isNamed(partitions, i) ? [] : [{ kind: 'NodeRemoved', process: { nodeId, incarnation } }]
+    return isReferenced(partitions, i) ? [] : [{ kind: 'NodeRemoved', process: { nodeId, incarnation } }]
   })
 }

@@ -3,7 +3,7 @@
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { countText, durationText, sizeText } from '../../kernel/figures.ts'
-import { onOneLine } from '../../kernel/one-line.ts'
+import { escapeControlCharacters } from '../../kernel/one-line.ts'
 import type { SlowCause } from '../../wire/admin-inspection.ts'
 import type { Overview } from '../../wire/dashboard.ts'
 import { callText } from '../../wire/operation-names.ts'
@@ -88,7 +88,7 @@ export function Events({ overview: { nowMs } }: { overview: Overview }): JSX.Ele
         columns={[
           ['When', ({ lastMs }) => <Time ms={lastMs} nowMs={nowMs} />],
           ['Severity', ({ severity }) => <Badge tone={TONES[severity] ?? 'info'}>{severity}</Badge>],
-          ['Message', ({ message }) => onOneLine(message), 'prose'],
+          ['Message', ({ message }) => escapeControlCharacters(message), 'prose'],
           ['Kind', ({ kind }) => <code>{kind}</code>],
           ['Reported by', ({ nodeId }) => nodeId],
           ['Times', ({ count }) => countText(count), 'number'],

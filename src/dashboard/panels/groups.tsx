@@ -1,7 +1,7 @@
 /** The table of placement groups. */
 
 import type { JSX } from 'preact'
-import { onOneLine } from '../../kernel/one-line.ts'
+import { escapeControlCharacters } from '../../kernel/one-line.ts'
 import type { GroupMessage } from '../../wire/admin.ts'
 import type { Overview } from '../../wire/dashboard.ts'
 import { Badge, Panel, Table } from '../parts/elements.tsx'
@@ -31,7 +31,7 @@ function stateOf({ partitionsLeft, obstacle }: GroupMessage): JSX.Element {
   return (
     <>
       <Badge tone={obstacle === '' ? 'info' : 'warning'}>{partitionsLeft} not in place</Badge>{' '}
-      {onOneLine(obstacle).replaceAll('`', '')}
+      {escapeControlCharacters(obstacle).replaceAll('`', '')}
     </>
   )
 }

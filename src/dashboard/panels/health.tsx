@@ -1,7 +1,7 @@
 /** Shows whether the cluster is healthy and, if it is not, what the operator should do. */
 
 import type { JSX } from 'preact'
-import { onOneLine } from '../../kernel/one-line.ts'
+import { escapeControlCharacters } from '../../kernel/one-line.ts'
 import type { Overview, Problem } from '../../wire/dashboard.ts'
 import type { Failure } from '../api.ts'
 import { Badge, Command, type Tone } from '../parts/elements.tsx'
@@ -38,9 +38,10 @@ export function Health(props: { overview: Overview | undefined; failure: Failure
         <div class="problem" key={at}>
           <div>
             <h2>
-              {onOneLine(title)} {severity !== tone && <Badge tone={severity}>{WORDS[severity]}</Badge>}
+              {escapeControlCharacters(title)}{' '}
+              {severity !== tone && <Badge tone={severity}>{WORDS[severity]}</Badge>}
             </h2>
-            <p>{onOneLine(advice)}</p>
+            <p>{escapeControlCharacters(advice)}</p>
           </div>
           <div class="commands">
             {commands.map((text) => (

@@ -6,7 +6,7 @@
 import type { JSX } from 'preact'
 import { useRef, useState } from 'preact/hooks'
 import { countText, percentText, sizeText } from '../../kernel/figures.ts'
-import { onItsLines } from '../../kernel/one-line.ts'
+import { escapeExceptNewlines } from '../../kernel/one-line.ts'
 import type { KeyMessage } from '../../wire/admin-inspection.ts'
 import type { InspectedKey, Overview } from '../../wire/dashboard.ts'
 import { LONG_TIMEOUT_MS, type Polled, request, usePoll } from '../api.ts'
@@ -140,7 +140,9 @@ function Inspected({ found, nowMs }: { found: InspectedKey; nowMs: number }): JS
         ))}
       </dl>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll a long value */}
-      <pre tabIndex={0}>{entry ? onItsLines(entry.preview) : 'There is no entry with this key.'}</pre>
+      <pre tabIndex={0}>
+        {entry ? escapeExceptNewlines(entry.preview) : 'There is no entry with this key.'}
+      </pre>
     </>
   )
 }

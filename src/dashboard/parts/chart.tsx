@@ -86,7 +86,7 @@ function optionsOf({ names, text, scale }: ChartProps, width: number): Plot.Opti
           label,
           stroke: colour(`series-${index}`),
           width: 1.5,
-          points: { show: false, filter: (plot, series) => alone(plot.data[series] ?? []) },
+          points: { show: false, filter: (plot, series) => isolatedIndices(plot.data[series] ?? []) },
           value: (plot, _, series, index) => {
             const value = at(plot, series, index)
             return value === null ? '–' : text(value)
@@ -107,7 +107,7 @@ function timeRange({ data: [times] }: Plot, minMs: number, maxMs: number): Plot.
 }
 
 /** Returns the indices of values that have a gap on both sides. No line reaches them, so they are drawn as points. */
-function alone(values: ArrayLike<number | null | undefined>): number[] {
+function isolatedIndices(values: ArrayLike<number | null | undefined>): number[] {
   const has = (at: number): boolean => typeof values[at] === 'number'
   return Array.from(values, (_, at) => at).filter((at) => has(at) && !has(at - 1) && !has(at + 1))
 }

@@ -3,7 +3,7 @@
 import type { ComponentChildren, JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { durationText } from '../../kernel/figures.ts'
-import { onOneLine } from '../../kernel/one-line.ts'
+import { escapeControlCharacters } from '../../kernel/one-line.ts'
 import type { Gathered } from '../../wire/dashboard.ts'
 import type { Polled } from '../api.ts'
 
@@ -32,7 +32,7 @@ export function Badge({ tone, children }: { tone: Tone; children: ComponentChild
 /** Renders a key or a user-chosen name, with control characters escaped. */
 export function Name({ text }: { text: string | undefined }): JSX.Element {
   if (text === undefined) return <span class="muted">hidden</span>
-  return <bdi class="name">{onOneLine(text)}</bdi>
+  return <bdi class="name">{escapeControlCharacters(text)}</bdi>
 }
 
 /**

@@ -7,7 +7,7 @@
  */
 
 import { type EntryIndex, NIL } from '../entry-table.ts'
-import type { EvictionPolicy, Helps, ReplaceablePolicy } from './policy.ts'
+import type { EvictionPolicy, IsUsefulVictim, ReplaceablePolicy } from './policy.ts'
 
 /** The number of entries moved to the next policy before each eviction, so that it has cold entries to choose from. */
 const MOVED_PER_VICTIM = 16
@@ -56,7 +56,7 @@ export class ChangingPolicy implements EvictionPolicy {
     this.#holderOf(e).removed(e)
   }
 
-  victim(helps?: Helps): EntryIndex {
+  victim(helps?: IsUsefulVictim): EntryIndex {
     this.move(MOVED_PER_VICTIM)
     return this.next.victim(helps)
   }

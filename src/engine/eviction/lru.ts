@@ -1,6 +1,6 @@
 import { type EntryIndex, NIL } from '../entry-table.ts'
 import { FifoPolicy } from './fifo.ts'
-import type { Helps } from './policy.ts'
+import type { IsUsefulVictim } from './policy.ts'
 
 /**
  * Exact LRU (least recently used): evicts the entry that has gone longest without a read or write. The policy is a FIFO
@@ -35,7 +35,7 @@ export class LruPolicy extends FifoPolicy {
     super.removed(e)
   }
 
-  override victim(helps?: Helps): EntryIndex {
+  override victim(helps?: IsUsefulVictim): EntryIndex {
     const { first } = this.list
     if (this.#beforeInherited === NIL) {
       const { oldest } = this.inheritedEntries

@@ -4,7 +4,7 @@ import type { EntryList } from './entry-list.ts'
 import type { InheritedEntries } from './inherited-entries.ts'
 
 /** Returns whether evicting the entry would help, because it belongs to a partition that must shrink. */
-export type Helps = (e: EntryIndex) => boolean
+export type IsUsefulVictim = (e: EntryIndex) => boolean
 
 /**
  * Decides which entry of a region is evicted next. The policy covers only the entries for which this node is primary.
@@ -31,7 +31,7 @@ export interface EvictionPolicy {
    * reorder other entries.
    * @param helps identifies the entries whose eviction is useful, by default all entries
    */
-  victim(helps?: Helps): EntryIndex
+  victim(helps?: IsUsefulVictim): EntryIndex
   /** All entries, in no particular order. */
   entries(): Iterable<EntryIndex>
 }

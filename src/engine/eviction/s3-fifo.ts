@@ -14,7 +14,7 @@
 
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
 import { GhostQueue } from './ghost-queue.ts'
-import type { Helps, PolicyParts, ReplaceablePolicy } from './policy.ts'
+import type { IsUsefulVictim, PolicyParts, ReplaceablePolicy } from './policy.ts'
 import { countsEntries, mark, Queue, QueueId, queueOf, USES_MAX, usesOf } from './queue.ts'
 
 const SMALL_SHARE = 0.1
@@ -24,7 +24,7 @@ const USES_TO_PROMOTE = 2
  * The maximum number of entries that one search for a victim skips in a queue. After that, the search takes a recently
  * used entry, so as not to stall the node.
  */
-const PASSED_MAX = 1024
+const SKIPPED_MAX = 1024
 
 export class S3FifoPolicy implements ReplaceablePolicy {
   readonly #parts: PolicyParts
@@ -37,7 +37,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
    */
   #newest: EntryIndex = NIL
   /** The last victim chosen from the small queue. Its hash is added to the ghost queue when the entry is removed. */
-  #unproven: EntryIndex = NIL
+  #smallQueueVictim: EntryIndex = NIL
   /** The number of main-queue entries to examine before the entries inherited from a previous primary are evicted. */
   #passesBeforeInherited = 0
 
@@ -94,16 +94,18 @@ export class S3FifoPolicy implements ReplaceablePolicy {
       this.#parts.inherited.remove(e, this.#parts.list)
       mark(table, e, QueueId.main, 0)
     }
-    if (e === this.#unproven) this.#ghosts.add(table.hash(e), this.#ghostsMax)
-    this.#unproven = NIL
+    if (e === this.#smallQueueVictim) this.#ghosts.add(table.hash(e), this.#ghostsMax)
+    this.#smallQueueVictim = NIL
   }
 
-  victim(helps?: Helps): EntryIndex {
+  victim(helps?: IsUsefulVictim): EntryIndex {
     const { inherited } = this.#parts
     const isMainEmpty = this.#main.first === NIL && inherited.oldest === NIL
-    this.#unproven = isMainEmpty || this.#isSmallFull ? this.#fromSmall() : NIL
+    this.#smallQueueVictim = isMainEmpty || this.#isSmallFull ? this.#fromSmall() : NIL
     // NIL is 0, so `||` selects the first candidate that exists.
-    return this.#unproven || this.#fromMain(helps) || inherited.oldest || this.#small.first || this.#newest
+    return (
+      this.#smallQueueVictim || this.#fromMain(helps) || inherited.oldest || this.#small.first || this.#newest
+    )
   }
 
   holds(e: EntryIndex): boolean {
@@ -146,7 +148,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
   }
 
   #fromSmall(): EntryIndex {
-    for (let passed = 0; passed < PASSED_MAX; passed++) {
+    for (let passed = 0; passed < SKIPPED_MAX; passed++) {
       const e = this.#small.first
       if (e === NIL || usesOf(this.#table, e) < USES_TO_PROMOTE) break
       this.#small.remove(e)
@@ -155,7 +157,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     return this.#small.first
   }
 
-  #fromMain(helps: Helps | undefined): EntryIndex {
+  #fromMain(helps: IsUsefulVictim | undefined): EntryIndex {
     const { inherited } = this.#parts
     for (let passed = 0; ; passed++) {
       const e = this.#main.first
@@ -166,7 +168,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
         if (other !== NIL && (isDue || inherited.isOlder(other, e))) return other
       }
       const uses = usesOf(this.#table, e)
-      if (uses === 0 || passed === PASSED_MAX) return e
+      if (uses === 0 || passed === SKIPPED_MAX) return e
       this.#main.moveToEnd(e, uses - 1)
     }
   }

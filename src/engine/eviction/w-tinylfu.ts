@@ -14,7 +14,7 @@
 
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
 import { FrequencySketch } from './frequency-sketch.ts'
-import type { Helps, PolicyParts, ReplaceablePolicy } from './policy.ts'
+import type { IsUsefulVictim, PolicyParts, ReplaceablePolicy } from './policy.ts'
 import { countsEntries, mark, Queue, QueueId, queueOf } from './queue.ts'
 
 const WINDOW_SHARE = 0.01
@@ -90,7 +90,7 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
     }
   }
 
-  victim(helps?: Helps): EntryIndex {
+  victim(helps?: IsUsefulVictim): EntryIndex {
     this.#hasEvicted = true
     const resident = this.#mainVictim(helps)
     const candidate = this.#window.first
@@ -130,7 +130,7 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
     return this.#sketch.estimate(this.#table.hash(e))
   }
 
-  #mainVictim(helps: Helps | undefined): EntryIndex {
+  #mainVictim(helps: IsUsefulVictim | undefined): EntryIndex {
     const { inherited } = this.#parts
     // NIL is 0, so `||` falls back to the protected list if the probation list is empty.
     const own = this.#probation.first || this.#protected.first

@@ -132,7 +132,7 @@ export class Session {
       call.abort(error)
       // Repeat the set-up on the next call, because the table may have been dropped.
       if (isInvalid(error) || innermost(error).code === UNPREPARED) this.#ready = undefined
-      throw this.#explained(error)
+      throw this.#toStoreError(error)
     }
   }
 
@@ -182,7 +182,7 @@ export class Session {
     return client
   }
 
-  #explained(error: unknown): Error {
+  #toStoreError(error: unknown): Error {
     if (error instanceof CacheError || error instanceof StoreRefusal) return error
     const { name, code, message } = innermost(error)
     const advised = (advice: string): Error => misconfigured(this.#place, `${message}; ${advice}`, error)

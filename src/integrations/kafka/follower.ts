@@ -23,7 +23,7 @@ import type { Client } from './client.ts'
 import { Fetcher } from './fetcher.ts'
 import { HeartbeatRestorer } from './heartbeats.ts'
 import { EARLIEST, LATEST, offsetAt, type Place, type Topic } from './topic.ts'
-import { type Checkpoint, type Stored, Trail } from './trail.ts'
+import { type Checkpoint, OrderedReader, type Stored } from './trail.ts'
 
 const RETRY = { firstMs: 100, maxMs: 2_000 }
 const COMMIT_INTERVAL_MS = 1_000
@@ -36,7 +36,7 @@ const REPEATED_MS_MAX = 600_000
 export async function follow(topic: Topic, peer: string, context: BusContext): Promise<void> {
   const { signal } = context
   for (let failures = 0; !signal.aborted; failures++) {
-    const reading = new Reading(topic, peer, context)
+    const reading = new ReadAttempt(topic, peer, context)
     try {
       await unlessAborted(reading.run(), signal)
     } catch (error) {
@@ -49,7 +49,7 @@ export async function follow(topic: Topic, peer: string, context: BusContext): P
 }
 
 /** One attempt to read a peer's messages, which lasts until something fails. */
-class Reading {
+class ReadAttempt {
   hasFetched = false
   readonly #topic: Topic
   readonly #peer: string
@@ -81,7 +81,7 @@ class Reading {
     return this.#consumer.use(async (consumer) => {
       const fetcher = new Fetcher(consumer, this.#topic.name, this.#place)
       const first = await this.#firstCheckpoint(consumer, await fetcher.count())
-      const trail = new Trail(fetcher, systemClock, this.#place.hash, first)
+      const trail = new OrderedReader(fetcher, systemClock, this.#place.hash, first)
       void this.#commitAll()
       for (;;) {
         const stored = await trail.next()

@@ -84,13 +84,13 @@ export class Topic {
   }
 
   producer(): Client<Kafka.Producer> {
-    return new Client(async (signal) => new this.library.Producer(await this.#working(signal)))
+    return new Client(async (signal) => new this.library.Producer(await this.#findWorkingBroker(signal)))
   }
 
   /** Returns a consumer that uses `groupId` without joining the consumer group. */
   consumer(groupId: string): Client<Kafka.Consumer> {
     return new Client(async (signal) => {
-      const consumer = new this.library.Consumer({ ...(await this.#working(signal)), groupId })
+      const consumer = new this.library.Consumer({ ...(await this.#findWorkingBroker(signal)), groupId })
       consumer.topics.track(this.name)
       return consumer
     })
@@ -126,7 +126,7 @@ export class Topic {
    * would stay with the first address that accepts a connection, which may be a proxy for a broker that is down. The
    * brokers are probed from a random starting point, in case one broker gives outdated answers.
    */
-  async #working(closed: AbortSignal): Promise<Kafka.BaseOptions> {
+  async #findWorkingBroker(closed: AbortSignal): Promise<Kafka.BaseOptions> {
     const { length } = this.#brokers
     const all = this.#brokers.map((broker) => ({ ...this.#settings, bootstrapBrokers: [broker] }))
     if (all[0] !== undefined && length === 1) return all[0]

@@ -3,7 +3,7 @@
  *
  * A site writes to the partition `hash % count`, using the latest partition count that it knows. After the count has
  * increased, the site's messages may therefore be in the partition for any intermediate count, and the site may return
- * to a partition that it had left. `Trail` reads all these partitions and merges their messages by timestamp, until the
+ * to a partition that it had left. `OrderedReader` reads all these partitions and merges their messages by timestamp, until the
  * site must have learned the new count.
  *
  * Invariant: a message is passed on only if every other partition has delivered a later message, or has been read to
@@ -67,7 +67,7 @@ const WAIT_MS = 1_000
  */
 const MERGING_WAIT_MS = 100
 
-export class Trail {
+export class OrderedReader {
   readonly #partitions: Partitions
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #hash: number

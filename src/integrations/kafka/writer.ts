@@ -33,7 +33,7 @@ export class Writer {
     try {
       const address = await this.#write(written)
       if (!written.isRepeat) this.#last = address
-      else if (!(await this.#isLastBefore(address))) this.#heartbeats.forget()
+      else if (!(await this.#isHeartbeatReadable(address))) this.#heartbeats.forget()
     } catch (error) {
       this.#heartbeats.forget()
       throw this.#topic.explain(error)
@@ -68,7 +68,7 @@ export class Writer {
    * Returns whether a reader of this repeat can find the full heartbeat that it refers to. The heartbeat may have been
    * deleted, or may be in a partition that the site no longer uses.
    */
-  async #isLastBefore(repeat: Address | undefined): Promise<boolean> {
+  async #isHeartbeatReadable(repeat: Address | undefined): Promise<boolean> {
     const last = this.#last
     if (last === undefined || last.partition !== repeat?.partition || last.offset >= repeat.offset)
       return false

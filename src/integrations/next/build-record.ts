@@ -22,7 +22,7 @@ import type { Cache } from '../../client/cache.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { type Durations, EVERY_RESULT, type Freshness, staleMsOf } from './invalidations.ts'
-import { buildTagOf, fitted, isOfPath } from './names.ts'
+import { buildTagOf, hashIfTooLong, isPathTag } from './names.ts'
 import { isCacheClosed } from './notices.ts'
 import type { NextPorts } from './ports.ts'
 import { RECENT_MAX, Recent } from './recent.ts'
@@ -83,7 +83,7 @@ export class BuildRecord {
   note(tags: readonly string[], durations: Durations | undefined): void {
     const goneMs = inSharedContext((clock) => clock.monotonicMs(), this.#ports.clock) + staleMsOf(durations)
     for (const tag of tags) {
-      const known = isOfPath(tag) ? this.#pathsGoneMs : this.#dataGoneMs
+      const known = isPathTag(tag) ? this.#pathsGoneMs : this.#dataGoneMs
       known.set(tag, Math.min(goneMs, known.get(tag) ?? Infinity))
     }
   }
@@ -95,7 +95,7 @@ export class BuildRecord {
   retire(tag: string): boolean {
     if (this.#outdated.has(tag)) return false
     this.#outdated.add(tag)
-    this.#tell([tag])
+    this.#invalidateForBuild([tag])
     return true
   }
 
@@ -105,7 +105,7 @@ export class BuildRecord {
    * may have forgotten an invalidation.
    */
   async check(tags: readonly string[]): Promise<{ freshness: Freshness | 'unknown'; start?: Start }> {
-    const names = [EVERY_RESULT, ...tags, ...(tags.every(isOfPath) ? [] : [WITH_DATA])]
+    const names = [EVERY_RESULT, ...tags, ...(tags.every(isPathTag) ? [] : [WITH_DATA])]
     if (this.#known(names) === 'gone') return { freshness: 'gone' }
     const found = await this.#results.attempt(async (cache) => {
       let key = this.#agreed ?? (await this.#agree(cache))
@@ -176,7 +176,7 @@ export class BuildRecord {
    * proposes the oldest record that it knows.
    */
   async #elect(cache: Cache): Promise<{ key: string; isAfterLoss: boolean }> {
-    const name = `next:build:${fitted(this.#build ?? '')}`
+    const name = `next:build:${hashIfTooLong(this.#build ?? '')}`
     const entry = await cache.getEntry<string>(name, PRIMARY)
     if (entry !== undefined && (await exists(cache, entry.value)))
       return { key: entry.value, isAfterLoss: false }
@@ -210,15 +210,15 @@ export class BuildRecord {
         staleMs = Math.min(staleMs, goneMs - nowMs)
       }
     }
-    this.#tell(gone)
-    this.#tell(stale, { expire: staleMs / 1000 })
+    this.#invalidateForBuild(gone)
+    this.#invalidateForBuild(stale, { expire: staleMs / 1000 })
   }
 
   #write(cache: Cache): Promise<string> {
     return writeRecord(cache, this.#ports.random, LIFE_MS_MAX)
   }
 
-  #tell(tags: readonly string[], durations?: Durations): void {
+  #invalidateForBuild(tags: readonly string[], durations?: Durations): void {
     if (tags.length > 0) void this.#results.invalidate(this.#ofBuild(tags), durations)
   }
 

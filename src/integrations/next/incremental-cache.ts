@@ -13,7 +13,7 @@
 import { type BuildPages, type BuiltHit, isEmptyShell } from './build-pages.ts'
 import type { GetContext, IncrementalEntry, IncrementalValue, SetContext } from './entries.ts'
 import { type Durations, EVERY_RESULT } from './invalidations.ts'
-import { fitted, pageTagOf, pathOf, tagsOf } from './names.ts'
+import { hashIfTooLong, pageTagOf, pathOf, tagsOf } from './names.ts'
 import type { PageReads } from './page-reads.ts'
 import type { NextPorts } from './ports.ts'
 import type { Results, Start } from './results.ts'
@@ -91,7 +91,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
       ? await this.#readPage(nextKey, key, context)
       : await this.#readData(key, [key, ...tags, ...softTags], context)
     if (hit === undefined) return null
-    return hit.isStale ? this.#aged(hit.value, context) : hit.value
+    return hit.isStale ? this.#backdated(hit.value, context) : hit.value
   }
 
   async set(nextKey: string, value: IncrementalValue, context: SetContext): Promise<void> {
@@ -182,7 +182,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
   async #readData(key: string, tags: readonly string[], context: GetContext): Promise<Kept['data']> {
     const { results, reads } = this.#parts
     const isDataOfPage = this.#isDataOfPage(context)
-    const known = isDataOfPage ? this.#again(key, tags, context) : undefined
+    const known = isDataOfPage ? this.#reuseKeptData(key, tags, context) : undefined
     if (known !== undefined) return known
     const hit = await results.read<IncrementalEntry>(key, tags)
     // Image reads are not recorded, because one handler instance serves all images and images have no tags.
@@ -196,7 +196,7 @@ export class IncrementalCache implements IncrementalCacheHandler {
   /**
    * Returns data that this request has already read or stored, and checks its freshness concurrently with the render.
    */
-  #again(key: string, tags: readonly string[], context: GetContext): Kept['data'] {
+  #reuseKeptData(key: string, tags: readonly string[], context: GetContext): Kept['data'] {
     const { results, reads } = this.#parts
     const { start, kept } = reads.get(key) ?? {}
     if (kept?.data === undefined || !tags.every((tag) => kept.tags.includes(tag))) return undefined
@@ -220,16 +220,16 @@ export class IncrementalCache implements IncrementalCacheHandler {
    * Data and images are shared between builds, as in the built-in cache of Next.js.
    */
   async #keyOf(nextKey: string, kind: string): Promise<string | undefined> {
-    if (!isOfPage(kind)) return `next:${kind.toLowerCase()}:${fitted(nextKey)}`
+    if (!isOfPage(kind)) return `next:${kind.toLowerCase()}:${hashIfTooLong(nextKey)}`
     const build = await this.#parts.build()
-    return build === undefined ? undefined : `next:page:${fitted(build)}:${fitted(nextKey)}`
+    return build === undefined ? undefined : `next:page:${hashIfTooLong(build)}:${hashIfTooLong(nextKey)}`
   }
 
   /**
    * Backdates an entry so that Next.js treats it as stale. Next.js has no stale flag, but it serves and then refreshes
    * any entry that is older than its `revalidate` period.
    */
-  #aged(entry: IncrementalEntry, context: GetContext): IncrementalEntry {
+  #backdated(entry: IncrementalEntry, context: GetContext): IncrementalEntry {
     const { clock, timeOriginMs } = this.#parts.ports
     const olderThan = (seconds: number): number =>
       Math.min(entry.lastModified, timeOriginMs + clock.monotonicMs() - seconds * 1000 - 1)

@@ -11,7 +11,7 @@ import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { timeToLive } from '../time-to-live.ts'
-import { isOfBuild } from './names.ts'
+import { isBuildTag } from './names.ts'
 import type { Notices } from './notices.ts'
 import type { NextPorts } from './ports.ts'
 
@@ -89,7 +89,7 @@ export class Invalidations {
         await cache.invalidateTags(group, staleMs === 0 ? {} : { mode: 'stale', expireAfter })
         for (const tag of group)
           if (this.#unconfirmed.get(tag) === sent.get(tag)) this.#unconfirmed.delete(tag)
-        const news = group.filter((tag) => !isOfBuild(tag))
+        const news = group.filter((tag) => !isBuildTag(tag))
         await this.#notices.send(news, staleMs)
       }
       return true

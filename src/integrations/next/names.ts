@@ -16,7 +16,7 @@ export function digest(text: string): string {
  * Returns a hash of the text if it is empty or too long. Any other text is returned unchanged, so that operators and
  * other services can refer to it.
  */
-export function fitted(text: string): string {
+export function hashIfTooLong(text: string): string {
   return text !== '' && Buffer.byteLength(text) <= NAME_BYTES_MAX ? text : `sha256:${digest(text)}`
 }
 
@@ -28,7 +28,7 @@ export function spellingsOf(tag: string): string[] {
   const plain = tag.replace(/(?:%[89A-F][\dA-F])+/g, (run) =>
     Buffer.from(run.replaceAll('%', ''), 'hex').toString(),
   )
-  return (plain === tag ? [tag] : [tag, plain]).map(fitted)
+  return (plain === tag ? [tag] : [tag, plain]).map(hashIfTooLong)
 }
 
 /** Extracts a page's path from the end of its Next.js cache key. */
@@ -50,7 +50,7 @@ export function pageTagOf(path: string): string {
 }
 
 /** Returns whether the tag names a path (for `revalidatePath` or `res.revalidate`) rather than application data. */
-export function isOfPath(tag: string): boolean {
+export function isPathTag(tag: string): boolean {
   return tag.startsWith('_N_T_') || tag.startsWith(PAGE_TAG)
 }
 
@@ -59,7 +59,7 @@ export function buildTagOf(build: string, tag: string): string {
   return `${BUILD_TAG}${build}:${tag}`
 }
 
-export function isOfBuild(tag: string): boolean {
+export function isBuildTag(tag: string): boolean {
   return tag.startsWith(BUILD_TAG)
 }
 

@@ -118,7 +118,7 @@ export class Results {
     if (copy === undefined) return undefined
     // Prevent all running renders from being stored. Another process may have invalidated the copy, and the cluster may
     // be available again by the time a render that used the copy ends.
-    this.#mark(0, [EVERY_RESULT])
+    this.#markOutdated(0, [EVERY_RESULT])
     return { ...copy, start: undefined, isStale: true }
   }
 
@@ -196,8 +196,8 @@ export class Results {
     await this.#check(
       Promise.all([this.#outdatedAmong(start, tags, softTags), ...this.#checks]).then(([outdated]) => {
         const depth = start === undefined ? -1 : this.#markedDepth(start, [...tags, ...softTags])
-        if (depth >= 0) this.#mark(depth + 1, tags)
-        this.#mark(0, outdated)
+        if (depth >= 0) this.#markOutdated(depth + 1, tags)
+        this.#markOutdated(0, outdated)
       }),
     )
   }
@@ -210,7 +210,7 @@ export class Results {
     if (tags.length === 0) return
     await this.#check(
       this.#freshnessIfKnown(start, tags).then((freshness) => {
-        if (freshness !== 'fresh') this.#mark(0, tags)
+        if (freshness !== 'fresh') this.#markOutdated(0, tags)
       }),
     )
   }
@@ -282,7 +282,7 @@ export class Results {
     return check.finally(() => this.#checks.delete(check))
   }
 
-  #mark(depth: number, tags: readonly string[]): void {
+  #markOutdated(depth: number, tags: readonly string[]): void {
     for (const tag of tags) this.#outdatedMs[depth]?.set(tag, this.#ports.clock.monotonicMs())
   }
 

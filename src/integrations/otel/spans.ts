@@ -24,7 +24,7 @@ const OPEN = Symbol('ringcache span')
 /** Reads that resolve to `undefined` or `false` if there is no entry. */
 const READS: ReadonlySet<unknown> = new Set(['get', 'getEntry', 'getAndTouch', 'getAndDelete', 'has'])
 
-interface Open {
+interface OpenSpan {
   readonly span: Otel.Span
   /** The context in which `span` is the active span. */
   context: Otel.Context
@@ -34,7 +34,7 @@ interface Open {
    */
   readonly originMs: number
   readonly startMs: number
-  readonly outer: Open | undefined
+  readonly outer: OpenSpan | undefined
   nodeSpans: number
   /**
    * Whether a load from the backing store ended during this call, which makes the call a miss. A background refresh
@@ -54,7 +54,7 @@ export class Spans {
   readonly #api: typeof Otel
   readonly #tracer: Otel.Tracer
   readonly #recordsKeys: boolean
-  readonly #open = new WeakMap<WorkMessage, Open>()
+  readonly #open = new WeakMap<WorkMessage, OpenSpan>()
   readonly #stops: (() => void)[] = []
 
   constructor(api: typeof Otel, tracer: Otel.Tracer, recordsKeys: boolean) {
@@ -108,7 +108,7 @@ export class Spans {
     const originMs = outer?.span.isRecording() === true ? outer.originMs : systemClock.wallMs() - nowMs
     if (this.#recordsKeys && typeof message.key === 'string') attributes['ringcache.key'] = message.key
     const span = this.#tracer.startSpan(name, { kind, attributes, startTime: originMs + nowMs }, parent)
-    const open: Open = {
+    const open: OpenSpan = {
       span,
       context: parent,
       originMs,
@@ -145,7 +145,7 @@ export class Spans {
     }
   }
 
-  #node({ context, originMs, startMs }: Open, part: NodePart): void {
+  #node({ context, originMs, startMs }: OpenSpan, part: NodePart): void {
     const { node, address, isWrite, workMs, refusal } = part
     const endMs = originMs + systemClock.monotonicMs()
     // Clamp the queue time to fit within the call, because after a stall the node knows only an upper bound of the
@@ -169,8 +169,8 @@ export class Spans {
   }
 }
 
-function openIn(context: Otel.Context): Open | undefined {
-  return context.getValue(OPEN) as Open | undefined
+function openIn(context: Otel.Context): OpenSpan | undefined {
+  return context.getValue(OPEN) as OpenSpan | undefined
 }
 
 /**

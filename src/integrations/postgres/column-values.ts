@@ -75,8 +75,8 @@ export function isReadAsText({ baseType }: Column): boolean {
  * @throws if JSON cannot represent the value's content
  */
 export function cellOf({ baseType }: Column, value: unknown): string {
-  if (/^jsonb?(\[\])?$/.test(baseType)) return JSON.stringify(value, withContent)
-  return JSON.stringify(literalOf(value), withContent)
+  if (/^jsonb?(\[\])?$/.test(baseType)) return JSON.stringify(value, refuseLossyJson)
+  return JSON.stringify(literalOf(value), refuseLossyJson)
 }
 
 function literalOf(value: unknown): unknown {
@@ -98,7 +98,7 @@ function bytesOf(value: unknown): Buffer | undefined {
  * A replacer for `JSON.stringify` that throws instead of losing data. By default a Map becomes `{}`, and a function is
  * omitted.
  */
-function withContent(_name: string, part: unknown): unknown {
+function refuseLossyJson(_name: string, part: unknown): unknown {
   const form = typeof part === 'object' && part !== null ? formOf(part) : typeof part
   if (/^(map|set|regExp|error|arrayBuffer|dataView|function|symbol)$/.test(form))
     throw new TypeError(`a value of the kind ${form} has no JSON form`)

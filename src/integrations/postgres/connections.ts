@@ -113,7 +113,7 @@ export class Connections {
         signal,
       )
     } catch (error) {
-      throw this.#explained(error)
+      throw this.#toStoreError(error)
     }
   }
 
@@ -206,7 +206,7 @@ export class Connections {
    * Converts a driver error to a ringcache error with advice. No message includes the URL, which may contain a
    * password. The driver's messages name the host.
    */
-  #explained(error: unknown): Error {
+  #toStoreError(error: unknown): Error {
     if (error instanceof CacheError || error instanceof StoreRefusal) return error
     const { code, message } = partsOf(error)
     if (isReadOnly(error) && this.#advice[code] === undefined)

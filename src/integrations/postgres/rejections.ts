@@ -26,14 +26,14 @@ export interface Batch {
 }
 
 /** Matches the SQLSTATEs for invalid data and violated constraints, which are always caused by a row. */
-const OF_DATA = /^2[23]/
+const DATA_ERROR_CODES = /^2[23]/
 /**
  * Matches the SQLSTATEs of refusals that may be temporary: a foreign key, unique or exclusion constraint, or a missing
  * object in a trigger. Row security violations (42501) are excluded.
  */
 const MAY_BE_ACCEPTED = /^(23001|23503|23505|23P01|42(?!501)...)$/
 /** Matches the SQLSTATEs that are not caused by the data: deadlocks, locks, time limits and server problems. */
-const NOT_OF_DATA = /^(08|25|40|53|55|57|58|XX)/
+const SERVER_ERROR_CODES = /^(08|25|40|53|55|57|58|XX)/
 const LOCK_NOT_AVAILABLE = '55P03'
 
 /**
@@ -88,9 +88,11 @@ export async function writeBatch(query: Query, batch: Batch): Promise<void> {
     if (failure === undefined) throw error
     const { place, rows } = batch
     const { code, message } = failure
-    const ofTable = OF_DATA.test(code) ? undefined : await errorWithoutRows(query, batch, last, error)
+    const ofTable = DATA_ERROR_CODES.test(code)
+      ? undefined
+      : await errorWithoutRows(query, batch, last, error)
     if (ofTable !== undefined) throw rollback(place, ofTable, 'table')
-    if (!NOT_OF_DATA.test(code))
+    if (!SERVER_ERROR_CODES.test(code))
       throw refusal(place, rows, message, error, MAY_BE_ACCEPTED.test(code) ? TemporaryRefusal : StoreRefusal)
     if (rows.length === 1)
       throw rollback(
@@ -99,7 +101,9 @@ export async function writeBatch(query: Query, batch: Batch): Promise<void> {
         rows.map(({ key }) => key),
       )
     const locked =
-      code === LOCK_NOT_AVAILABLE ? await tried(query, batch, () => batch.locked(query)).catch(() => []) : []
+      code === LOCK_NOT_AVAILABLE
+        ? await runAndRollBack(query, batch, () => batch.locked(query)).catch(() => [])
+        : []
     throw rollback(place, error, locked.length === 0 ? undefined : locked)
   }
 }
@@ -118,14 +122,14 @@ async function errorWithoutRows(
   const none = values.map((value) =>
     Array.isArray(value) ? [] : String(value).startsWith('[') ? '[]' : value,
   )
-  return tried(query, batch, () => query(text, ...none)).then(
+  return runAndRollBack(query, batch, () => query(text, ...none)).then(
     () => undefined,
     (error: unknown) => error,
   )
 }
 
 /** Runs `work` in a transaction that is rolled back. */
-async function tried<T>(query: Query, { begin }: Batch, work: () => Promise<T>): Promise<T> {
+async function runAndRollBack<T>(query: Query, { begin }: Batch, work: () => Promise<T>): Promise<T> {
   try {
     await begin(query)
     return await work()

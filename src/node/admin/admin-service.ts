@@ -8,7 +8,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { everyAligned, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import type { StartOver, TopologyChange } from '../../topology/changes.ts'
-import { ownTakersOf, starvedGroup } from '../../topology/placement/groups.ts'
+import { ownDataNodesOf, starvedGroup } from '../../topology/placement/groups.ts'
 import { isLinked } from '../../topology/sites.ts'
 import type { NodeRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
@@ -355,7 +355,7 @@ function requireEnoughNodes(topology: Topology, nodeId: string): void {
   const group = starvedGroup(topology, otherNodes)
   if (group === undefined) return
   const ofGroup = topology.groups.length > 1 ? ` of the group ${group.name}` : ''
-  const nodesLeft = ownTakersOf(otherNodes, group).length
+  const nodesLeft = ownDataNodesOf(otherNodes, group).length
   throw invalidArgument(
     `without ${nodeId} there ${nodesLeft === 1 ? 'is 1 node' : `are ${nodesLeft} nodes`} for ${group.replicationFactor} copies of each partition${ofGroup}: add a node first, or use --force to continue with fewer copies`,
   )

@@ -6,7 +6,7 @@
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
-import { failoverOf, standIn } from '../../topology/placement/failovers.ts'
+import { failoverOf, failoverTarget } from '../../topology/placement/failovers.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import type { NodeIndex, NodeRecord, Topology } from '../../topology/topology.ts'
 import type { AdminApi, FailoverNodeRequest, FailoverReply } from '../../wire/admin.ts'
@@ -52,7 +52,7 @@ function handoversLeft(topology: Topology, node: NodeIndex): number {
   const isFailedOver = failoverOf(topology, node) !== undefined
   return topology.partitions.filter(({ primary, inSync }, partition) => {
     const candidates = (placement[partition] ?? []).filter((one) => inSync.includes(one))
-    if (isFailedOver) return primary === node && standIn(topology, node, candidates) !== undefined
+    if (isFailedOver) return primary === node && failoverTarget(topology, node, candidates) !== undefined
     return (
       primary !== node &&
       placement[partition]?.[0] === node &&

@@ -3,7 +3,7 @@
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
 import { levelOf, levelOfSetting } from '../../topology/feature-levels/features.ts'
-import { isOddLimit, type Mistake, mistakesIn, mistakeText } from '../../topology/region-checks.ts'
+import { isToleratedLimit, type Mistake, mistakesIn, mistakeText } from '../../topology/region-checks.ts'
 import {
   FIXED_SETTINGS,
   type GivenSettings,
@@ -97,7 +97,7 @@ function wasAcceptedByEarlierReleases(mistake: Mistake, hasStore: boolean): bool
   const isCount = Number.isSafeInteger(value) && Number(value) >= 0
   if (setting === 'minInSync') return isCount && Number(value) <= 7
   if (setting === 'maxPendingBytes') return hasStore ? isCount && value !== 0 : value === 0
-  return setting === 'write' ? value === '' : isOddLimit(mistake)
+  return setting === 'write' ? value === '' : isToleratedLimit(mistake)
 }
 
 function requireSupported(topology: Topology, settings: RegionSettings): RegionSettings {

@@ -5,7 +5,7 @@
 
 import { type Finding, messageOf, sortedBySeverity, startCommand } from '../../control/rebalance/findings.ts'
 import { countText, durationText, percentText, sizeText } from '../../kernel/figures.ts'
-import { onOneLine, shellWord, shortened } from '../../kernel/one-line.ts'
+import { escapeControlCharacters, shellWord, shortened } from '../../kernel/one-line.ts'
 import type { AlertMessage, BigKeyMessage, HotKeyMessage } from '../../wire/admin.ts'
 import type { KeyMessage } from '../../wire/admin-inspection.ts'
 import type { NodeRow, OnNode, Problem, RegionLoad } from '../../wire/dashboard.ts'
@@ -185,7 +185,7 @@ function bigKeyProblems({ big }: Symptoms): Problem[] {
   const [key, ...others] = big.filter(({ bytes }) => bytes >= BIG_BYTES)
   if (key === undefined) return []
   const region = `--region ${shellWord(key.region)}`
-  const canBeTyped = !key.hidden && onOneLine(key.key) === key.key && !key.key.startsWith('-')
+  const canBeTyped = !key.hidden && escapeControlCharacters(key.key) === key.key && !key.key.startsWith('-')
   const othersText =
     others.length === 0 ? '' : ` At least ${others.length} more have over ${sizeText(BIG_BYTES)}.`
   return [

@@ -12,7 +12,7 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
 import type * as api from '../../wire/cache-service.ts'
 import { SESSION } from '../../wire/handshake.ts'
-import { atEnd, struct, text, varint } from '../../wire/layouts.ts'
+import { requireEnd, struct, text, varint } from '../../wire/layouts.ts'
 import { fencingToken, LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
 import type { RegionClients } from './gateway-client.ts'
 import { callOptions } from './request-options.ts'
@@ -99,7 +99,7 @@ export function encodeHandle(handle: Handle): string {
 export function decodeHandle(handle: string): Handle {
   try {
     const r = new ByteReader(Buffer.from(handle, 'base64url'))
-    return atEnd(r, HANDLE_LAYOUT.read(r))
+    return requireEnd(r, HANDLE_LAYOUT.read(r))
   } catch (cause) {
     throw new CacheError('INVALID_ARGUMENT', 'handle is not one that AcquireLock returned', { cause })
   }

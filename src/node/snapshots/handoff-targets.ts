@@ -13,7 +13,7 @@ import type { NodeCalls } from '../../control/node-calls.ts'
 import type { HandoffTarget } from '../../control/node-phases.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
-import { groupOfPartition, takersOf } from '../../topology/placement/groups.ts'
+import { dataNodesOf, groupOfPartition } from '../../topology/placement/groups.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type NodeIndex } from '../../topology/topology.ts'
 
@@ -105,7 +105,7 @@ export class HandoffTargets {
   #choose(partition: number, nodesWithRoom: readonly NodeIndex[]): NodeIndex | undefined {
     const { topology } = this.#plane
     const group = groupOfPartition(topology, partition)
-    const groupNodes = group === undefined ? [] : takersOf(topology.ring.nodes, group)
+    const groupNodes = group === undefined ? [] : dataNodesOf(topology.ring.nodes, group)
     const groupCandidates = nodesWithRoom.filter((node) =>
       groupNodes.some(({ nodeId }) => nodeId === topology.nodes[node]?.nodeId),
     )

@@ -22,7 +22,7 @@ import type { NodeCalls } from '../../control/node-calls.ts'
 import type { SnapshotOptions } from '../../control/node-options.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { within } from '../../kernel/sleep.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
@@ -444,7 +444,7 @@ export class NodeSnapshots implements NodeModule {
     const library = this.#library
     if (library === undefined || plane === undefined || (!isShutdown && this.#mustPause(plane))) return false
     if (!isShutdown) await library.tidy()
-    const invalidationStamps = keeps(this.#ports.brokenRules, 'snapshot-has-marks')
+    const invalidationStamps = isRuleEnabled(this.#ports.brokenRules, 'snapshot-has-marks')
       ? plane.engine.invalidationStamps
       : undefined
     const savesLogs = this.#isDrained && !plane.replicator.sites.isEmpty

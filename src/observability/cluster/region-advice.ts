@@ -5,7 +5,12 @@
 
 import { countText, percentText } from '../../kernel/figures.ts'
 import type { HitCurveMessage, ListHitCurvesReply, RegionMessage } from '../../wire/admin.ts'
-import { type AdvisedSize, PRESENT, type RegionAdvice, SIZE_FACTORS } from '../../wire/admin-curves.ts'
+import {
+  type AdvisedSize,
+  CURRENT_SIZE_INDEX,
+  type RegionAdvice,
+  SIZE_FACTORS,
+} from '../../wire/admin-curves.ts'
 
 type Region = Pick<RegionMessage, 'name' | 'sizeBytes' | 'maxEntries' | 'policy'>
 type Count = 'reads' | 'hits' | 'unseenHits' | 'sampledReads' | 'sampledKeys' | 'bytes'
@@ -39,7 +44,7 @@ function adviceFor(region: Region, curves: readonly HitCurveMessage[]): RegionAd
   const limit = (['memory', 'budget'] as const).find((one) => curves.some((c) => c.limit === one)) ?? 'none'
   const assumedPolicy = region.policy === 'fifo' ? 'fifo' : 'lru'
   const known = { region: region.name, limit, assumedPolicy, reads, hitRatio } as const
-  const lack = lackOf(curves)
+  const lack = whySampleIsTooSmall(curves)
   if (hitRatio === null || lack !== undefined)
     return { ...known, sizes: [], summary: lack ?? 'No recent reads.', notes: [] }
   const isAssumed = region.policy !== assumedPolicy
@@ -65,7 +70,7 @@ function adviceFor(region: Region, curves: readonly HitCurveMessage[]): RegionAd
 }
 
 /** Returns a message if the region has reads but too small a sample for an estimate, and otherwise undefined. */
-function lackOf(curves: readonly HitCurveMessage[]): string | undefined {
+function whySampleIsTooSmall(curves: readonly HitCurveMessage[]): string | undefined {
   const sampledReads = Math.round(sumOf(curves, 'sampledReads'))
   if (sumOf(curves, 'reads') < 0.5) return undefined
   if (sampledReads < SAMPLED_READS_MIN)
@@ -83,11 +88,13 @@ function lackOf(curves: readonly HitCurveMessage[]): string | undefined {
 function hitRatios(curves: readonly HitCurveMessage[], hitRatio: number, isAssumed: boolean): number[] {
   const reads = sumOf(curves, 'reads')
   const gains = SIZE_FACTORS.map((_, at) => curves.reduce((sum, curve) => sum + (curve.gains[at] ?? 0), 0))
-  const error = isAssumed ? 0 : (gains[PRESENT] ?? 0)
+  const error = isAssumed ? 0 : (gains[CURRENT_SIZE_INDEX] ?? 0)
   const ratios = gains.map((gain) => Math.min(1, Math.max(0, hitRatio + (gain - error) / reads)))
   // Make the curve monotonic, because a hit ratio that falls with more memory is sampling noise.
   return ratios.map((_, at) =>
-    at < PRESENT ? Math.min(...ratios.slice(at, PRESENT + 1)) : Math.max(...ratios.slice(PRESENT, at + 1)),
+    at < CURRENT_SIZE_INDEX
+      ? Math.min(...ratios.slice(at, CURRENT_SIZE_INDEX + 1))
+      : Math.max(...ratios.slice(CURRENT_SIZE_INDEX, at + 1)),
   )
 }
 

@@ -30,7 +30,7 @@ const ACCOUNTING_BYTES = 16 * 1024
 const TYPE_READS_MAX = 16
 
 /** Counts the memory of a running command towards the limit that all connections share. */
-export interface Holder {
+export interface MemoryHolder {
   /** Reserves `bytes`, or releases memory if the number is negative. Returns false once the connection is closed. */
   hold(bytes: number): boolean
 }
@@ -77,7 +77,7 @@ export class Database {
   /**
    * Runs each step independently. The first PIPELINE_MAX steps are queued synchronously, ahead of any later command.
    */
-  runEach(steps: readonly AnyStep[], holder?: Holder): Promise<Reply[]> {
+  runEach(steps: readonly AnyStep[], holder?: MemoryHolder): Promise<Reply[]> {
     return this.#runGroups(
       steps,
       steps.map((step) => [step]),
@@ -90,7 +90,7 @@ export class Database {
    * first.
    * @throws WatchFailure, Refusal
    */
-  async runTogether(steps: readonly AnyStep[], watched?: Watched, holder?: Holder): Promise<Reply[]> {
+  async runTogether(steps: readonly AnyStep[], watched?: Watched, holder?: MemoryHolder): Promise<Reply[]> {
     const groups = groupBy(steps, ({ keys }) => this.partitionOf(keys))
     if (watched === undefined) return this.#runGroups(steps, [...groups.values()], holder)
     const partition = this.partitionOf([...watched.keys()])
@@ -165,7 +165,7 @@ export class Database {
   async #runGroups(
     steps: readonly AnyStep[],
     groups: readonly AnyStep[][],
-    holder: Holder | undefined,
+    holder: MemoryHolder | undefined,
     replies = new Map<AnyStep, Reply>(),
   ): Promise<Reply[]> {
     let bytes = 0

@@ -81,7 +81,7 @@ export class Executor {
     if (runs.length <= RUNS_MAX) return this.#executeRuns(runs)
     const [leading, others] = splitOffLeadingCalls(jobs)
     await this.#executeRuns([{ kind: 'direct', jobs: leading }])
-    if (!(await this.#transact(this.#inTime(others)))) await this.#executeRuns(runsOf(others))
+    if (!(await this.#transact(this.#dropExpiredJobs(others)))) await this.#executeRuns(runsOf(others))
   }
 
   async #executeRuns(runs: readonly Run[]): Promise<void> {
@@ -89,7 +89,7 @@ export class Executor {
     for (const run of runs) {
       const unchecked = run.kind === 'direct' ? run.jobs.filter(({ steps }) => steps[0]?.needsTypeCheck) : []
       if (run.kind === 'direct' && (unchecked.length === 0 || (await this.#haveNoHash(unchecked))))
-        for (const job of this.#inTime(run.jobs))
+        for (const job of this.#dropExpiredJobs(run.jobs))
           for (const step of job.steps) this.call(step)?.then((reply) => job.resolve([reply]), job.reject)
       else
         for (let retries = 0; !(await this.#attempt(run)); retries++)
@@ -114,7 +114,7 @@ export class Executor {
    * on every attempt, because the winner of a conflict may have turned the value into a counter.
    */
   async #attempt(run: Run): Promise<boolean> {
-    const jobs = this.#inTime(run.jobs)
+    const jobs = this.#dropExpiredJobs(run.jobs)
     if (run.kind !== 'increment') return this.#transact(jobs)
     this.#flushReads(jobs)
     try {
@@ -152,7 +152,7 @@ export class Executor {
 
   async #runStepwise(job: Job): Promise<void> {
     this.#flushReads([job])
-    if (this.#inTime([job]).length > 0)
+    if (this.#dropExpiredJobs([job]).length > 0)
       await job.stepwise?.(this.#cache).then((reply) => job.resolve([reply]), job.reject)
   }
 
@@ -178,7 +178,7 @@ export class Executor {
   }
 
   /** Rejects the jobs whose time is up, and returns the others. */
-  #inTime(jobs: readonly Job[]): Job[] {
+  #dropExpiredJobs(jobs: readonly Job[]): Job[] {
     const nowMs = this.#ports.clock.monotonicMs()
     return jobs.filter((job) => {
       if (nowMs < job.deadlineMs) return true

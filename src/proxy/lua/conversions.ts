@@ -22,7 +22,7 @@ export function luaOfReply(reply: Reply): LuaValue {
 
 export function replyOfLua(value: LuaValue): Reply {
   if (typeof value === 'string') return value
-  if (typeof value === 'number') return truncated(value)
+  if (typeof value === 'number') return toInt64(value)
   if (!(value instanceof Map)) return value ? 1 : null
   const [error, ok] = [value.get('err'), value.get('ok')]
   if (typeof error === 'string') return new ReplyError(error)
@@ -46,7 +46,7 @@ export function formatInteger(format: string, kind: string, value: number): Bina
   const [, flags, width, precision] = /^([-+ #0]*)(\d{0,2})(?:\.(\d{0,2}))?$/.exec(format) ?? []
   if (flags === undefined) throw new Error('invalid format (width or precision too long)')
   const isSigned = 'di'.includes(kind)
-  const whole = isSigned ? truncated(value) : unsigned(value)
+  const whole = isSigned ? toInt64(value) : toUint64(value)
   const radix = { o: 8, x: 16, X: 16 }[kind] ?? 10
   const sign = whole < 0n ? '-' : (['+', ' '].find((flag) => isSigned && flags.includes(flag)) ?? '')
   const prefix = sign + ((flags.includes('#') && whole !== 0n && { 8: '0', 16: '0x' }[radix]) || '')
@@ -127,15 +127,15 @@ function luaOfJson(json: Json, depth: number): LuaValue {
 }
 
 /** Converts a number to a signed 64-bit integer, as a C cast does on x86. */
-function truncated(value: number): bigint {
+function toInt64(value: number): bigint {
   const whole = Number.isFinite(value) ? BigInt(Math.trunc(value)) : INT64_MIN
   return isInt64(whole) ? whole : INT64_MIN
 }
 
 /** Converts a number to an unsigned 64-bit integer, as a C cast does on x86. */
-function unsigned(value: number): bigint {
+function toUint64(value: number): bigint {
   if (value >= 2 ** 64) return 0n
-  return value >= 2 ** 63 ? BigInt(value) : BigInt.asUintN(64, truncated(value))
+  return value >= 2 ** 63 ? BigInt(value) : BigInt.asUintN(64, toInt64(value))
 }
 
 /** Formats a number like C's `%g`, with `digits` significant digits. */

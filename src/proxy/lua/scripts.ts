@@ -33,7 +33,7 @@ export const EVAL_COMMANDS: readonly string[] = ['eval', 'evalsha', 'eval_ro', '
 const ENTRY_BYTES = 256
 /** The first byte of Lua bytecode. Bytecode is refused because it could escape from the sandbox. */
 const BYTECODE = '\x1b'
-const NAMES_SCAN = /(['"]|\[\[)(scan|keys)['"\]]/i
+const MENTIONS_SCAN = /(['"]|\[\[)(scan|keys)['"\]]/i
 
 export class Scripts {
   readonly #lua: Lua
@@ -59,7 +59,7 @@ export class Scripts {
       throw new ReplyError("ERR Number of keys can't be greater than number of args")
     if (keyCount < 0) throw new ReplyError("ERR Number of keys can't be negative")
     // The script is cached before it runs, because the next command of a pipeline may refer to it by its hash.
-    const hash = command.startsWith('evalsha') ? script.toLowerCase() : this.#keep(script)
+    const hash = command.startsWith('evalsha') ? script.toLowerCase() : this.#cacheScript(script)
     const { source, mayScan } = this.#sources.get(hash) ?? {}
     if (source === undefined) throw new ReplyError('NOSCRIPT No matching script. Please use EVAL.')
     const keys = rest.slice(0, keyCount).map(keyOf)
@@ -95,7 +95,7 @@ export class Scripts {
     const [source] = args
     if (action === 'load' && source !== undefined && args.length === 1) {
       this.#lua.require()
-      const hash = this.#keep(source)
+      const hash = this.#cacheScript(source)
       await this.#execute(hash, () => compile(this.#lua, source))
       return hash
     }
@@ -108,14 +108,14 @@ export class Scripts {
     return OK
   }
 
-  #keep(source: Binary): string {
+  #cacheScript(source: Binary): string {
     if (source.length > SCRIPT_BYTES_MAX)
       throw new Refusal(`ERR a script may have at most ${SCRIPT_BYTES_MAX} bytes`)
     if (source.startsWith(BYTECODE)) throw unsupported('compiled scripts', 'send the source')
     if (source.startsWith('#!')) throw unsupported('flags of scripts', 'remove the line that begins with #!')
     const hash = sha1(source)
     if (this.#sources.get(hash)?.source !== source)
-      this.#sources.set(hash, { source, mayScan: NAMES_SCAN.test(source) })
+      this.#sources.set(hash, { source, mayScan: MENTIONS_SCAN.test(source) })
     return hash
   }
 

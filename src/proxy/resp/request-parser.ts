@@ -42,12 +42,12 @@ export class RequestParser {
   push(chunk: Buffer): void {
     const unread = this.#end - this.#at
     if (unread === 0) {
-      this.#use(chunk, chunk.length)
+      this.#setBuffer(chunk, chunk.length)
       return
     }
     if (this.#end + chunk.length > this.#bytes.length) {
       const larger = Buffer.allocUnsafe(2 * unread + chunk.length)
-      this.#use(larger, this.#bytes.copy(larger, 0, this.#at, this.#end))
+      this.#setBuffer(larger, this.#bytes.copy(larger, 0, this.#at, this.#end))
     }
     this.#end += chunk.copy(this.#bytes, this.#end)
   }
@@ -62,8 +62,9 @@ export class RequestParser {
     // A mostly consumed buffer is replaced by a copy of its unread bytes, so that a few bytes do not keep a large
     // buffer in memory.
     const unread = this.#end - this.#at
-    if (unread === 0) this.#use(EMPTY, 0)
-    else if (this.#at > unread) this.#use(Buffer.from(this.#bytes.subarray(this.#at, this.#end)), unread)
+    if (unread === 0) this.#setBuffer(EMPTY, 0)
+    else if (this.#at > unread)
+      this.#setBuffer(Buffer.from(this.#bytes.subarray(this.#at, this.#end)), unread)
     return undefined
   }
 
@@ -139,7 +140,7 @@ export class RequestParser {
     return words
   }
 
-  #use(bytes: Buffer, end: number): void {
+  #setBuffer(bytes: Buffer, end: number): void {
     this.#bytes = bytes
     this.#at = 0
     this.#end = end

@@ -21,7 +21,7 @@ import {
   OUTPUT_PAUSE_MS,
   PIPELINE_MAX,
   REQUEST_BYTES_MAX,
-  STRANGER_BYTES_MAX,
+  UNAUTHENTICATED_BYTES_MAX,
 } from '../limits.ts'
 import { overloaded, quoted, toReplyError } from '../resp/errors.ts'
 import { type Binary, encodeReply, type Reply, ReplyError } from '../resp/reply.ts'
@@ -128,7 +128,7 @@ export class Connection {
       interrupted: () => this.#interrupted(),
       hold: (bytes) => {
         this.#requestBytes += bytes
-        this.#account()
+        this.#updateHeldBytes()
         return this.#state !== 'closed'
       },
       quit: () => this.#end(),
@@ -138,7 +138,7 @@ export class Connection {
     socket.on('data', (chunk: Buffer) => {
       if (this.#state !== 'open') return
       this.#parser.push(chunk)
-      this.#account()
+      this.#updateHeldBytes()
       this.#turnSoon()
     })
     socket.on('end', () => this.drain())
@@ -198,13 +198,13 @@ export class Connection {
     if (this.#state === 'open' && !isStarved && this.#parser.heldBytes > READ_AHEAD_BYTES)
       this.#socket.pause()
     else if (this.#socket.isPaused()) this.#socket.resume()
-    this.#account()
+    this.#updateHeldBytes()
   }
 
   #hasRoom(): boolean {
     const { keys, message, alone } = this.#running
     if (alone > 0 || keys + message >= this.#window || this.#slots.length >= SLOTS_MAX) return false
-    const unreadMax = this.#session.isStranger ? STRANGER_BYTES_MAX : OUTPUT_PAUSE_BYTES
+    const unreadMax = this.#session.isStranger ? UNAUTHENTICATED_BYTES_MAX : OUTPUT_PAUSE_BYTES
     return (this.#requestBytes < WINDOW_BYTES || this.#next !== undefined) && this.#unreadBytes < unreadMax
   }
 
@@ -232,7 +232,9 @@ export class Connection {
 
   #read(): Action | DeferredAction | undefined {
     try {
-      const words = this.#parser.next(this.#session.isStranger ? STRANGER_BYTES_MAX : REQUEST_BYTES_MAX)
+      const words = this.#parser.next(
+        this.#session.isStranger ? UNAUTHENTICATED_BYTES_MAX : REQUEST_BYTES_MAX,
+      )
       if (words === undefined) return undefined
       const { requestBytes } = this.#parser
       const { queuedBytes } = this.#dispatcher
@@ -317,7 +319,7 @@ export class Connection {
     if (this.#unreadBytes > OUTPUT_BYTES_MAX) this.drop('output')
     // The memory of a large reply is accounted for at once, because many such replies can arrive before the next
     // event-loop turn.
-    else if (text.length > LARGE_REPLY_BYTES) this.#account()
+    else if (text.length > LARGE_REPLY_BYTES) this.#updateHeldBytes()
     this.#turnSoon()
   }
 
@@ -359,7 +361,7 @@ export class Connection {
     this.#socket.once('close', () => timer.cancel())
   }
 
-  #account(): void {
+  #updateHeldBytes(): void {
     const held =
       this.#parser.heldBytes +
       this.#session.heldBytes +
@@ -388,7 +390,7 @@ export class Connection {
     this.#output.discard()
     this.#socket.destroy()
     this.#session.close()
-    this.#account()
+    this.#updateHeldBytes()
     this.#ports.closed()
   }
 }

@@ -92,11 +92,11 @@ export class Dispatcher {
       }
       if (!fitsArity(arity, words.length)) throw wrongArity(name)
       const args = words.slice(1)
-      if (session.account !== undefined) return this.#admitted(session.account, name, args, bytes)
+      if (session.account !== undefined) return this.#prepareLoggedIn(session.account, name, args, bytes)
       if (WITHOUT_PASSWORD.includes(name)) return this.#onSession(name, args)
       if (REMEMBERING_FAILURE.includes(name) && !session.isStranger) return this.#onSession(name, args)
       const runAfterLogin: Action['run'] = async () => {
-        const action = this.#admitted(await session.login(), name, args, bytes)
+        const action = this.#prepareLoggedIn(await session.login(), name, args, bytes)
         return (action.order === 'deferred' ? action.prepare() : action).run()
       }
       return withinBudget(session.isStranger ? 0 : args.length, () => alone(runAfterLogin))
@@ -106,7 +106,12 @@ export class Dispatcher {
     }
   }
 
-  #admitted(account: Account, name: string, args: readonly Binary[], bytes: number): Action | DeferredAction {
+  #prepareLoggedIn(
+    account: Account,
+    name: string,
+    args: readonly Binary[],
+    bytes: number,
+  ): Action | DeferredAction {
     const session = this.#session
     if (session.protocol === 2 && session.subscriptions.count > 0) {
       if (name === 'ping') return answer(['pong', args[0] ?? ''])

@@ -49,9 +49,9 @@ export class Output {
   add(reply: Binary | Buffer): void {
     if (typeof reply === 'string') {
       this.#text += reply
-      if (this.#text.length >= CHUNK_BYTES) this.#hold()
+      if (this.#text.length >= CHUNK_BYTES) this.#moveTextToBuffers()
     } else if (!this.#socket.destroyed) {
-      this.#hold()
+      this.#moveTextToBuffers()
       if (this.#tailBytes > 0) this.#chunks.push(this.#tail.subarray(0, this.#tailBytes))
       this.#tail = this.#tail.subarray(this.#tailBytes)
       this.#tailBytes = 0
@@ -66,7 +66,7 @@ export class Output {
       this.#text = ''
       return
     }
-    this.#hold()
+    this.#moveTextToBuffers()
     if (!this.#isWriting) this.#writeHeld()
   }
 
@@ -82,7 +82,7 @@ export class Output {
     this.#heldBytes = 0
   }
 
-  #hold(): void {
+  #moveTextToBuffers(): void {
     const text = this.#text
     this.#text = ''
     if (text === '' || this.#socket.destroyed) return

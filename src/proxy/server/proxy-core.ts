@@ -124,7 +124,7 @@ export class ProxyCore {
       address,
       refusals: this.#refusals,
       warn: (message) => this.warn(message),
-      held: (bytes) => this.#held(bytes),
+      held: (bytes) => this.#addBufferedBytes(bytes),
       dropped: (reason) => this.#dropped(reason),
       closed: () => {
         this.#connections.delete(connection)
@@ -182,7 +182,7 @@ export class ProxyCore {
     this.#ports.warn(this.#hasCluster ? CLUSTER_REGAINED : CLUSTER_LOST)
   }
 
-  #held(bytes: number): void {
+  #addBufferedBytes(bytes: number): void {
     this.#metrics.bufferedBytes += bytes
     if (this.#metrics.bufferedBytes <= BUFFERED_BYTES_MAX) return
     const all = [...this.#connections]

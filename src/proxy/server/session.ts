@@ -2,7 +2,7 @@
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Version } from '../../kernel/ids.ts'
-import type { Database, Holder } from '../data/database.ts'
+import type { Database, MemoryHolder } from '../data/database.ts'
 import { ARGUMENT_BYTES, WATCHED_MAX } from '../limits.ts'
 import { connectionClosed, Refusal, unsupported } from '../resp/errors.ts'
 import type { Binary, Protocol, ReplyError } from '../resp/reply.ts'
@@ -12,7 +12,7 @@ import type { Subscriber } from './fan-out.ts'
 import type { ProxyMetrics } from './proxy-metrics.ts'
 import { Subscriptions } from './subscriptions.ts'
 
-export interface SessionPorts extends Subscriber, Holder {
+export interface SessionPorts extends Subscriber, MemoryHolder {
   readonly id: number
   readonly clock: Clock
   /** Monotonic time at which the proxy started. */

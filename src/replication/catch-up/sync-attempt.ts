@@ -18,7 +18,7 @@
  */
 
 import type { ByteWriter } from '../../kernel/bytes.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { FrameType, REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
 import { beginSyncFrame, encodeSyncBegin, type SyncName, writeSyncEnd } from '../../wire/replica-frames.ts'
 import type { LogSender } from '../followers/log-sender.ts'
@@ -111,7 +111,7 @@ export class SyncAttempt {
       clockMs,
       digests: engine.digest(partition),
     }
-    const invalidations = keeps(brokenRules, 'copy-has-invalidations')
+    const invalidations = isRuleEnabled(brokenRules, 'copy-has-invalidations')
       ? engine.tags.invalidations(partition)
       : undefined
     peer.send(encodeSyncBegin(name, begin, invalidations && ((w) => invalidations.write(w))))
@@ -170,7 +170,7 @@ export class SyncAttempt {
     let bytes = 0
     while (bytes === 0) {
       const next = sessions.next()
-      if (next.done === true || !keeps(brokenRules, 'ids-in-sync')) {
+      if (next.done === true || !isRuleEnabled(brokenRules, 'ids-in-sync')) {
         this.#phase = { kind: 'walking' }
         break
       }

@@ -14,7 +14,7 @@
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
@@ -109,10 +109,10 @@ export class SyncSource {
   constructor(parts: SyncSourceParts) {
     this.#parts = parts
     const { engine, clock, scheduler, brokenRules } = parts
-    this.#promotesOnlyCaughtUp = keeps(brokenRules, 'promote-only-whole')
+    this.#promotesOnlyCaughtUp = isRuleEnabled(brokenRules, 'promote-only-whole')
     this.#attemptParts = {
       ...parts,
-      cutter: new RangeCutter(engine, keeps(brokenRules, 'listed-by-version')),
+      cutter: new RangeCutter(engine, isRuleEnabled(brokenRules, 'listed-by-version')),
       w: new ByteWriter(64 * 1024),
       countSentBytes: (bytes) => {
         this.sentBytes += bytes

@@ -18,7 +18,7 @@
 import { type Engine, type EntryIndex, HASH_END, TagInvalidations } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { FrameType, finishFrame } from '../../wire/frames.ts'
 import {
@@ -75,10 +75,10 @@ export class SyncTarget {
   constructor(parts: SyncTargetParts) {
     this.#parts = parts
     const { brokenRules } = parts
-    this.#forgetsEarlierLog = keeps(brokenRules, 'learner-forgets')
-    this.#replacesUnverified = keeps(brokenRules, 'unverified-replaced')
-    this.#checksSession = keeps(brokenRules, 'learner-session')
-    this.#comparesVersions = keeps(brokenRules, 'listed-by-version')
+    this.#forgetsEarlierLog = isRuleEnabled(brokenRules, 'learner-forgets')
+    this.#replacesUnverified = isRuleEnabled(brokenRules, 'unverified-replaced')
+    this.#checksSession = isRuleEnabled(brokenRules, 'learner-session')
+    this.#comparesVersions = isRuleEnabled(brokenRules, 'listed-by-version')
   }
 
   /** Handles SYNC_BEGIN, which starts an attempt. @throws CacheError PROTOCOL_ERROR if the frame is malformed */

@@ -8,7 +8,7 @@
  * has arrived (R100).
  */
 
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { FrameType } from '../../wire/frames.ts'
 import {
@@ -55,10 +55,10 @@ export class EpochFence {
 
   constructor(parts: EpochFenceParts) {
     this.#parts = parts
-    this.#skipsAdoption = !keeps(parts.brokenRules, 'adopt-before-answer')
-    this.#treatsLearnerAsMember = !keeps(parts.brokenRules, 'promote-only-whole')
-    this.#adoptsAnyEpoch = !keeps(parts.brokenRules, 'asked-epoch-confirmed')
-    this.#sendsInvalidationStamps = keeps(parts.brokenRules, 'marks-before-positions')
+    this.#skipsAdoption = !isRuleEnabled(parts.brokenRules, 'adopt-before-answer')
+    this.#treatsLearnerAsMember = !isRuleEnabled(parts.brokenRules, 'promote-only-whole')
+    this.#adoptsAnyEpoch = !isRuleEnabled(parts.brokenRules, 'asked-epoch-confirmed')
+    this.#sendsInvalidationStamps = isRuleEnabled(parts.brokenRules, 'marks-before-positions')
   }
 
   answer(receiver: LogReceiver, asks: readonly Ask[]): void {

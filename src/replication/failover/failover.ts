@@ -15,7 +15,7 @@
  */
 
 import { ByteReader } from '../../kernel/bytes.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt } from '../../topology/changes.ts'
 import {
@@ -112,16 +112,16 @@ export class Failover {
   constructor(parts: FailoverParts) {
     this.#parts = parts
     const { brokenRules, cluster } = parts
-    this.#awaitsAllMembers = keeps(brokenRules, 'takeover-hears-all')
-    this.#waitsForLeases = keeps(brokenRules, 'takeover-waits-for-leases')
-    this.#countsOwnGrant = keeps(brokenRules, 'lease-own-grant')
-    this.#needsProofOfDeath = keeps(brokenRules, 'proven-dead-by-process')
-    this.#longestLogWins = keeps(brokenRules, 'takeover-longest-log')
-    this.#settlesByQuorum = keeps(brokenRules, 'settle-after-quorum')
-    this.#waitsAfterRecovery = keeps(brokenRules, 'recovered-waits')
-    this.#shrinksAfterCommit = keeps(brokenRules, 'shrink-after-commit')
-    this.#shrinksOnlyWithContact = keeps(brokenRules, 'shrink-in-touch')
-    this.#awaitsClients = keeps(brokenRules, 'coherent-takeover-waits')
+    this.#awaitsAllMembers = isRuleEnabled(brokenRules, 'takeover-hears-all')
+    this.#waitsForLeases = isRuleEnabled(brokenRules, 'takeover-waits-for-leases')
+    this.#countsOwnGrant = isRuleEnabled(brokenRules, 'lease-own-grant')
+    this.#needsProofOfDeath = isRuleEnabled(brokenRules, 'proven-dead-by-process')
+    this.#longestLogWins = isRuleEnabled(brokenRules, 'takeover-longest-log')
+    this.#settlesByQuorum = isRuleEnabled(brokenRules, 'settle-after-quorum')
+    this.#waitsAfterRecovery = isRuleEnabled(brokenRules, 'recovered-waits')
+    this.#shrinksAfterCommit = isRuleEnabled(brokenRules, 'shrink-after-commit')
+    this.#shrinksOnlyWithContact = isRuleEnabled(brokenRules, 'shrink-in-touch')
+    this.#awaitsClients = isRuleEnabled(brokenRules, 'coherent-takeover-waits')
     this.isProvenDead = (node) => !this.#needsProofOfDeath || cluster.isProvenDead(node)
   }
 
@@ -392,7 +392,7 @@ export class Failover {
    */
   #outdatedRegions(replica: Replica, { recoveredAt }: PartitionRecord): number[] {
     const { regions, brokenRules } = this.#parts
-    if (replica.lastEpoch >= recoveredAt || !keeps(brokenRules, 'clear-after-loss')) return []
+    if (replica.lastEpoch >= recoveredAt || !isRuleEnabled(brokenRules, 'clear-after-loss')) return []
     return regions.ids.filter((regionId) => regions.get(regionId)?.write !== undefined)
   }
 

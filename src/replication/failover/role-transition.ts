@@ -7,7 +7,7 @@
  */
 
 import type { NodeIndex, PartitionRecord } from '../../topology/topology.ts'
-import { isKept } from '../../topology/validity.ts'
+import { isInUnsettledSet } from '../../topology/validity.ts'
 import type { Role } from '../state/replicas/role.ts'
 
 /** The part of a replica that the decision needs. */
@@ -60,7 +60,7 @@ export function roleTransition(
           ? 'backup'
           : session !== undefined
             ? 'learner'
-            : isKept(record, self)
+            : isInUnsettledSet(record, self)
               ? 'kept'
               : 'none'
   if (replica === undefined) {

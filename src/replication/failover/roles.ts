@@ -10,7 +10,7 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { NodeIndex, PartitionRecord } from '../../topology/topology.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
@@ -62,15 +62,15 @@ export class Roles {
   constructor(parts: RolesParts) {
     this.#parts = parts
     const { brokenRules } = parts
-    this.#countsOldEpochAcks = !keeps(brokenRules, 'acks-per-epoch')
-    this.#reportsUnknownOutcome = keeps(brokenRules, 'applied-is-unknown')
-    this.#recoversOnlyCompleteCopies = keeps(brokenRules, 'recovered-whole')
-    this.#trustsUnverifiedData = !keeps(brokenRules, 'unverified-touch-drops')
-    this.#countsLearners = !keeps(brokenRules, 'learner-not-counted')
-    this.#quorumReduction = keeps(brokenRules, 'set-majority') ? 0 : 1
-    this.#endsFillLeasesWithRole = keeps(brokenRules, 'fill-lease-ends-with-role')
-    this.#endsFillLeasesWithEpoch = !keeps(brokenRules, 'fill-lease-outlasts-epoch')
-    this.#trustsTopologyOverPeer = keeps(brokenRules, 'record-overrules-claim')
+    this.#countsOldEpochAcks = !isRuleEnabled(brokenRules, 'acks-per-epoch')
+    this.#reportsUnknownOutcome = isRuleEnabled(brokenRules, 'applied-is-unknown')
+    this.#recoversOnlyCompleteCopies = isRuleEnabled(brokenRules, 'recovered-whole')
+    this.#trustsUnverifiedData = !isRuleEnabled(brokenRules, 'unverified-touch-drops')
+    this.#countsLearners = !isRuleEnabled(brokenRules, 'learner-not-counted')
+    this.#quorumReduction = isRuleEnabled(brokenRules, 'set-majority') ? 0 : 1
+    this.#endsFillLeasesWithRole = isRuleEnabled(brokenRules, 'fill-lease-ends-with-role')
+    this.#endsFillLeasesWithEpoch = !isRuleEnabled(brokenRules, 'fill-lease-outlasts-epoch')
+    this.#trustsTopologyOverPeer = isRuleEnabled(brokenRules, 'record-overrules-claim')
   }
 
   /**

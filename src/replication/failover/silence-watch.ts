@@ -14,7 +14,7 @@
  */
 
 import { GrowingLimit } from '../../kernel/growing-limit.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { alignedMs, type Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt } from '../../topology/changes.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
@@ -76,11 +76,11 @@ export class SilenceWatch {
     this.#parts = parts
     this.#askInterval = new GrowingLimit({ firstMs: parts.askAgainMs, maxMs: ASK_AGAIN_MS_MAX })
     const { brokenRules } = parts
-    this.#needsMajority = keeps(brokenRules, 'silence-of-majority')
+    this.#needsMajority = isRuleEnabled(brokenRules, 'silence-of-majority')
     this.#reportersMin = this.#needsMajority ? REPORTERS_MIN : 1
-    this.#readsSocketsFirst = keeps(brokenRules, 'silence-after-reading')
-    this.#helpsTakeovers = keeps(brokenRules, 'silence-in-takeover')
-    this.#ignoresOldAnswers = keeps(brokenRules, 'silence-latest-question')
+    this.#readsSocketsFirst = isRuleEnabled(brokenRules, 'silence-after-reading')
+    this.#helpsTakeovers = isRuleEnabled(brokenRules, 'silence-in-takeover')
+    this.#ignoresOldAnswers = isRuleEnabled(brokenRules, 'silence-latest-question')
     this.#scheduleCheck(parts.peerActivity.silentAfterMs)
   }
 

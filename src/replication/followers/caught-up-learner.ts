@@ -5,7 +5,7 @@
  * copying.
  */
 
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { encodeSyncState, SyncStatus } from '../../wire/replica-frames.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { differingBuckets } from '../state/replicas/digests.ts'
@@ -24,7 +24,7 @@ export function concludeCopy(replica: Replica, node: NodeState): Uint8Array | un
     return undefined
   const { attempt, end } = phase
   const syncName = { partition, partitionEpoch, session, attempt }
-  if (end.content !== undefined && keeps(node.brokenRules, 'copy-compared')) {
+  if (end.content !== undefined && isRuleEnabled(node.brokenRules, 'copy-compared')) {
     const { low, high } = differingBuckets(end.content.digests, node.engine.digest(partition))
     const digestsDiffer = low !== 0 || high !== 0
     if (digestsDiffer || end.content.entries !== node.engine.entries(partition)) {

@@ -9,7 +9,7 @@
 
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import {
   decodeStage,
@@ -62,7 +62,7 @@ export class LogReceiver {
     this.#stream = stream
     this.#parts = parts
     this.#incomingValue = new CarriedValue(parts.engine)
-    this.#takesAnyEpoch = !keeps(parts.brokenRules, 'backup-epoch-fence')
+    this.#takesAnyEpoch = !isRuleEnabled(parts.brokenRules, 'backup-epoch-fence')
     parts.receivers.set(node, this)
   }
 

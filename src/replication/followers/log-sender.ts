@@ -19,7 +19,7 @@
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { RoundTrips } from '../../kernel/round-trips.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { beginFrame, FrameType, REQUEST_FRAME_BYTES_TARGET, sendFrame } from '../../wire/frames.ts'
 import { type Ack, type RejectedPartition, Rejection, type ReplicaPosition } from '../../wire/peer-frames.ts'
@@ -131,9 +131,9 @@ export class LogSender {
     this.node = node
     this.#parts = parts
     this.#refusals = new Refusals(node)
-    this.#countsOldEpochAcks = !keeps(parts.brokenRules, 'acks-per-epoch')
-    this.#refusalEndsLease = keeps(parts.brokenRules, 'refusal-ends-lease')
-    this.#resendsInvalidationStamps = keeps(parts.brokenRules, 'marks-resent')
+    this.#countsOldEpochAcks = !isRuleEnabled(parts.brokenRules, 'acks-per-epoch')
+    this.#refusalEndsLease = isRuleEnabled(parts.brokenRules, 'refusal-ends-lease')
+    this.#resendsInvalidationStamps = isRuleEnabled(parts.brokenRules, 'marks-resent')
     this.#windowBytes = windowBytes
   }
 

@@ -16,7 +16,7 @@ import {
 } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { FillLeases } from '../state/clients/fill-leases.ts'
 import type { NearCacheTracker } from '../state/clients/near-cache-tracker.ts'
 import type { OperationTable } from '../state/clients/operation-table.ts'
@@ -74,9 +74,9 @@ export class Applier {
     clients?: EntryObservers,
     brokenRules?: BrokenRules,
   ) {
-    this.#invalidatesOnFollowers = keeps(brokenRules, 'invalidation-hides')
-    this.#hidesUntilRemoved = keeps(brokenRules, 'hidden-until-removed')
-    this.#reliesOnInvalidationStamps = keeps(brokenRules, 'match-outside-history')
+    this.#invalidatesOnFollowers = isRuleEnabled(brokenRules, 'invalidation-hides')
+    this.#hidesUntilRemoved = isRuleEnabled(brokenRules, 'hidden-until-removed')
+    this.#reliesOnInvalidationStamps = isRuleEnabled(brokenRules, 'match-outside-history')
     this.#regions = regions
     this.#fillLeases = clients?.fillLeases
     this.#tracker = clients?.tracker
@@ -245,7 +245,7 @@ export class Applier {
       const prefix = new Uint8Array(bytes.subarray(keyStart, keyEnd))
       this.removedCount =
         effect.kind === EffectKind.clear
-          ? engine.clears.atOnce(partition, regionId, prefix)
+          ? engine.clears.removeImmediately(partition, regionId, prefix)
           : engine.clears.begin(partition, { regionId, prefix, sequence })
       this.#fillLeases?.onRegionCleared(partition, regionId)
       this.#tracker?.onRegionCleared(partition, regionId)

@@ -7,11 +7,9 @@
  */
 
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { isJoining } from '../../topology/sites.ts'
 import {
-  addressed,
-  advanced,
   CHANGE_KIND,
   type ChangeKind,
   CURSORS,
@@ -21,6 +19,8 @@ import {
   POSITION,
   type Position,
   START,
+  withAdvancedCursor,
+  withRecipients,
 } from '../../wire/site-changes.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { cursorRegionOf } from '../state/regions/hidden-regions.ts'
@@ -120,7 +120,7 @@ export class SiteNotes {
       kind,
       position: START,
       timeMs: Math.floor(clock.wallMs()),
-      seen: addressed(links.cursors(partition, regionId, false), sites),
+      seen: withRecipients(links.cursors(partition, regionId, false), sites),
       tagsSeen: hasValue(kind) ? (tagsSeen ?? link.tagsSeen) : EMPTY_LIST,
       invalidationStamp: 0,
       staleMs: 0,
@@ -141,7 +141,7 @@ export class SiteNotes {
     const cursorsOfCurrentSites = cursors.filter(({ site }) => link.sender(site) !== undefined)
     const value = this.#scratch
     value.clear()
-    CURSORS.write(value, advanced(cursorsOfCurrentSites, cursor.site, cursor))
+    CURSORS.write(value, withAdvancedCursor(cursorsOfCurrentSites, cursor.site, cursor))
     const fields = { ...CURSOR_FIELDS, createdAtMs: nowMs }
     writeSetStart(
       w,
@@ -166,7 +166,7 @@ export class SiteNotes {
     const { links, brokenRules } = this.#parts
     const effects = new ByteWriter(64)
     let count = 0
-    for (const link of keeps(brokenRules, 'site-loss-clears') ? links.ofPartition(partition) : []) {
+    for (const link of isRuleEnabled(brokenRules, 'site-loss-clears') ? links.ofPartition(partition) : []) {
       const { regionId } = link.region
       const stream = partition - link.group.firstPartition
       if (link.sites.onGap === 'clear') links.countEmptying(link, partition, 'restart')
@@ -269,5 +269,5 @@ function readNote(r: ByteReader, site: number, kind: ChangeKind, backlog: Backlo
 function isLocalOnly({ sites }: Link, kind: ChangeKind, brokenRules: BrokenRules | undefined): boolean {
   if (kind === 'clear') return isJoining(sites)
   // This mode sends sets as deletes. A load is not sent, since it would remove what other sites have loaded (X2).
-  return sites.mode === 'invalidate' && kind === 'load' && keeps(brokenRules, 'site-loads-stay')
+  return sites.mode === 'invalidate' && kind === 'load' && isRuleEnabled(brokenRules, 'site-loads-stay')
 }

@@ -13,7 +13,7 @@
  * A division visits each replica once. A node that is less than half full sets no quotas.
  */
 
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import {
   encodeMemoryQuota,
@@ -75,10 +75,10 @@ export class EntryRoom {
   constructor(parts: EntryRoomParts) {
     this.#parts = parts
     this.#stepBytes = parts.memory.limitBytes * STEP_SHARE
-    this.#sendsQuotas = keeps(parts.brokenRules, 'pressure-reaches-primaries')
-    this.#weighsByPartitions = keeps(parts.brokenRules, 'room-by-partition')
-    this.#putsBudgetsFirst = keeps(parts.brokenRules, 'budgets-first')
-    this.#ignoresGarbage = keeps(parts.brokenRules, 'garbage-evicts-nothing')
+    this.#sendsQuotas = isRuleEnabled(parts.brokenRules, 'pressure-reaches-primaries')
+    this.#weighsByPartitions = isRuleEnabled(parts.brokenRules, 'room-by-partition')
+    this.#putsBudgetsFirst = isRuleEnabled(parts.brokenRules, 'budgets-first')
+    this.#ignoresGarbage = isRuleEnabled(parts.brokenRules, 'garbage-evicts-nothing')
   }
 
   /**

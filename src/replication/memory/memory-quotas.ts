@@ -7,7 +7,7 @@
  */
 
 import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { type MemoryQuota, UNLIMITED_BYTES } from '../../wire/memory-quota-frame.ts'
 import type { NodeState } from '../state/node-state.ts'
@@ -42,8 +42,8 @@ export class MemoryQuotas {
 
   constructor(parts: MemoryQuotasParts) {
     this.#parts = parts
-    this.#scalesWithPartitions = keeps(parts.brokenRules, 'allowance-names-partitions')
-    this.#choosesByGroup = keeps(parts.brokenRules, 'evict-where-it-helps')
+    this.#scalesWithPartitions = isRuleEnabled(parts.brokenRules, 'allowance-names-partitions')
+    this.#choosesByGroup = isRuleEnabled(parts.brokenRules, 'evict-where-it-helps')
   }
 
   set(node: NodeIndex, memoryQuota: MemoryQuota): void {

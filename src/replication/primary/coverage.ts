@@ -14,7 +14,7 @@
  */
 
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
 import type { AskedPartition } from '../../wire/searches.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
@@ -78,10 +78,10 @@ export class Coverage {
     this.#parts = parts
     this.#request = request
     this.#onEnd = onEnd
-    this.#waitsForCommit = keeps(parts.brokenRules, 'search-waits-for-commit')
-    this.#needsRound = keeps(parts.brokenRules, 'search-confirmed')
-    this.#waitsForClients = keeps(parts.brokenRules, 'search-waits-for-clients')
-    this.#waitsForPeers = keeps(parts.brokenRules, 'search-waits-for-peers')
+    this.#waitsForCommit = isRuleEnabled(parts.brokenRules, 'search-waits-for-commit')
+    this.#needsRound = isRuleEnabled(parts.brokenRules, 'search-confirmed')
+    this.#waitsForClients = isRuleEnabled(parts.brokenRules, 'search-waits-for-clients')
+    this.#waitsForPeers = isRuleEnabled(parts.brokenRules, 'search-waits-for-peers')
   }
 
   answerWhenCovered(): void {

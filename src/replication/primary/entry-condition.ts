@@ -1,7 +1,7 @@
 /** Whether the condition of an operation holds for the present entry of its key. */
 
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
-import { ConditionCode, OF_VALUE, Opcode, type Operation } from '../../wire/operations.ts'
+import { ConditionCode, Opcode, type Operation, VALUE_VERSION_OFFSET } from '../../wire/operations.ts'
 
 /** @param entry the fresh entry, if there is one */
 export function conditionHolds(engine: Engine, op: Operation, entry: EntryIndex | undefined): boolean {
@@ -13,11 +13,11 @@ export function conditionHolds(engine: Engine, op: Operation, entry: EntryIndex 
     case ConditionCode.version:
       if (entry === undefined) return false
       // An entry gets a new version with every change, even of its expiry, while its value keeps the version of the
-      // write that stored it. A client adds OF_VALUE to the epoch to have the version of the value compared.
-      return op.conditionEpoch < OF_VALUE
+      // write that stored it. A client adds VALUE_VERSION_OFFSET to the epoch to have the version of the value compared.
+      return op.conditionEpoch < VALUE_VERSION_OFFSET
         ? engine.versionEpoch(entry) === op.conditionEpoch &&
             engine.versionSequence(entry) === op.conditionSequence
-        : engine.valueEpoch(entry) === op.conditionEpoch - OF_VALUE &&
+        : engine.valueEpoch(entry) === op.conditionEpoch - VALUE_VERSION_OFFSET &&
             engine.valueSequence(entry) === op.conditionSequence
     default:
       return true

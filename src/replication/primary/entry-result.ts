@@ -20,15 +20,15 @@ export function writeEntryHead(
 ): void {
   w.varint(engine.versionEpoch(entry))
   w.varint(engine.versionSequence(entry))
-  w.float64(engine.shownMs(entry, engine.createdAtMs(entry)))
-  w.float64(engine.shownMs(entry, engine.expiresAtMs(entry)))
-  w.float64(engine.shownMs(entry, isStale ? engine.createdAtMs(entry) : staleAtMs(engine, entry)))
+  w.float64(engine.toWallClockMs(entry, engine.createdAtMs(entry)))
+  w.float64(engine.toWallClockMs(entry, engine.expiresAtMs(entry)))
+  w.float64(engine.toWallClockMs(entry, isStale ? engine.createdAtMs(entry) : staleAtMs(engine, entry)))
   const sendsValueVersion = clientVersion >= VALUES_VERSION && engine.hasOlderValue(entry)
   const sendsRoleTags = clientVersion >= ROLES_VERSION
   const omittedTagCount = sendsRoleTags ? 0 : engine.roleCount(entry)
   w.varint(engine.tagCount(entry) - omittedTagCount + (sendsValueVersion ? OLDER_VALUE : 0))
   if (sendsRoleTags) engine.copyTags(entry, w)
-  else engine.copyShownTags(entry, w)
+  else engine.copyTagsWithoutRoles(entry, w)
   if (sendsValueVersion) {
     w.varint(engine.valueEpoch(entry))
     w.varint(engine.valueSequence(entry))

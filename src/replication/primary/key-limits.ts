@@ -3,13 +3,13 @@
  * comparable. A block (a period in which all calls are refused) applies to the whole key. Refusals are counted per
  * window length. The value of the key has one of two formats:
  *
- *     one     := LIMIT_MARK:u32 algorithm:u8 …                        a LimitState; its window is not known
- *     several := LIMIT_MARK:u32 0xff (windowMs:varint one:blob)*      from feature level 7 on
+ *     one     := RATE_LIMIT_MAGIC:u32 algorithm:u8 …                        a LimitState; its window is not known
+ *     several := RATE_LIMIT_MAGIC:u32 0xff (windowMs:varint one:blob)*      from feature level 7 on
  */
 
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
-import { LIMIT_MARK } from '../../wire/operations.ts'
+import { RATE_LIMIT_MAGIC } from '../../wire/operations.ts'
 import { type LimitedCall, LimitState, notRateLimitError, type Verdict } from './rate-limit.ts'
 
 const SEVERAL_LIMITS_FORMAT = 0xff
@@ -37,7 +37,7 @@ export class KeyLimits {
     }
     try {
       const r = new ByteReader(bytes)
-      if (r.uint32() !== LIMIT_MARK) throw notRateLimitError()
+      if (r.uint32() !== RATE_LIMIT_MAGIC) throw notRateLimitError()
       r.uint8()
       while (r.remaining > 0 && keyLimits.#limits.length < LIMITS_MAX) {
         const storedWindowMs = r.varint()
@@ -87,7 +87,7 @@ export class KeyLimits {
       this.#limits.at(-1)?.state.write(w)
       return
     }
-    w.uint32(LIMIT_MARK)
+    w.uint32(RATE_LIMIT_MAGIC)
     w.uint8(SEVERAL_LIMITS_FORMAT)
     const stateBytes = new ByteWriter(64)
     for (const { windowMs, state } of this.#limits) {

@@ -16,7 +16,7 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { WaitingList } from '../../kernel/waiting-list.ts'
 import type { FrameStamps } from '../followers/log-sender.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
@@ -97,14 +97,14 @@ export class LinearizableReads {
     this.#parts = parts
     const { brokenRules } = parts
     this.#suspendDetector = new SuspendDetector(parts.clock)
-    this.#needsGrants = keeps(brokenRules, 'lease-needs-grants')
-    this.#leaseStartsAtSend = keeps(brokenRules, 'lease-from-send')
-    this.#leaseShare = keeps(brokenRules, 'lease-ends-early') ? LEASE_SHARE : 1
-    this.#needsLease = keeps(brokenRules, 'read-under-lease')
-    this.#confirmsDespiteLease = keeps(brokenRules, 'confirm-despite-lease') && this.#needsLease
-    this.#waitsForCommit = keeps(brokenRules, 'read-waits-for-commit')
-    this.#confirmsAfterArrival = keeps(brokenRules, 'confirm-after-arrival')
-    this.#lonePrimaryNeedsVoters = keeps(brokenRules, 'lone-primary-needs-voters')
+    this.#needsGrants = isRuleEnabled(brokenRules, 'lease-needs-grants')
+    this.#leaseStartsAtSend = isRuleEnabled(brokenRules, 'lease-from-send')
+    this.#leaseShare = isRuleEnabled(brokenRules, 'lease-ends-early') ? LEASE_SHARE : 1
+    this.#needsLease = isRuleEnabled(brokenRules, 'read-under-lease')
+    this.#confirmsDespiteLease = isRuleEnabled(brokenRules, 'confirm-despite-lease') && this.#needsLease
+    this.#waitsForCommit = isRuleEnabled(brokenRules, 'read-waits-for-commit')
+    this.#confirmsAfterArrival = isRuleEnabled(brokenRules, 'confirm-after-arrival')
+    this.#lonePrimaryNeedsVoters = isRuleEnabled(brokenRules, 'lone-primary-needs-voters')
   }
 
   get waiting(): number {

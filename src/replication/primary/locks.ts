@@ -17,7 +17,7 @@
 import { NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { foundedMsOf } from '../../topology/cluster-id.ts'
 import {
   type Attempt,
@@ -105,14 +105,14 @@ export class Locks {
   constructor(parts: LocksParts) {
     this.#parts = parts
     const { brokenRules } = parts
-    this.#usesVersionAsToken = keeps(brokenRules, 'lock-token-is-version')
-    this.#answersAtQuorum = keeps(brokenRules, 'lock-held-by-quorum')
-    this.#extendsUnderLease = keeps(brokenRules, 'lock-extended-under-lease')
-    this.#renewsOnTakeover = keeps(brokenRules, 'lock-renewed-by-takeover')
-    this.#waitsAfterLoss = keeps(brokenRules, 'lock-waits-after-loss')
-    this.#marksEndOfWait = keeps(brokenRules, 'lock-wait-is-marked')
-    this.#checksToken = keeps(brokenRules, 'lock-names-grant')
-    this.#keepsPlaces = keeps(brokenRules, 'lock-keeps-place')
+    this.#usesVersionAsToken = isRuleEnabled(brokenRules, 'lock-token-is-version')
+    this.#answersAtQuorum = isRuleEnabled(brokenRules, 'lock-held-by-quorum')
+    this.#extendsUnderLease = isRuleEnabled(brokenRules, 'lock-extended-under-lease')
+    this.#renewsOnTakeover = isRuleEnabled(brokenRules, 'lock-renewed-by-takeover')
+    this.#waitsAfterLoss = isRuleEnabled(brokenRules, 'lock-waits-after-loss')
+    this.#marksEndOfWait = isRuleEnabled(brokenRules, 'lock-wait-is-marked')
+    this.#checksToken = isRuleEnabled(brokenRules, 'lock-names-grant')
+    this.#keepsPlaces = isRuleEnabled(brokenRules, 'lock-keeps-place')
   }
 
   /** The number of clients that wait for a lock. */

@@ -18,7 +18,7 @@
 import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { Codec, ConditionCode, Opcode, TAG_BYTES_MAX } from '../../wire/operations.ts'
 import { NOTE_PREFIX, type RecordState, SettleMode } from '../../wire/pending.ts'
 import { Status } from '../../wire/results.ts'
@@ -77,11 +77,11 @@ export class PendingWrites {
 
   constructor(parts: PendingWritesParts) {
     this.#parts = parts
-    this.#writeThroughWaits = keeps(parts.brokenRules, 'through-waits')
-    this.#checksVersion = keeps(parts.brokenRules, 'settle-names-version')
-    this.#settleCancelsLoads = keeps(parts.brokenRules, 'settle-ends-loads')
-    this.#lateSettleEvicts = keeps(parts.brokenRules, 'late-settle-drops')
-    this.#requiresMerge = keeps(parts.brokenRules, 'amend-adds-up')
+    this.#writeThroughWaits = isRuleEnabled(parts.brokenRules, 'through-waits')
+    this.#checksVersion = isRuleEnabled(parts.brokenRules, 'settle-names-version')
+    this.#settleCancelsLoads = isRuleEnabled(parts.brokenRules, 'settle-ends-loads')
+    this.#lateSettleEvicts = isRuleEnabled(parts.brokenRules, 'late-settle-drops')
+    this.#requiresMerge = isRuleEnabled(parts.brokenRules, 'amend-adds-up')
   }
 
   /**

@@ -10,7 +10,7 @@
  */
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
 import { specOf } from '../../wire/operation-specs.ts'
 import { Opcode, type Operation } from '../../wire/operations.ts'
@@ -62,9 +62,9 @@ export interface WriteRequest {
  * - `logged`: it is in the log, so a retry gets the same outcome.
  * - `unchanged`: it was answered, but not logged.
  * - `postponed`: it was answered with the status `large`, and the client makes its change in further requests.
- * - `undone`: it was neither executed nor answered, because it could change something and `mayChange` was false.
+ * - `notExecuted`: it was neither executed nor answered, because it could change something and `mayChange` was false.
  */
-export type WriteDisposition = 'logged' | 'unchanged' | 'postponed' | 'undone'
+export type WriteDisposition = 'logged' | 'unchanged' | 'postponed' | 'notExecuted'
 
 const NO_IN_SYNC_MINIMUM = { minInSync: 1 }
 
@@ -83,7 +83,7 @@ export class Primary {
     this.#log = parts.log
     this.#decider = new WriteDecider(parts)
     this.recorded = new RecordedAnswers(parts)
-    this.#answersRetriesEarly = !keeps(parts.brokenRules, 'retry-waits-for-commit')
+    this.#answersRetriesEarly = !isRuleEnabled(parts.brokenRules, 'retry-waits-for-commit')
   }
 
   /**
@@ -102,7 +102,7 @@ export class Primary {
       !mayChange &&
       (region.sites !== undefined || !changesNothing(this.#parts.engine, replica.partition, op, body, nowMs))
     )
-      return 'undone'
+      return 'notExecuted'
     const coherentSink = region.coherent === true ? this.#invalidationBarrier(replica, request) : request.sink
     const sink =
       op.opcode === Opcode.clear ? this.#parts.clearSteps.delayResponse(replica, coherentSink) : coherentSink

@@ -15,7 +15,7 @@
 
 import { ByteReader, type ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { LIMIT_MARK, LimitAlgorithm } from '../../wire/operations.ts'
+import { LimitAlgorithm, RATE_LIMIT_MAGIC } from '../../wire/operations.ts'
 
 export interface LimitedCall {
   /** One of the values of `LimitAlgorithm`. */
@@ -68,7 +68,7 @@ export class LimitState {
     const state = new LimitState()
     try {
       const r = new ByteReader(bytes)
-      if (r.uint32() !== LIMIT_MARK) throw notRateLimitError()
+      if (r.uint32() !== RATE_LIMIT_MAGIC) throw notRateLimitError()
       state.algorithm = r.uint8()
       state.blockedUntilMs = readTime(r)
       state.refusedSinceMs = readTime(r)
@@ -83,7 +83,7 @@ export class LimitState {
   }
 
   write(w: ByteWriter): void {
-    w.uint32(LIMIT_MARK)
+    w.uint32(RATE_LIMIT_MAGIC)
     w.uint8(this.algorithm)
     w.float64(this.blockedUntilMs)
     w.float64(this.refusedSinceMs)

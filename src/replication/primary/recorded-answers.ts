@@ -9,7 +9,7 @@
  * Recording is best effort. If it is not possible, the client has to send the second operation again.
  */
 
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { Status } from '../../wire/results.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
@@ -36,7 +36,7 @@ export class RecordedAnswers {
 
   constructor(parts: RecordedAnswersParts) {
     this.#parts = parts
-    this.#repeatsAnswers = keeps(parts.brokenRules, 'retry-gets-recorded-answer')
+    this.#repeatsAnswers = isRuleEnabled(parts.brokenRules, 'retry-gets-recorded-answer')
   }
 
   /** Whether the result of the last `session.find` is a recorded answer, and not the result of a logged write. */

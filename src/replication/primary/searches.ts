@@ -10,7 +10,7 @@
  */
 
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { WaitingList } from '../../kernel/waiting-list.ts'
 import type { AskedPartition } from '../../wire/searches.ts'
 import type { SelfFencing } from '../state/cluster/self-fencing.ts'
@@ -88,7 +88,7 @@ export class Searches {
 
   constructor(parts: SearchesParts) {
     this.#parts = parts
-    this.#checksEpoch = keeps(parts.brokenRules, 'search-names-epoch')
+    this.#checksEpoch = isRuleEnabled(parts.brokenRules, 'search-names-epoch')
   }
 
   /** Queues a search, which may be answered before this returns. @throws CacheError OVERLOADED if the queue is full */

@@ -8,7 +8,7 @@
  */
 
 import { type EntryIndex, Freshness, type StampScope } from '../../engine/engine.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { hasSeen } from '../../wire/site-changes.ts'
 import type { Announcement } from '../../wire/site-requests.ts'
 import { EffectKind, writeInvalidation } from '../log/effects.ts'
@@ -50,7 +50,7 @@ export class TagInvalidator {
   constructor(parts: TagInvalidatorParts) {
     this.#parts = parts
     this.#searches = new Searches(parts)
-    this.#findsStale = keeps(parts.brokenRules, 'search-finds-stale')
+    this.#findsStale = isRuleEnabled(parts.brokenRules, 'search-finds-stale')
   }
 
   /** @throws CacheError OVERLOADED */

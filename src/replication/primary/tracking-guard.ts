@@ -8,7 +8,7 @@
  */
 
 import type { Clock } from '../../kernel/clock.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { NearCacheTracker } from '../state/clients/near-cache-tracker.ts'
 import type { ReplicaTable } from '../state/replicas/replica-table.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
@@ -32,7 +32,7 @@ export class TrackingGuard {
 
   constructor(parts: TrackingGuardParts) {
     this.#parts = parts
-    this.#requiresLease = keeps(parts.brokenRules, 'near-needs-lease')
+    this.#requiresLease = isRuleEnabled(parts.brokenRules, 'near-needs-lease')
   }
 
   /** Stops tracking in partitions without a lease. Call it before each response to a client with a near cache. */

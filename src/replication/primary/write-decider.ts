@@ -8,7 +8,7 @@
 import { type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { keeps } from '../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { specOf } from '../../wire/operation-specs.ts'
 import {
@@ -95,8 +95,8 @@ export class WriteDecider {
   constructor(parts: WriteDeciderParts) {
     this.#parts = parts
     this.#log = parts.log
-    this.#rewriteKeepsStamp = keeps(parts.brokenRules, 'rewrite-keeps-stamp')
-    this.#pendingWriteBlocksLoads = keeps(parts.brokenRules, 'record-bars-loads')
+    this.#rewriteKeepsStamp = isRuleEnabled(parts.brokenRules, 'rewrite-keeps-stamp')
+    this.#pendingWriteBlocksLoads = isRuleEnabled(parts.brokenRules, 'record-bars-loads')
   }
 
   /** Logs the effect of the write, if any, and fills in its outcome. @throws CacheError if the write is refused */
@@ -322,7 +322,10 @@ export class WriteDecider {
   /** Answers a delete that changes nothing here. It is logged anyway if other sites may hold the key (X1). */
   #deleteAbsentKey(write: Write): void {
     const { replica, op, body, id, outcome, nowMs } = write
-    if (!this.#log.notes.sends(op.regionId) || !keeps(this.#parts.brokenRules, 'site-logs-absent-delete')) {
+    if (
+      !this.#log.notes.sends(op.regionId) ||
+      !isRuleEnabled(this.#parts.brokenRules, 'site-logs-absent-delete')
+    ) {
       this.#answerAbsent(replica, outcome)
       return
     }

@@ -12,7 +12,7 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { Glob } from '../../kernel/glob.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { Shares } from '../../kernel/shares.ts'
 import type { Replicator } from '../../replication/replicator.ts'
 import { Outcome, type OutcomeSink } from '../../replication/state/clients/outcome.ts'
@@ -102,7 +102,7 @@ export class MessageHub {
       bytesMax: Math.max(QUEUE_BYTES_MIN, ports.memoryLimitBytes * QUEUE_MEMORY_SHARE),
       heldBytes: 0,
     }
-    this.#needsLease = keeps(ports.brokenRules, 'message-under-lease')
+    this.#needsLease = isRuleEnabled(ports.brokenRules, 'message-under-lease')
   }
 
   /** The number of subscriptions of all streams. */

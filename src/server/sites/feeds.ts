@@ -17,7 +17,7 @@ import type { Link } from '../../replication/state/sites/link.ts'
 import { May } from '../../security/access.ts'
 import { isAfter, later, type Position } from '../../wire/site-changes.ts'
 import {
-  answerOf,
+  encodeAnswer,
   FEED_ANSWER,
   type FeedPart,
   type FeedPlace,
@@ -207,7 +207,7 @@ export class Feeds {
     if (!hasNews) return false
     this.#firstStreamOffset += 1 + (places.length >> 3)
     const firstReplica = replicator.replica(link.partitionOf(0))
-    answer.payload = answerOf(FEED_ANSWER, {
+    answer.payload = encodeAnswer(FEED_ANSWER, {
       wallMs: Math.floor(clock.wallMs()),
       parts: [...parts.values()],
       // These cursors say which tag invalidations this site has seen. They need not be committed, because an

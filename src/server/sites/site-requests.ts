@@ -19,11 +19,11 @@ import {
   ANNOUNCEMENT,
   ANNOUNCEMENTS_ANSWER,
   ANNOUNCEMENTS_PLACE,
-  answerOf,
   COPY_ANSWER,
   COPY_REQUEST,
   type CopyRequest,
   decode,
+  encodeAnswer,
   FEED_REQUEST,
   IMPORT_REQUEST,
   type ImportedSection,
@@ -58,7 +58,7 @@ export class SiteRequests {
     answer.applied = false
     if (op.opcode === Opcode.siteStatus) {
       const name = replicator.region(op.regionId)?.name
-      answer.payload = answerOf(
+      answer.payload = encodeAnswer(
         SITE_STATUS,
         replicator.sites.status().filter(({ region }) => region === name),
       )
@@ -140,16 +140,16 @@ export class SiteRequests {
       throw invalidArgument("the stream of tags is in the region's first partition")
     if (opcode === Opcode.announcements) {
       const place = decode(ANNOUNCEMENTS_PLACE, request)
-      return answerOf(ANNOUNCEMENTS_ANSWER, tagStream.announcements(replica, link, place))
+      return encodeAnswer(ANNOUNCEMENTS_ANSWER, tagStream.announcements(replica, link, place))
     }
     if (opcode === Opcode.importTags) {
       const step = decode(TAG_IMPORT_REQUEST, request)
-      return answerOf(TAG_IMPORT_ANSWER, tagStream.import(replica, link, link.admit(step.origin), step))
+      return encodeAnswer(TAG_IMPORT_ANSWER, tagStream.import(replica, link, link.admit(step.origin), step))
     }
     const { tags, staleMs } = decode(ANNOUNCE_REQUEST, request)
     if (tags.length === 0 || tags.some((tag) => tag.length === 0 || tag.length > TAG_BYTES_MAX))
       throw invalidArgument(`give at least one tag, of 1 to ${TAG_BYTES_MAX} bytes`)
-    return answerOf(
+    return encodeAnswer(
       ANNOUNCEMENT,
       tagStream.announce(replica, link, { tags, staleMs: Math.min(staleMs, TTL_MS_MAX) }),
     )
@@ -180,7 +180,7 @@ export class SiteRequests {
     const isPresent = entry !== NO_ENTRY && engine.isFresh(entry, nowMs) && engine.admits(entry, op.roles)
     const bytes = isPresent ? engine.valueBytes(entry) : 0
     const outcome = !isPresent ? 'absent' : bytes > INLINE_VALUE_BYTES_MAX && !mayBeLarge ? 'large' : 'sent'
-    answer.payload = answerOf(COPY_ANSWER, { outcome, bytes })
+    answer.payload = encodeAnswer(COPY_ANSWER, { outcome, bytes })
     if (outcome !== 'sent') {
       answer.complete()
       return

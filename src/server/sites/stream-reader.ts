@@ -11,7 +11,7 @@ import { admits } from '../../engine/entry-tags.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import type { RoleTags } from '../../kernel/role-tags.ts'
-import { type BrokenRules, keeps } from '../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import {
   NO_BYTES,
   type NotedEffect,
@@ -91,7 +91,9 @@ export class StreamReader {
     let lastRecord = requestedPlace.record - 1
     let to: Position | undefined
     const changes: FeedChange[] = []
-    const commitSequence = keeps(brokenRules, 'site-sends-committed') ? replica.commitSequence : lastSequence
+    const commitSequence = isRuleEnabled(brokenRules, 'site-sends-committed')
+      ? replica.commitSequence
+      : lastSequence
     const budgetFloor = Math.max(0, budget.bytes - PART_BYTES)
     let record = this.#firstRecordAfter(replica, readPosition, lastRecord)
     // Any later records that have left the backlog held no changes to send, so skip to the end of the log.

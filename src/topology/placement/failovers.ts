@@ -16,7 +16,7 @@ export function failoverOf({ nodes, ring }: Topology, node: NodeIndex): Failover
  * possible, and otherwise the first eligible replica.
  * @returns undefined if the node is not failed over, or if no replica is eligible
  */
-export function standIn(
+export function failoverTarget(
   topology: Topology,
   node: NodeIndex,
   replicas: readonly NodeIndex[],

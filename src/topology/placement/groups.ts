@@ -8,7 +8,7 @@ export const FACTOR_MAX = 7
 export const GROUP_PARTITIONS = 128
 
 /** Returns the ring nodes that belong to the group and accept data, meaning that their weight is above 0. */
-export function ownTakersOf(ring: readonly RingNode[], { nodes }: Pick<GroupRecord, 'nodes'>): RingNode[] {
+export function ownDataNodesOf(ring: readonly RingNode[], { nodes }: Pick<GroupRecord, 'nodes'>): RingNode[] {
   return ring.filter(({ nodeId, weight }) => weight > 0 && (nodes === undefined || nodes.includes(nodeId)))
 }
 
@@ -16,9 +16,9 @@ export function ownTakersOf(ring: readonly RingNode[], { nodes }: Pick<GroupReco
  * Returns the nodes on which the group is placed. If none of the group's own nodes accepts data, the whole ring is
  * used, so that its keys stay available.
  */
-export function takersOf(ring: readonly RingNode[], group: GroupRecord): RingNode[] {
-  const own = ownTakersOf(ring, group)
-  return own.length > 0 ? own : ownTakersOf(ring, {})
+export function dataNodesOf(ring: readonly RingNode[], group: GroupRecord): RingNode[] {
+  const own = ownDataNodesOf(ring, group)
+  return own.length > 0 ? own : ownDataNodesOf(ring, {})
 }
 
 /**
@@ -27,8 +27,8 @@ export function takersOf(ring: readonly RingNode[], group: GroupRecord): RingNod
  */
 export function starvedGroup({ groups, ring }: Topology, next: readonly RingNode[]): GroupRecord | undefined {
   return groups.find((group) => {
-    const left = ownTakersOf(next, group).length
-    return left < group.replicationFactor && left < ownTakersOf(ring.nodes, group).length
+    const left = ownDataNodesOf(next, group).length
+    return left < group.replicationFactor && left < ownDataNodesOf(ring.nodes, group).length
   })
 }
 

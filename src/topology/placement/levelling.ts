@@ -47,7 +47,7 @@ export function level(
   const stuckOver = new Set<number>()
   const stuckUnder = new Set<number>()
   for (let moved = 0; moved < movesMax; ) {
-    const over = most(all, (i) => (isOver(i) && !stuckOver.has(i) ? relative(i) : undefined))
+    const over = maxBy(all, (i) => (isOver(i) && !stuckOver.has(i) ? relative(i) : undefined))
     if (over !== undefined) {
       // A key is preferably moved to a member that is below its fair share, and otherwise to any member below its upper
       // bound.
@@ -55,10 +55,10 @@ export function level(
         findPath(over, (i) => excess(i) <= -0.5, all.length, movable) ??
         findPath(over, (i) => (loads[i] as number) < (bounds[i]?.high as number), all.length, movable)
       if (path === undefined) stuckOver.add(over)
-      else moved += follow(path, over, loads, movable)
+      else moved += applyMoves(path, over, loads, movable)
       continue
     }
-    const under = most(all, (i) => (isUnder(i) && !stuckUnder.has(i) ? -relative(i) : undefined))
+    const under = maxBy(all, (i) => (isUnder(i) && !stuckUnder.has(i) ? -relative(i) : undefined))
     if (under === undefined) return
     const givers = all
       .filter((i) => (loads[i] as number) > (bounds[i]?.low as number))
@@ -67,7 +67,7 @@ export function level(
     for (const giver of givers) {
       const path = findPath(giver, (i) => i === under, all.length, movable)
       if (path === undefined) continue
-      moved += follow(path, giver, loads, movable)
+      moved += applyMoves(path, giver, loads, movable)
       found = true
       break
     }
@@ -76,7 +76,7 @@ export function level(
 }
 
 /** Returns the first member with the highest `measure`, or undefined if `measure` is undefined for every member. */
-function most(
+function maxBy(
   members: readonly number[],
   measure: (member: number) => number | undefined,
 ): number | undefined {
@@ -126,7 +126,7 @@ function findPath(
 }
 
 /** Performs the moves of `path` and updates `loads`. @returns the number of moves */
-function follow(path: readonly Step[], start: number, loads: number[], movable: Movable): number {
+function applyMoves(path: readonly Step[], start: number, loads: number[], movable: Movable): number {
   for (const [key, from, to] of path) movable.move(key, from, to)
   const end = (path.at(-1) as Step)[2]
   loads[start] = (loads[start] as number) - 1

@@ -9,8 +9,8 @@
 import type { PartitionEpoch } from '../../kernel/ids.ts'
 import type { GroupRecord, NodeIndex, PartitionRecord, RingNode, RingRecord, Topology } from '../topology.ts'
 import { placeBounded } from './bounded-placement.ts'
-import { standIn } from './failovers.ts'
-import { takersOf } from './groups.ts'
+import { failoverTarget } from './failovers.ts'
+import { dataNodesOf } from './groups.ts'
 import { ConsistentHashRing } from './hash-ring.ts'
 
 /**
@@ -37,7 +37,11 @@ export function placeOnRing(
   const placement: number[][] = []
   for (const group of groups) {
     const { name, firstPartition, partitionCount, replicationFactor } = group
-    const members = takersOf(nodes, group).map(({ nodeId, weight, zone }) => ({ id: nodeId, weight, zone }))
+    const members = dataNodesOf(nodes, group).map(({ nodeId, weight, zone }) => ({
+      id: nodeId,
+      weight,
+      zone,
+    }))
     const takers = members.map(({ id }) => placeOf.get(id))
     const ring = rings.get(takers.join()) ?? new ConsistentHashRing(members)
     rings.set(takers.join(), ring)
@@ -140,7 +144,7 @@ export function wantedPlacement(topology: Topology): Wanted {
   )
   const placement = ring.placement.map((places) => {
     const replicas = places.map((place) => positions[place] ?? -1)
-    const first = standIn(topology, replicas[0] ?? -1, replicas)
+    const first = failoverTarget(topology, replicas[0] ?? -1, replicas)
     return first === undefined ? replicas : [first, ...replicas.filter((node) => node !== first)]
   })
   WANTED.set(ring, { nodes, placement })

@@ -118,8 +118,8 @@ export class CheckedWorkload {
       {},
       async () => {
         if (hot.isCoherent && uniform(this.#random) < 0.9)
-          return { value: ((await this.#of(hot).get(hot.key)) ?? null) as string | number | null }
-        const entry = await this.#of(hot).getEntry(hot.key, { read: this.#read as 'primary' })
+          return { value: ((await this.#cacheFor(hot).get(hot.key)) ?? null) as string | number | null }
+        const entry = await this.#cacheFor(hot).getEntry(hot.key, { read: this.#read as 'primary' })
         hot.version = entry?.version
         if (entry === undefined) return { value: null }
         return { value: entry.value as string | number, version: versionText(entry.version) }
@@ -133,7 +133,7 @@ export class CheckedWorkload {
       'set',
       { value },
       async () => {
-        hot.version = await this.#of(hot).set(hot.key, value)
+        hot.version = await this.#cacheFor(hot).set(hot.key, value)
         return { version: versionText(hot.version) }
       },
     ]
@@ -156,7 +156,7 @@ export class CheckedWorkload {
     value: string,
     when: 'absent' | 'present' | { readonly version: Version },
   ): Promise<HistoryOutput> {
-    const result = await this.#of(hot).set(hot.key, value, { when })
+    const result = await this.#cacheFor(hot).set(hot.key, value, { when })
     if (result.ok) {
       hot.version = result.version
       return { applied: true, version: versionText(result.version) }
@@ -176,7 +176,7 @@ export class CheckedWorkload {
       'delete',
       {},
       async () => {
-        const existed = await this.#of(hot).delete(hot.key)
+        const existed = await this.#cacheFor(hot).delete(hot.key)
         hot.version = undefined
         return { existed }
       },
@@ -185,10 +185,10 @@ export class CheckedWorkload {
 
   #increment(hot: HotKey): Step {
     const by = 1 + Math.floor(4 * uniform(this.#random))
-    return ['increment', { by }, async () => ({ value: await this.#of(hot).increment(hot.key, by) })]
+    return ['increment', { by }, async () => ({ value: await this.#cacheFor(hot).increment(hot.key, by) })]
   }
 
-  #of(hot: HotKey): Cache {
+  #cacheFor(hot: HotKey): Cache {
     return hot.isCoherent && this.#coherent !== undefined ? this.#coherent : this.#cache
   }
 

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../../src/client/cache.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { HistoryRecorder, historyLine } from '../../../src/testing/history.ts'
-import { COHERENT_REGION, hasCoherent } from '../../harness/cluster/coherent-region.ts'
+import { COHERENT_REGION, supportsCoherentRegions } from '../../harness/cluster/coherent-region.ts'
 import { codeOf, connectOf } from '../../harness/dist.ts'
 import { nowNs } from '../../harness/monotonic.ts'
 import { OpenLoop } from '../../harness/open-loop.ts'
@@ -63,7 +63,7 @@ class ChaosClient {
       connectTimeout: 20_000,
       name: `chaos-${settings.client}`,
       // Every second client uses a near cache, if the build supports near caches.
-      ...(hasCoherent(settings.build) && settings.client % 2 === 0 ? { nearCache: true } : {}),
+      ...(supportsCoherentRegions(settings.build) && settings.client % 2 === 0 ? { nearCache: true } : {}),
     })
     this.#read = await this.#bestRead()
     return { read: this.#read }
@@ -78,7 +78,7 @@ class ChaosClient {
       client,
       seed,
       read: this.#read,
-      coherent: hasCoherent(build) ? cache.region(COHERENT_REGION) : undefined,
+      coherent: supportsCoherentRegions(build) ? cache.region(COHERENT_REGION) : undefined,
     })
     this.#ledger = new Ledger(cache, client, seed, this.#read)
     const loop = new OpenLoop(2 * settings.ledgerRate, this.#ledger.next)

@@ -50,7 +50,7 @@ export function between(random: Random, minMs: number, maxMs: number): number {
   return integerBetween(random, minMs, maxMs)
 }
 
-export function always(): undefined {
+export function noObstacle(): undefined {
   return undefined
 }
 

@@ -1,7 +1,7 @@
 /** Faults of a node's machine: a full disk, and jumps of the wall clock. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { FalseClock } from '../../harness/cluster/false-clock.ts'
+import { ShiftedClock } from '../../harness/cluster/false-clock.ts'
 import { SmallDisk } from '../../harness/cluster/small-disk.ts'
 import { between, type Fault, FaultError, pick, seconds } from './fault.ts'
 
@@ -33,7 +33,7 @@ export const clock: Fault = {
   about: "a node's wall clock jumps by 2 s to an hour, either way, and back after 2 to 6 s (libfaketime)",
   problem: ({ cluster }) => {
     if (cluster.nodes.some((node) => node.clock !== undefined)) return undefined
-    return FalseClock.library() === undefined
+    return ShiftedClock.library() === undefined
       ? 'libfaketime is not installed: run scripts/install-faketime.sh as root'
       : 'no node has a clock of its own'
   },

@@ -1,25 +1,25 @@
 /** Faults of node processes: crashes, restarts with and without the data directory, and hangs. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { always, anyNode, between, type Fault, type FaultContext, seconds } from './fault.ts'
+import { anyNode, between, type Fault, type FaultContext, noObstacle, seconds } from './fault.ts'
 
 const STALL_MS = 2_000
 
 export const kill: Fault = {
   about: 'kill -9 of a node, started again with its data directory after 0.5 to 4 s',
-  problem: always,
+  problem: noObstacle,
   inject: (context) => crash(context, false),
 }
 
 export const wipe: Fault = {
   about: 'kill -9 of a node, started again with an empty data directory after 0.5 to 4 s',
-  problem: always,
+  problem: noObstacle,
   inject: (context) => crash(context, true),
 }
 
 export const restart: Fault = {
   about: 'SIGTERM of a node, which ends in order, and is started again at once',
-  problem: always,
+  problem: noObstacle,
   inject: async (context) => {
     const node = await anyNode(context)
     await node.stop()
@@ -30,19 +30,19 @@ export const restart: Fault = {
 
 export const stop: Fault = {
   about: 'SIGSTOP of a node for 0.2 to 8 s, then SIGCONT: shorter and longer than what counts as dead',
-  problem: always,
+  problem: noObstacle,
   inject: (context) => pause(context, between(context.random, 200, 8_000)),
 }
 
 export const stall: Fault = {
   about: 'SIGSTOP of a node for 2 s: its event loop stands still',
-  problem: always,
+  problem: noObstacle,
   inject: (context) => pause(context, STALL_MS),
 }
 
 export const rolling: Fault = {
   about: 'every node restarted in order, the next one when all partitions are fully replicated again',
-  problem: always,
+  problem: noObstacle,
   inject: async (context) => {
     for (const node of context.cluster.nodes) {
       await context.untilSafe()

@@ -75,7 +75,7 @@ export class Counters {
     for (let from = 0; from < still; from += BATCH) {
       const numbers = numbersFrom(from, Math.min(still, from + BATCH))
       const results = await this.#cache.mset(
-        numbers.map((at) => [`still-${at}`, this.#stillValue(at)] as const),
+        numbers.map((at) => [`still-${at}`, this.#constantValue(at)] as const),
       )
       for (const result of results.values()) if (result instanceof Error) throw result
     }
@@ -96,7 +96,7 @@ export class Counters {
   }
 
   /** Deletes a third of the constant entries, so that a restore has entries to bring back. */
-  async dropStill(): Promise<void> {
+  async deleteSomeConstantEntries(): Promise<void> {
     const { still } = this.#options
     for (let at = 0; at < still; at += 3) await this.#cache.delete(`still-${at}`)
   }
@@ -127,7 +127,7 @@ export class Counters {
       const values = await this.#read(counters.map(({ key }) => key))
       for (const [at, counter] of counters.entries()) this.#judge(counter, values[at], floorMs, endedMs)
     }
-    await this.#checkStill()
+    await this.#checkConstantEntries()
     const expiring = this.#expiring
     if (expiring !== undefined && nowMs() > expiring.goneMs) {
       const values = await this.#read(expiring.keys)
@@ -151,13 +151,13 @@ export class Counters {
     counter.acknowledged = [{ number, ms: Number.NEGATIVE_INFINITY }]
   }
 
-  async #checkStill(): Promise<void> {
+  async #checkConstantEntries(): Promise<void> {
     const { still } = this.#options
     let missing = 0
     for (let from = 0; from < still; from += BATCH) {
       const numbers = numbersFrom(from, Math.min(still, from + BATCH))
       const values = await this.#read(numbers.map((at) => `still-${at}`))
-      for (const [i, at] of numbers.entries()) if (values[i] !== this.#stillValue(at)) missing++
+      for (const [i, at] of numbers.entries()) if (values[i] !== this.#constantValue(at)) missing++
     }
     if (missing > 0)
       this.problems.push(`${missing} of ${still} entries that never change are missing or changed`)
@@ -200,12 +200,12 @@ export class Counters {
     while (this.#isWriting) {
       const at = integerBetween(this.#random, 0, this.#options.still - 1)
       // Errors are ignored here, because `check` later verifies the entry.
-      await this.#cache.set(`still-${at}`, this.#stillValue(at)).catch(() => sleep(20))
+      await this.#cache.set(`still-${at}`, this.#constantValue(at)).catch(() => sleep(20))
     }
   }
 
   /** Returns the value of the constant entry `at`. Half of the value is random, and the other half is compressible. */
-  #stillValue(at: number): string {
+  #constantValue(at: number): string {
     const { stillBytes } = this.#options
     let state = at + 1
     let noise = ''

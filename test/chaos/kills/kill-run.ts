@@ -257,7 +257,7 @@ class KillRun {
     const { code } = await making
     await counters.stop()
     await this.#untilSafe()
-    if (code !== 0) await this.#again('snapshot', 'create', name, ...this.#place, '--resume')
+    if (code !== 0) await this.#retryCommand('snapshot', 'create', name, ...this.#place, '--resume')
     this.#backups++
     await this.#verify(name, this.#place)
     await counters.check(
@@ -269,7 +269,7 @@ class KillRun {
   async #killRestore(): Promise<void> {
     const counters = this.#counters
     const restore = ['snapshot', 'restore', `backup-${this.#backups}`, ...this.#place, '--prefix', 'still-']
-    await counters.dropStill()
+    await counters.deleteSomeConstantEntries()
     const restoring = this.#commandLine.ask(...restore, '--rate', BACKUP_RATE)
     await sleep(this.#between(200, 5000))
     await this.#kill([this.#anyNode()])
@@ -277,7 +277,7 @@ class KillRun {
     await this.#start()
     const { code } = await restoring
     await this.#untilSafe()
-    if (code !== 0) await this.#again(...restore)
+    if (code !== 0) await this.#retryCommand(...restore)
     await counters.check(Number.POSITIVE_INFINITY, undefined)
     await this.#settle()
   }
@@ -301,7 +301,7 @@ class KillRun {
     return ['--to', join(this.#options.folder, 'backups')]
   }
 
-  async #again(...words: readonly string[]): Promise<void> {
+  async #retryCommand(...words: readonly string[]): Promise<void> {
     this.#askedAgain++
     const { code, output } = await this.#commandLine.ask(...words)
     if (code !== 0) this.#problems.push(`${words.join(' ')} does not go on: ${output}`)

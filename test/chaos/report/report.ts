@@ -140,7 +140,7 @@ export function makeReport(run: RunRecord): ChaosReport {
       ledger: sum(samples.map(({ dueMs }) => dueMs.length)),
       failed: sum(run.clients.map((client) => client.failed)),
       unknown: sum(run.clients.map((client) => client.unknown)),
-      errors: together(run.clients.flatMap((client) => [client.codes, client.samples.errors])),
+      errors: mergeCounts(run.clients.flatMap((client) => [client.codes, client.samples.errors])),
     },
     faults,
     leftOut: run.leftOut,
@@ -242,7 +242,7 @@ function percent(share: number): string {
   return `${(share * 100).toFixed(2)} %`
 }
 
-function together(counts: readonly Readonly<Record<string, number>>[]): Record<string, number> {
+function mergeCounts(counts: readonly Readonly<Record<string, number>>[]): Record<string, number> {
   const total: Record<string, number> = {}
   for (const one of counts) {
     for (const [name, count] of Object.entries(one)) total[name] = (total[name] ?? 0) + count

@@ -108,7 +108,7 @@ describe('a write whose condition fails on a large existing entry', () => {
    * Stores a large entry and delays the client's requests. A conditional write is then refused after 50 ms, and the
    * client's follow-up read of the entry reaches the node after 100 ms.
    */
-  async function openSlow(): ReturnType<typeof open> {
+  async function openWithDelayedRequests(): ReturnType<typeof open> {
     const opened = await open(uncompressed)
     const { cache, run, cluster } = opened
     await run(cache.set('k', large))
@@ -117,7 +117,7 @@ describe('a write whose condition fails on a large existing entry', () => {
   }
 
   it('returns the newer entry if the large entry is replaced before the client fetches it', async () => {
-    const { cache, run, time, connect } = await openSlow()
+    const { cache, run, time, connect } = await openWithDelayedRequests()
     const other = await connect()
     const refused = cache.set('k', 1, { when: 'absent' })
     await time.advance(75)
@@ -126,7 +126,7 @@ describe('a write whose condition fails on a large existing entry', () => {
   })
 
   it('returns no entry if the large entry is deleted before the client fetches it', async () => {
-    const { cache, run, time, connect } = await openSlow()
+    const { cache, run, time, connect } = await openWithDelayedRequests()
     const other = await connect()
     const refused = cache.set('k', 1, { when: 'absent' })
     await time.advance(75)
@@ -135,7 +135,7 @@ describe('a write whose condition fails on a large existing entry', () => {
   })
 
   it('can time out while fetching the entry, and reports that nothing was written', async () => {
-    const { cache, failure, time } = await openSlow()
+    const { cache, failure, time } = await openWithDelayedRequests()
     const startedMs = time.monotonicMs()
     const late = cache.set('k', 1, { when: 'absent', timeout: 75 })
     expect(await failure(late)).toMatchObject({ code: 'TIMEOUT', outcome: 'none' })
@@ -143,7 +143,7 @@ describe('a write whose condition fails on a large existing entry', () => {
   })
 
   it('can be aborted while fetching the entry, and reports that nothing was written', async () => {
-    const { cache, failure, time } = await openSlow()
+    const { cache, failure, time } = await openWithDelayedRequests()
     const controller = new AbortController()
     time.after(75, () => controller.abort())
     const aborted = cache.set('k', 1, { when: 'absent', signal: controller.signal })

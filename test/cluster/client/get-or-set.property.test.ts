@@ -43,14 +43,14 @@ const step = fc.oneof(
   { weight: 4, arbitrary: changes },
   { weight: 1, arbitrary: fc.constant({ kind: 'expire' as const }) },
 )
-const story = fc.record({
+const scenario = fc.record({
   hasGrace: fc.boolean(),
   nearCache: fc.boolean(),
   steps: fc.array(step, { minLength: 4, maxLength: 14, size: 'max' }),
 })
 
 it('getOrSet and getOrSetMany return only values that the model allows, and each caller gets its own copy', async () => {
-  const property = fc.asyncProperty(story, async ({ hasGrace, nearCache, steps }) => {
+  const property = fc.asyncProperty(scenario, async ({ hasGrace, nearCache, steps }) => {
     const cluster = await createTestCluster({ nodes: 1 })
     try {
       const cache = await cluster.connect({ nearCache })

@@ -40,7 +40,7 @@ async function openBench(options: ConnectOptions = {}, nodes = 1): Promise<Bench
 }
 
 /** A database whose answers take time, and that may fail. */
-class Source {
+class FakeDatabase {
   loads = 0
   error: Error | undefined
   value: unknown = 'v'
@@ -67,7 +67,7 @@ const settled = (promise: Promise<unknown>): Promise<unknown> => promise.catch((
 describe('a missing entry', () => {
   it('is loaded only once for concurrent callers in two clients, and is stored', async () => {
     const bench = await openBench({}, 3)
-    const source = new Source(bench)
+    const source = new FakeDatabase(bench)
     const other = await bench.cluster.connect({}, 'other')
     const calls = Array.from({ length: 200 }, (_, i) =>
       (i % 2 === 0 ? bench.cache : other).getOrSet('k', source.load),
@@ -80,7 +80,7 @@ describe('a missing entry', () => {
 
   it('is loaded again for a caller that arrives after a delete, and the value of the earlier load is not stored', async () => {
     const bench = await openBench()
-    const source = new Source(bench)
+    const source = new FakeDatabase(bench)
     const first = bench.cache.getOrSet('k', source.load)
     await bench.time.advance(100)
     await bench.run(bench.cache.delete('k'))
@@ -92,7 +92,7 @@ describe('a missing entry', () => {
 
   it('is loaded only once even if its value is large', async () => {
     const bench = await openBench()
-    const source = new Source(bench)
+    const source = new FakeDatabase(bench)
     source.value = 'x'.repeat(300_000)
     const calls = Array.from({ length: 5 }, () => bench.cache.getOrSet('k', source.load))
     expect(new Set(await bench.run(Promise.all(calls)))).toEqual(new Set([source.value]))
@@ -101,7 +101,7 @@ describe('a missing entry', () => {
 
   it('is loaded only once even if the load takes longer than any timeout of the cluster', async () => {
     const bench = await openBench()
-    const source = new Source(bench, 9000)
+    const source = new FakeDatabase(bench, 9000)
     const calls = Array.from({ length: 5 }, () => bench.cache.getOrSet('k', source.load))
     expect(new Set(await bench.run(Promise.all(calls)))).toEqual(new Set(['v1']))
     expect(source.loads).toBe(1)
@@ -111,7 +111,7 @@ describe('a missing entry', () => {
 describe('a loader', () => {
   it('that fails rejects all waiting callers with its error, and runs again for later calls', async () => {
     const bench = await openBench()
-    const source = new Source(bench)
+    const source = new FakeDatabase(bench)
     source.error = new Error('no database')
     const calls = Array.from({ length: 50 }, () => settled(bench.cache.getOrSet('k', source.load)))
     expect(new Set(await bench.run(Promise.all(calls)))).toEqual(new Set([source.error]))
@@ -123,7 +123,7 @@ describe('a loader', () => {
 
   it('that returns undefined stores nothing, unless negativeTtl is set', async () => {
     const bench = await openBench()
-    const source = new Source(bench)
+    const source = new FakeDatabase(bench)
     source.value = undefined
     const calls = Array.from({ length: 50 }, () => bench.cache.getOrSet('k', source.load))
     expect(new Set(await bench.run(Promise.all(calls)))).toEqual(new Set([undefined]))
@@ -165,7 +165,7 @@ describe('a loader', () => {
 
   it('times out after hardTimeout, which aborts its signal', async () => {
     const bench = await openBench()
-    const source = new Source(bench, 60_000)
+    const source = new FakeDatabase(bench, 60_000)
     const error = await bench.run(settled(bench.cache.getOrSet('k', source.load, { hardTimeout: '1s' })))
     expect(error).toMatchObject({ code: 'TIMEOUT', message: expect.stringContaining('(hardTimeout)') })
     expect(source.contexts[0]?.signal.aborted).toBe(true)
@@ -189,7 +189,7 @@ describe('a loader', () => {
 
   it('is not called for retryAfter once consecutive failures have opened the circuit breaker', async () => {
     const bench = await openBench({ circuitBreaker: { failures: 3, retryAfter: '10s' } })
-    const source = new Source(bench)
+    const source = new FakeDatabase(bench)
     source.error = new Error('down')
     for (let i = 0; i < 10; i++) await bench.run(settled(bench.cache.getOrSet(`k${i}`, source.load)))
     expect(source.loads).toBe(3)
@@ -205,9 +205,9 @@ describe('a loader', () => {
 describe('a stale entry', () => {
   const OPTIONS: GetOrSetOptions = { ttl: '10s', grace: '1m' }
 
-  async function stale(ms?: number): Promise<{ bench: Bench; source: Source }> {
+  async function stale(ms?: number): Promise<{ bench: Bench; source: FakeDatabase }> {
     const bench = await openBench()
-    const source = new Source(bench, ms)
+    const source = new FakeDatabase(bench, ms)
     await bench.run(bench.cache.getOrSet('k', source.load, OPTIONS))
     await bench.time.advance(10_001)
     return { bench, source }
@@ -268,7 +268,7 @@ describe('a stale entry', () => {
 describe('a fresh entry', () => {
   it('is reloaded once in the background with refreshAhead, while callers get the current value', async () => {
     const bench = await openBench()
-    const source = new Source(bench)
+    const source = new FakeDatabase(bench)
     const options = { ttl: '10s', refreshAhead: 0.3 }
     await bench.run(bench.cache.getOrSet('k', source.load, options))
     await bench.time.advance(6000)
@@ -284,7 +284,7 @@ describe('a fresh entry', () => {
   it('is more likely to be refreshed by earlyExpiration the longer its load takes', async () => {
     const refreshes = async (loadMs: number): Promise<number> => {
       const bench = await openBench()
-      const source = new Source(bench, loadMs)
+      const source = new FakeDatabase(bench, loadMs)
       const options = { ttl: '10s', earlyExpiration: 1 }
       const readAll = () =>
         bench.run(
@@ -308,7 +308,7 @@ describe('a fresh entry', () => {
 describe('while the cluster is unreachable', () => {
   it('a process loads each key once after waiting at most cacheTimeout, and hits resume when the cluster is back', async () => {
     const bench = await openBench()
-    const source = new Source(bench)
+    const source = new FakeDatabase(bench)
     await bench.run(bench.cache.getOrSet('k', source.load))
     bench.setReachable(false)
     const startMs = bench.time.monotonicMs()
@@ -323,7 +323,7 @@ describe('while the cluster is unreachable', () => {
 
   it('a loaded value is not stored, so it cannot undo a delete by another client', async () => {
     const bench = await openBench()
-    const source = new Source(bench, 5000)
+    const source = new FakeDatabase(bench, 5000)
     bench.setReachable(false)
     const value = bench.cache.getOrSet('k', source.load)
     await bench.time.advance(2000)
@@ -335,7 +335,7 @@ describe('while the cluster is unreachable', () => {
 
 it('getOrSet rejects invalid options without running the loader', async () => {
   const bench = await openBench()
-  const source = new Source(bench)
+  const source = new FakeDatabase(bench)
   const wrong: [object, string][] = [
     [{ ttlJitter: 2 }, 'ttlJitter is 2; give a fraction from 0 to 1'],
     [{ softTimeout: 0 }, 'softTimeout is 0; give at least 1 millisecond'],

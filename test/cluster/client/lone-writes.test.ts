@@ -7,7 +7,7 @@ const open = shareCluster()
 /**
  * Opens a client and writes `key` once. The result records all later frames between the client and the key's primary.
  */
-async function watched() {
+async function openRecordingFrames() {
   const client = await open({ timeout: '1s' })
   const { cluster, cache, run, time, requests } = client
   await run(cache.set('key', 0))
@@ -23,14 +23,14 @@ async function watched() {
 
 describe('a write while nothing else is pending at its node', () => {
   it('takes one request and one response', async () => {
-    const { cache, run, time, frames } = await watched()
+    const { cache, run, time, frames } = await openRecordingFrames()
     await run(cache.set('key', 1))
     await time.advance(100)
     expect(frames).toEqual(['request', 'response'])
   })
 
   it('does not delay a read while it waits for a slow quorum, and the node is not treated as hung', async () => {
-    const { cluster, cache, run, time, primary, frames } = await watched()
+    const { cluster, cache, run, time, primary, frames } = await openRecordingFrames()
     for (const { nodeId } of cluster.nodes) cluster.network.delay(primary, nodeId, 200)
     const first = cache.set('key', 1)
     await time.advance(100)
@@ -49,7 +49,7 @@ describe('a write while nothing else is pending at its node', () => {
   })
 
   it.each([4, 24])('takes one round trip of %i ms', async (tripMs) => {
-    const { cluster, cache, run, time, primary } = await watched()
+    const { cluster, cache, run, time, primary } = await openRecordingFrames()
     cluster.network.delay('app', primary, tripMs)
     const write = async (count: number): Promise<void> => {
       for (let i = 0; i < count; i++) await cache.set('key', i)
@@ -62,7 +62,7 @@ describe('a write while nothing else is pending at its node', () => {
   })
 
   it('that gets no answer is enough for the client to detect a hung node', async () => {
-    const { cluster, cache, time, failure, primary } = await watched()
+    const { cluster, cache, time, failure, primary } = await openRecordingFrames()
     cluster.network.cut('app', primary)
     await failure(cache.set('key', 1))
     await time.advance(100)

@@ -30,7 +30,7 @@ import { Garbage } from './garbage.ts'
 import { openStored } from './stores/stored-cluster.ts'
 
 const MIB = 1024 * 1024
-const ONE = { nodes: 1 }
+const SINGLE_NODE = { nodes: 1 }
 const REGION = {
   name: 'r',
   prefix: '',
@@ -47,7 +47,7 @@ beforeEach(() => {
 
 describe('a codec frees', () => {
   it('a large value that was refused', async () => {
-    const { cache, run } = await openOwnCluster({ compression: false }, ONE)
+    const { cache, run } = await openOwnCluster({ compression: false }, SINGLE_NODE)
     const refused = cache.publish('c', garbage.watch(Buffer.alloc(MIB))).catch(({ code }) => code)
     expect(await run(refused)).toBe('VALUE_TOO_LARGE')
     expect(await garbage.kept()).toEqual([false])
@@ -128,7 +128,7 @@ describe('messages', () => {
   })
 
   it('are freed when they are aborted while queued behind a hanging request', async () => {
-    const { cache, cluster, time } = await openOwnCluster({}, ONE)
+    const { cache, cluster, time } = await openOwnCluster({}, SINGLE_NODE)
     for (const { host } of cluster.nodes) cluster.network.cut('app', host.name)
     cache.publish('c', 1).catch(() => {})
     await time.advance(1)
@@ -143,7 +143,7 @@ describe('messages', () => {
   })
 
   it('that are buffered for an iterator count against its limit with their uncompressed size', async () => {
-    const { cache, run } = await openOwnCluster({}, ONE)
+    const { cache, run } = await openOwnCluster({}, SINGLE_NODE)
     const subscription = await run(cache.subscribe('c'))
     for (let i = 0; i < 20; i++) await run(cache.publish('c', PAGE))
     expect(subscription.dropped).toBe(5)
@@ -167,7 +167,10 @@ describe('messages', () => {
     'that wait for an encryption key are limited by %s, and keep their order',
     async ([, message, sent, kept]) => {
       let keys = Promise.resolve([keyNamed('old')])
-      const { cache, connect, run, time } = await openOwnCluster({ encryption: { keys: () => keys } }, ONE)
+      const { cache, connect, run, time } = await openOwnCluster(
+        { encryption: { keys: () => keys } },
+        SINGLE_NODE,
+      )
       const other = await connect({ encryption: { keys: [keyNamed('new')] } })
       const events: string[] = []
       const onMissed = (): void => void events.push('missed')
@@ -192,7 +195,7 @@ describe('a watch', () => {
   const serializer = { encode: () => Buffer.from(PAGE), decode: () => garbage.watch({}) }
 
   it('stops fetching changes while 16 MiB are unread, and loses no change', async () => {
-    const { cache, run, time } = await openOwnCluster({ serializer }, ONE)
+    const { cache, run, time } = await openOwnCluster({ serializer }, SINGLE_NODE)
     const watch = await run(cache.watch('k'))
     for (let i = 0; i < 20; i++) {
       await run(cache.set('k', i))
@@ -204,7 +207,7 @@ describe('a watch', () => {
   })
 
   it('frees unread changes when it is closed, and its cursor stays before them', async () => {
-    const { cache, run, time } = await openOwnCluster({ serializer }, ONE)
+    const { cache, run, time } = await openOwnCluster({ serializer }, SINGLE_NODE)
     const watch = await run(cache.watch('k'))
     await run(cache.set('k', 1))
     await time.advance(50)
@@ -218,7 +221,7 @@ describe('a watch', () => {
 
 describe('a near cache', () => {
   it('frees an entry that was read and then dropped', async () => {
-    const { cache, run } = await openOwnCluster({ nearCache: { values: 'shared' } }, ONE)
+    const { cache, run } = await openOwnCluster({ nearCache: { values: 'shared' } }, SINGLE_NODE)
     await run(cache.set('k', {}))
     await run(cache.get('k'))
     garbage.watch(cache.peek('k') as object)
@@ -227,7 +230,7 @@ describe('a near cache', () => {
   })
 
   it('counts the tags of an entry towards maxBytes', async () => {
-    const { cache, run } = await openOwnCluster({ nearCache: { maxBytes: 10_000 } }, ONE)
+    const { cache, run } = await openOwnCluster({ nearCache: { maxBytes: 10_000 } }, SINGLE_NODE)
     await run(cache.set('tagged', 1, { tags: Array.from({ length: 60 }, (_, i) => `${i}`.padEnd(200, 't')) }))
     await run(cache.set('plain', 1))
     await run(cache.mget(['tagged', 'plain']))
@@ -235,7 +238,7 @@ describe('a near cache', () => {
   })
 
   it('stores a small value in its own buffer, outside the shared Buffer pool', async () => {
-    const { cache, run } = await openOwnCluster({ nearCache: true }, ONE)
+    const { cache, run } = await openOwnCluster({ nearCache: true }, SINGLE_NODE)
     await run(cache.set('k', { n: 1 }))
     const keep = vi.spyOn(NearCache.prototype, 'store')
     await run(cache.get('k'))
@@ -247,7 +250,7 @@ describe('a near cache', () => {
 
 describe('loading', () => {
   it('frees the error of a failed load once all waiting callers have received it', async () => {
-    const { cache, run, time } = await openOwnCluster({}, ONE)
+    const { cache, run, time } = await openOwnCluster({}, SINGLE_NODE)
     const slow = cache.getOrSet('slow', () => sleep(time, 10_000))
     const load = async (): Promise<never> => {
       await sleep(time, 100)
@@ -272,7 +275,7 @@ describe('loading', () => {
   })
 
   it('does not retain the receiver or the arguments of the first call to a wrapped function', async () => {
-    const { cache, run } = await openOwnCluster({}, ONE)
+    const { cache, run } = await openOwnCluster({}, SINGLE_NODE)
     const wrapped = cache.wrap((_: object) => 1, { key: 'k' })
     await run(wrapped.call(garbage.watch({}), garbage.watch({})))
     expect(await garbage.kept()).toEqual([false, false])
@@ -292,7 +295,7 @@ describe('loading', () => {
 })
 
 it('a stopped warming job frees its queued events', async () => {
-  const { cache, cluster, run } = await openOwnCluster({}, ONE)
+  const { cache, cluster, run } = await openOwnCluster({}, SINGLE_NODE)
   const emitter = new EventEmitter()
   const warmer = new Warmer(cache, { host: cluster.clientHost('app') })
   const job = warmer.onEvent(emitter, 'e', { source: () => ['k'], load: (keys) => keys })

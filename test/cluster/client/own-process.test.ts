@@ -16,7 +16,7 @@ beforeEach(async () => {
 })
 afterEach(() => cache.close())
 
-const ITSELF = { message: expect.stringContaining('would wait for itself') }
+const SELF_DEADLOCK_ERROR = { message: expect.stringContaining('would wait for itself') }
 
 describe.concurrent('self-deadlock detection', () => {
   const own = (): Promise<Cache> => connect({ ...PATIENT, embedded: { memory: '16mb' } })
@@ -44,12 +44,14 @@ describe.concurrent('self-deadlock detection', () => {
   }
   it.each(Object.keys(nested))('rejects %s', async (name) => {
     await using one = await own()
-    await expect(nested[name]?.(one)).rejects.toMatchObject(ITSELF)
+    await expect(nested[name]?.(one)).rejects.toMatchObject(SELF_DEADLOCK_ERROR)
   })
 
   it('rejects a loader that asks for its own key even if the cluster is unreachable', async () => {
     await using away = await connect({ nodes: ['127.0.0.1:1'], lazy: true, timeout: 100 })
-    await expect(away.getOrSet('k', () => away.getOrSet('k', () => 1))).rejects.toMatchObject(ITSELF)
+    await expect(away.getOrSet('k', () => away.getOrSet('k', () => 1))).rejects.toMatchObject(
+      SELF_DEADLOCK_ERROR,
+    )
   })
 
   it('allows waiting for the slow loader of another request, or for a lock that the caller has since released', async () => {

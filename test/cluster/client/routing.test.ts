@@ -15,7 +15,7 @@ const NODES = ['node-1', 'node-2', 'node-3']
 const KEYS = Array.from({ length: 100 }, (_, i) => `key-${i}`)
 
 /** Writes the key `k`, and returns the client together with the key's primary and followers. */
-async function written(
+async function writeAndFindReplicas(
   opened: ClientOnCluster,
 ): Promise<ClientOnCluster & { primary: string; followers: string[] }> {
   await opened.run(opened.cache.set('k', 'v', { durability: 'all' }))
@@ -40,19 +40,19 @@ describe('a client', () => {
 
 describe('reads', () => {
   it.each(['primary', 'majority', 'linearizable'] as const)("with '%s' go to the primary", async (read) => {
-    const { cache, run, requests, primary } = await written(await open())
+    const { cache, run, requests, primary } = await writeAndFindReplicas(await open())
     for (let i = 0; i < 3; i++) expect(await run(cache.get('k', { read }))).toBe('v')
     expect(requests).toEqual([primary, primary, primary])
   })
 
   it("with 'replica' go to the followers in turn", async () => {
-    const { cache, run, requests, followers } = await written(await open())
+    const { cache, run, requests, followers } = await writeAndFindReplicas(await open())
     for (let i = 0; i < 4; i++) expect(await run(cache.get('k', { read: 'replica' }))).toBe('v')
     expect(requests.sort()).toEqual([...followers, ...followers].sort())
   })
 
   it("with 'nearest' go to the node that answers fastest", async () => {
-    const { cache, run, requests, cluster, followers } = await written(await open())
+    const { cache, run, requests, cluster, followers } = await writeAndFindReplicas(await open())
     const [near] = followers
     for (const node of NODES) cluster.network.delay('app', node, node === near ? 1 : 10)
     for (let i = 0; i < 10; i++) await run(cache.mget(KEYS))
@@ -62,7 +62,7 @@ describe('reads', () => {
   })
 
   it("with 'nearest' do not wait for a dead primary to be replaced", async () => {
-    const { cache, run, cluster, time, primary } = await written(await openOwnCluster())
+    const { cache, run, cluster, time, primary } = await writeAndFindReplicas(await openOwnCluster())
     for (const node of cluster.nodes) if (node.nodeId === primary) cluster.killNode(node, { what: 'power' })
     cluster.network.reset('app', primary)
     await time.advance(1)
@@ -72,7 +72,9 @@ describe('reads', () => {
   })
 
   it('use the read mode passed to connect, unless the call sets its own mode', async () => {
-    const { cache, run, requests, primary, followers } = await written(await open({ read: 'replica' }))
+    const { cache, run, requests, primary, followers } = await writeAndFindReplicas(
+      await open({ read: 'replica' }),
+    )
     await run(cache.get('k'))
     await run(cache.mget(['k']))
     expect(requests.splice(0).sort()).toEqual(followers)
@@ -81,7 +83,7 @@ describe('reads', () => {
   })
 
   it('can be sent to one named node', async () => {
-    const { cache, run, requests } = await written(await open())
+    const { cache, run, requests } = await writeAndFindReplicas(await open())
     const client = cache as CacheClient
     for (const node of NODES)
       expect(await run(client.inspect(node).getEntry('k'))).toMatchObject({ value: 'v' })
@@ -92,7 +94,9 @@ describe('reads', () => {
 
 describe('writes', () => {
   it('wait for the followers required by the durability passed to connect, unless the call overrides it', async () => {
-    const { cache, run, cluster, time, primary, followers } = await written(await open({ durability: 'all' }))
+    const { cache, run, cluster, time, primary, followers } = await writeAndFindReplicas(
+      await open({ durability: 'all' }),
+    )
     for (const [i, follower] of followers.entries()) cluster.network.delay(follower, primary, 10 * (i + 1))
     const tookMs = async (write: Promise<unknown>): Promise<number> => {
       const startedMs = time.monotonicMs()

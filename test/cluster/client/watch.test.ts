@@ -31,7 +31,7 @@ async function read(changes: AsyncIterable<Change>, count: number): Promise<Chan
   return found
 }
 
-const plain = (changes: Change[]): object[] => changes.map(({ cursor: _, ...rest }) => rest)
+const withoutCursors = (changes: Change[]): object[] => changes.map(({ cursor: _, ...rest }) => rest)
 
 it('a watch on a key reports its changes in order, and no changes of other keys or regions', async () => {
   await cluster.run(cache.set('a', 'before'))
@@ -39,13 +39,13 @@ it('a watch on a key reports its changes in order, and no changes of other keys 
   await cluster.run(cache.set('b', 1))
   await cluster.run(cache.region('other').set('a', 1))
   await cluster.run(cache.set('a', { n: 1 }, { ttl: 50 }))
-  expect(plain(await read(watch, 1))).toEqual([{ type: 'set', key: 'a', value: { n: 1 } }])
+  expect(withoutCursors(await read(watch, 1))).toEqual([{ type: 'set', key: 'a', value: { n: 1 } }])
   await cluster.time.advance(2000)
   await cluster.run(cache.increment('a', 5))
   await cluster.run(cache.delete('a'))
   await cluster.run(cache.set('a', noise(100_000)))
   await cluster.run(cache.clear())
-  expect(plain(await read(watch, 5))).toEqual([
+  expect(withoutCursors(await read(watch, 5))).toEqual([
     { type: 'expire', key: 'a' },
     { type: 'set', key: 'a', value: 5 },
     { type: 'delete', key: 'a' },
@@ -61,12 +61,12 @@ it('a watch on a pattern reports all matching keys, without the keyPrefix of the
   await cluster.run(own.set('user:1', 'x'))
   await cluster.run(own.set('order:1', 'x'))
   await cluster.run(own.delete('user:1'))
-  expect(plain(await read(watch, 2))).toEqual([
+  expect(withoutCursors(await read(watch, 2))).toEqual([
     { type: 'set', key: 'user:1', value: 'x' },
     { type: 'delete', key: 'user:1' },
   ])
   await cluster.run(own.clear())
-  expect(plain(await read(watch, 1))).toEqual([{ type: 'missed' }])
+  expect(withoutCursors(await read(watch, 1))).toEqual([{ type: 'missed' }])
 })
 
 it('a watch resumes from the cursor of a change or of an earlier watch', async () => {
@@ -106,9 +106,9 @@ it('a watch rejects a malformed cursor, and reports missed if the changes after 
   expect(await code(cache.watch(''))).toBe('INVALID_ARGUMENT')
   const other = await cluster.run(cache.region('other').watch('a'))
   const watch = await cluster.run(cache.watch('a', { from: other.cursor }))
-  expect(plain(await read(watch, 1))).toEqual([{ type: 'missed' }])
+  expect(withoutCursors(await read(watch, 1))).toEqual([{ type: 'missed' }])
   await cluster.run(cache.set('a', 1))
-  expect(plain(await read(watch, 1))).toEqual([{ type: 'set', key: 'a', value: 1 }])
+  expect(withoutCursors(await read(watch, 1))).toEqual([{ type: 'set', key: 'a', value: 1 }])
 })
 
 it('a watch ends when its for await loop exits, its signal is aborted, or its client closes', async () => {
@@ -135,14 +135,14 @@ it('a watch with a cursor of another region reports missed, and then continues w
   const other = cache.region('other')
   const watch = await cluster.run(other.watch({ pattern: '*' }))
   await cluster.run(other.set('a', 1))
-  expect(plain(await read(watch, 1))).toEqual([{ type: 'set', key: 'a', value: 1 }])
+  expect(withoutCursors(await read(watch, 1))).toEqual([{ type: 'set', key: 'a', value: 1 }])
   const { cursor } = watch
   const again = await cluster.run(cache.watch({ pattern: '*' }, { from: cursor }))
-  expect(plain(await read(again, 1))).toEqual([{ type: 'missed' }])
+  expect(withoutCursors(await read(again, 1))).toEqual([{ type: 'missed' }])
   await cluster.run(cache.set('b', 2))
   // Skip further `missed` events, because each partition reports its own.
   for (;;) {
-    const [change] = plain(await read(again, 1))
+    const [change] = withoutCursors(await read(again, 1))
     if ((change as Change).type === 'missed') continue
     expect(change).toEqual({ type: 'set', key: 'b', value: 2 })
     break

@@ -34,7 +34,7 @@ const load = (): string => VALUE
  * The correct arguments of each method. A method of a batch or an atomic group uses the entry of the client method with
  * the same name.
  */
-const ROWS: Record<string, readonly unknown[]> = {
+const VALID_ARGUMENTS: Record<string, readonly unknown[]> = {
   get: [KEY, {}],
   getEntry: [KEY, {}],
   peek: [KEY],
@@ -310,7 +310,7 @@ describe.each(SETUPS)('with near cache $nearCache, store $hasStore and key prefi
     const { paths, attempt } = await openSubject(setup)
     const faults: string[] = []
     for (const path of paths) {
-      const args = ROWS[path] ?? ROWS[lastPart(path)]
+      const args = VALID_ARGUMENTS[path] ?? VALID_ARGUMENTS[lastPart(path)]
       if (args === undefined) {
         faults.push(`${path}: add a row for this method`)
         continue

@@ -13,7 +13,7 @@ import { createTestCluster, type TestCluster } from '../../../src/testing/index.
 import { sized } from '../../support/runner/test-size.ts'
 
 const PAGE = { kind: 'APP_PAGE' }
-const LIFE = { cacheControl: { revalidate: false, expire: 3600 } } as const
+const CACHE_LIFETIME = { cacheControl: { revalidate: false, expire: 3600 } } as const
 const ON_DEMAND = { 'x-prerender-revalidate': 'secret' }
 const TAGS: Readonly<Record<string, string>> = {
   '/about': '_N_T_/about',
@@ -99,7 +99,7 @@ async function instance({ files = builtFiles(), build = 'one', memory = 100 } = 
 
 async function render(handler: IncrementalCacheHandler, path: string): Promise<void> {
   await run(handler.get(keyOf(path), PAGE))
-  await run(handler.set(keyOf(path), { ...PAGE, html: 'new', headers: headersOf(path) }, LIFE))
+  await run(handler.set(keyOf(path), { ...PAGE, html: 'new', headers: headersOf(path) }, CACHE_LIFETIME))
 }
 
 async function evict(pattern: string): Promise<void> {
@@ -135,7 +135,7 @@ it('an invalidation before the first request still applies if the start records 
   expect([await a.built(), await b.built()]).toEqual(['/about,/terms', '/about,/terms'])
 })
 
-const ENDS = [
+const INVALIDATION_CAUSES = [
   { cause: 'another service', ended: '/shop', end: () => run(a.cache.invalidateTags('products')) },
   { cause: 'revalidateTag', ended: '/shop', end: () => run(a.request().revalidateTag('products')) },
   { cause: 'revalidatePath', ended: '/about', end: () => run(a.request().revalidateTag('_N_T_/about')) },
@@ -143,7 +143,11 @@ const ENDS = [
   { cause: 'its age', ended: '/about', end: () => render(a.request(), '/about') },
 ]
 
-it.each(ENDS.flatMap((end) => ['*', 'next:{start}:*', 'next:build:*'].map((lost) => ({ ...end, lost }))))(
+it.each(
+  INVALIDATION_CAUSES.flatMap((end) =>
+    ['*', 'next:{start}:*', 'next:build:*'].map((lost) => ({ ...end, lost })),
+  ),
+)(
   'a prerendered page that is outdated by $cause is not served again after the keys $lost are evicted',
   async ({ ended, end, lost }) => {
     expect([await b.built(), await a.built()]).toEqual(['/about,/terms,/shop', '/about,/terms,/shop'])
@@ -223,7 +227,7 @@ it('a stale prerendered page is still served after a failed render, until the ex
   const stale = await run(failing.get(keyOf('/shop'), PAGE))
   const expected = { value: { html: 'built' }, cacheControl: { revalidate: 1 } }
   expect(stale).toMatchObject(expected)
-  await run(failing.set(keyOf('/shop'), stale?.value ?? null, LIFE))
+  await run(failing.set(keyOf('/shop'), stale?.value ?? null, CACHE_LIFETIME))
   expect(await b.get('/shop')).toMatchObject(expected)
   await cluster.time.advance(5000)
   expect(await b.get('/shop')).toBeNull()
@@ -242,7 +246,9 @@ it('a page that replaces a prerendered page is not kept if it was invalidated du
   const handler = a.request()
   await run(handler.get(keyOf('/shop'), PAGE))
   await run(b.cache.invalidateTags('products'))
-  await run(handler.set(keyOf('/shop'), { ...PAGE, html: 'old', headers: headersOf('/shop') }, LIFE))
+  await run(
+    handler.set(keyOf('/shop'), { ...PAGE, html: 'old', headers: headersOf('/shop') }, CACHE_LIFETIME),
+  )
   expect(await b.get('/shop')).toBeNull()
 })
 
@@ -258,7 +264,7 @@ it('res.revalidate invalidates the page in other builds, unless the new render f
   await render(next.request(), '/terms')
   const failing = a.request(ON_DEMAND)
   const old = await run(failing.get(keyOf('/about'), PAGE))
-  await run(failing.set(keyOf('/about'), old?.value ?? null, LIFE))
+  await run(failing.set(keyOf('/about'), old?.value ?? null, CACHE_LIFETIME))
   expect(await next.built()).toBe('/about,/shop')
   for (const path of ['/about', '/terms']) {
     await render(a.request(ON_DEMAND), path)
@@ -295,7 +301,7 @@ it.each(['/draft', '/index', '/index/index/a'])(
     const [key, context] = [keyOf(path), { kind: 'PAGES' }]
     const handler = a.request()
     expect(await run(handler.get(key, context))).toMatchObject({ value: null, lastModified: 7 })
-    await run(handler.set(key, { ...context, html: 'new' }, LIFE))
+    await run(handler.set(key, { ...context, html: 'new' }, CACHE_LIFETIME))
     await evict('next:page:*')
     expect(await b.get(path, context)).toMatchObject({ lastModified: -1 })
   },

@@ -25,7 +25,7 @@ import { PATIENT } from '../../support/runner/patience.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
 const PAGE = { kind: 'APP_PAGE' }
-const LIFE = { cacheControl: { revalidate: false, expire: 3600 } } as const
+const CACHE_LIFETIME = { cacheControl: { revalidate: false, expire: 3600 } } as const
 
 let cluster: TestCluster
 const run = <T>(promise: Promise<T>): Promise<T> => cluster.run(promise)
@@ -69,7 +69,7 @@ async function instance(name: string, maxMemoryCacheSize = 0) {
   const begin = async (key: string) => {
     const handler = request()
     await run(handler.get(key, PAGE))
-    return (value: IncrementalValue) => run(handler.set(key, value, LIFE))
+    return (value: IncrementalValue) => run(handler.set(key, value, CACHE_LIFETIME))
   }
   const render = async (key: string, value: IncrementalValue) => (await begin(key))(value)
   /** Begins a call of a 'use cache' function, and returns a function that finishes the call by storing its result. */
@@ -106,7 +106,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       await a.get(key)
       if (isInvalidated) await run(b.cache.invalidateTags('product'))
       await a.get(key)
-      await run(writer.set(key, page('upgraded', ['product']), LIFE))
+      await run(writer.set(key, page('upgraded', ['product']), CACHE_LIFETIME))
       expect((await b.get(key)) === null).toBe(isInvalidated)
     }
   })
@@ -258,7 +258,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     const key = `/${'long'.repeat(1000)}`
     await a.render(key, page('one', ['t']))
     await a.render('/missing', null)
-    expect(await b.get(key)).toMatchObject({ value: page('one', ['t']), ...LIFE })
+    expect(await b.get(key)).toMatchObject({ value: page('one', ['t']), ...CACHE_LIFETIME })
     expect(await b.get('/missing')).toMatchObject({ value: null })
     await cluster.time.advance(1000)
     expect(a.warnings).toEqual([])
@@ -424,10 +424,14 @@ describe('with the Next.js cache handlers on a cluster', () => {
   })
 
   describe('fetch data that a request reads a second time', () => {
-    const OF_PAGE = { kind: 'FETCH', tags: ['t'], softTags: ['_N_T_/layout', '_N_T_/[id]/page', '_N_T_/1'] }
+    const PAGE_FETCH_CONTEXT = {
+      kind: 'FETCH',
+      tags: ['t'],
+      softTags: ['_N_T_/layout', '_N_T_/[id]/page', '_N_T_/1'],
+    }
     const DATA = { kind: 'FETCH', revalidate: 60 }
 
-    async function fetched(handler: IncrementalCacheHandler, context = OF_PAGE) {
+    async function fetched(handler: IncrementalCacheHandler, context = PAGE_FETCH_CONTEXT) {
       await run(handler.get('f', context))
       await run(handler.set('f', DATA, { fetchCache: true, tags: ['t'] }))
       return handler
@@ -442,14 +446,14 @@ describe('with the Next.js cache handlers on a cluster', () => {
 
     it('is returned without waiting for the cluster, whether the request has stored or only read it', async () => {
       const [writer, reader] = [await fetched(a.request()), b.request()]
-      expect(await atOnce(reader.get('f', OF_PAGE))).toBe('waits')
+      expect(await atOnce(reader.get('f', PAGE_FETCH_CONTEXT))).toBe('waits')
       await cluster.time.advance(100)
       for (const handler of [writer, reader])
-        expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
+        expect(await atOnce(handler.get('f', PAGE_FETCH_CONTEXT))).toMatchObject({ value: DATA })
     })
 
     it('is returned without waiting for the cluster in a page whose path ends in /route', async () => {
-      const context = { ...OF_PAGE, softTags: ['_N_T_/layout', '_N_T_/[id]/page', '_N_T_/route'] }
+      const context = { ...PAGE_FETCH_CONTEXT, softTags: ['_N_T_/layout', '_N_T_/[id]/page', '_N_T_/route'] }
       const handler = await fetched(a.request(), context)
       expect(await atOnce(handler.get('f', context))).toMatchObject({ value: DATA })
     })
@@ -458,14 +462,14 @@ describe('with the Next.js cache handlers on a cluster', () => {
       const handler = await fetched(
         new a.Handler({ _requestHeaders: { 'content-type': 'application/json' } }),
       )
-      expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
+      expect(await atOnce(handler.get('f', PAGE_FETCH_CONTEXT))).toMatchObject({ value: DATA })
     })
 
     it('is returned without waiting while the cluster is down', async () => {
       for (const node of cluster.nodes) cluster.killNode(node, { what: 'power' })
       const handler = await fetched(a.request())
       for (let i = 0; i < 2; i++) {
-        expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
+        expect(await atOnce(handler.get('f', PAGE_FETCH_CONTEXT))).toMatchObject({ value: DATA })
         await cluster.time.advance(100)
       }
     })
@@ -481,7 +485,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
         await run(b.cache.invalidateTags(tag))
         const end = await a.beginCall('k')
         await cluster.time.advance(1)
-        await run(handler.get('f', OF_PAGE))
+        await run(handler.get('f', PAGE_FETCH_CONTEXT))
         await end('made of it', ['t'])
         expect(await b.textOf('k')).toBe(stored)
       },
@@ -492,7 +496,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       const handler = await fetched(a.request())
       const end = await a.beginCall('k')
       await cluster.time.advance(1)
-      await run(handler.get('f', OF_PAGE))
+      await run(handler.get('f', PAGE_FETCH_CONTEXT))
       await end('made of it', ['t'])
       expect(await b.textOf('k')).toBeUndefined()
     })
@@ -502,7 +506,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       await run(b.cache.invalidateTags('t'))
       const endCall = await a.beginCall('k')
       await cluster.time.advance(1)
-      await run(handler.get('f', OF_PAGE))
+      await run(handler.get('f', PAGE_FETCH_CONTEXT))
       await cluster.time.advance(100)
       const endPage = await a.begin('/')
       await endCall('old', ['t'])
@@ -514,18 +518,18 @@ describe('with the Next.js cache handlers on a cluster', () => {
       const handler = await fetched(a.request())
       const endPage = await a.begin('/')
       await run(b.cache.invalidateTags('t'))
-      await run(handler.get('f', OF_PAGE))
+      await run(handler.get('f', PAGE_FETCH_CONTEXT))
       await endPage(page('unrelated', ['_N_T_/layout', 'u']))
       expect(await b.get('/')).not.toBeNull()
-      expect(await atOnce(handler.get('f', OF_PAGE))).toMatchObject({ value: DATA })
+      expect(await atOnce(handler.get('f', PAGE_FETCH_CONTEXT))).toMatchObject({ value: DATA })
     })
 
     it('is returned at once if it is stale, and is still marked as stale', async () => {
       await fetched(a.request())
       await run(b.cache.invalidateTags('t', { mode: 'stale' }))
       const handler = a.request()
-      await run(handler.get('f', OF_PAGE))
-      const again = await atOnce(handler.get('f', OF_PAGE))
+      await run(handler.get('f', PAGE_FETCH_CONTEXT))
+      const again = await atOnce(handler.get('f', PAGE_FETCH_CONTEXT))
       expect(again).toMatchObject({ value: DATA, lastModified: a.host.monotonicMs() - 60_000 - 1 })
     })
 
@@ -533,8 +537,8 @@ describe('with the Next.js cache handlers on a cluster', () => {
       await fetched(a.request())
       await run(b.cache.invalidateTags('u'))
       const handler = a.request()
-      expect(await run(handler.get('f', OF_PAGE))).not.toBeNull()
-      expect(await run(handler.get('f', { ...OF_PAGE, tags: ['u'] }))).toBeNull()
+      expect(await run(handler.get('f', PAGE_FETCH_CONTEXT))).not.toBeNull()
+      expect(await run(handler.get('f', { ...PAGE_FETCH_CONTEXT, tags: ['u'] }))).toBeNull()
     })
 
     it('is read from the cluster again by code that uses the handler from outside the request', async () => {
@@ -545,21 +549,25 @@ describe('with the Next.js cache handlers on a cluster', () => {
 
     it('is remembered for at most KEPT_MAX keys per request', async () => {
       const handler = a.request()
-      for (let i = 0; i < KEPT_MAX; i++) await run(handler.get(`other${i}`, OF_PAGE))
+      for (let i = 0; i < KEPT_MAX; i++) await run(handler.get(`other${i}`, PAGE_FETCH_CONTEXT))
       await fetched(handler)
-      expect(await atOnce(handler.get('f', OF_PAGE))).toBe('waits')
+      expect(await atOnce(handler.get('f', PAGE_FETCH_CONTEXT))).toBe('waits')
     })
 
     it.each([
-      ['a route handler', {}, { ...OF_PAGE, softTags: ['_N_T_/feed/route'] }],
-      ['a route handler at /page', {}, { ...OF_PAGE, softTags: ['_N_T_/[id]/route', '_N_T_/page'] }],
+      ['a route handler', {}, { ...PAGE_FETCH_CONTEXT, softTags: ['_N_T_/feed/route'] }],
+      [
+        'a route handler at /page',
+        {},
+        { ...PAGE_FETCH_CONTEXT, softTags: ['_N_T_/[id]/route', '_N_T_/page'] },
+      ],
       [
         'a route handler in a folder named page',
         {},
-        { ...OF_PAGE, softTags: ['_N_T_/layout', '_N_T_/page', '_N_T_/page/route'] },
+        { ...PAGE_FETCH_CONTEXT, softTags: ['_N_T_/layout', '_N_T_/page', '_N_T_/page/route'] },
       ],
-      ['a server action of a form', { 'content-type': 'multipart/form-data' }, OF_PAGE],
-      ['a server action of a script', { 'next-action': '7f' }, OF_PAGE],
+      ['a server action of a form', { 'content-type': 'multipart/form-data' }, PAGE_FETCH_CONTEXT],
+      ['a server action of a script', { 'next-action': '7f' }, PAGE_FETCH_CONTEXT],
     ])(
       'is read from the cluster again in %s, which may have invalidated the data',
       async (_, _requestHeaders, context) => {
@@ -613,7 +621,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     await run(handler.get('/', PAGE))
     const failures = (['set', 'delete', 'invalidateTags'] as const).map((call) => vi.spyOn(a.cache, call))
     for (const failure of failures) failure.mockRejectedValueOnce(new Error('away'))
-    await run(handler.set('/', page('new', []), LIFE))
+    await run(handler.set('/', page('new', []), CACHE_LIFETIME))
     await cluster.time.advance(1100)
     expect(await b.get('/')).toBeNull()
     await b.render('/', page('new', []))
@@ -650,7 +658,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(stale).toMatchObject({ value: { html: 'one' }, cacheControl: { revalidate: 1, expire: 3600 } })
     expect(ageMs(stale)).toBeGreaterThan(1000)
     // Store the stale page again, as Next.js does when a render fails.
-    await run(failing.set('/', stale?.value ?? null, LIFE))
+    await run(failing.set('/', stale?.value ?? null, CACHE_LIFETIME))
 
     await cluster.time.advance(2000)
     expect([await a.get('/'), await a.textOf('k')]).toEqual([null, undefined])
@@ -765,7 +773,7 @@ describe('createCacheHandler', () => {
       _requestHeaders: {},
     })
     const found = await handler.get('/', PAGE)
-    await handler.set('/', page('one', []), LIFE)
+    await handler.set('/', page('one', []), CACHE_LIFETIME)
     return found !== null
   }
 

@@ -47,7 +47,7 @@ describe('a node whose peers send hostile frames', () => {
     let operations = node.fromA()
     let bulk = node.fromA('bulk')
     let control = node.fromA('control')
-    const inward = (stream: DirectStream, lane: Lane): DirectStream => {
+    const reopenIfClosed = (stream: DirectStream, lane: Lane): DirectStream => {
       if (!stream.closed) return stream
       refusals.add(stream.error?.code ?? 'none')
       stream.hangUp()
@@ -61,9 +61,9 @@ describe('a node whose peers send hostile frames', () => {
       // Turn stack traces off. Each bad frame creates an error, and capturing their stacks would dominate the run time.
       Error.stackTraceLimit = 0
       for (let i = 0; i < 2500; i++, sent++) {
-        operations = inward(operations, 'operations')
-        bulk = inward(bulk, 'bulk')
-        control = inward(control, 'control')
+        operations = reopenIfClosed(operations, 'operations')
+        bulk = reopenIfClosed(bulk, 'bulk')
+        control = reopenIfClosed(control, 'control')
         const dice = uniform(random)
         if (dice < 0.6) operations.handler?.frame(maker.replicate(uniform(random) < 0.85))
         else if (dice < 0.62) control.handler?.frame(maker.control(uniform(random) < 0.5))

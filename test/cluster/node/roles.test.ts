@@ -6,10 +6,10 @@ import { ReadCode } from '../../../src/wire/operations.ts'
 import {
   ClusterBench,
   partitionOfKey,
+  setResultOf,
   shown,
   text,
   ttlOf,
-  written,
 } from '../../support/clusters/cluster-bench.ts'
 import { RawClient } from '../../support/protocol/raw-client.ts'
 
@@ -23,13 +23,13 @@ describe('roles', () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(1)
     const clients = [await bench.client(0), await bench.client(1), await bench.client(2)] as const
-    expect(written(await bench.run(clients[1].set(key, text('v'), { durability: 3 })))).toBe(1)
+    expect(setResultOf(await bench.run(clients[1].set(key, text('v'), { durability: 3 })))).toBe(1)
     for (const [at, client] of clients.entries()) {
       const expected = at === 1 ? 'v' : 'NOT_PRIMARY'
       expect(shown(await bench.run(client.get(key)))).toBe(expected)
       expect(shown(await bench.run(client.get(key, fromReplica)))).toBe('v')
       expect(shown(await bench.run(client.get(key, ReadCode.nearest << 2)))).toBe('v')
-      if (at !== 1) expect(written(await bench.run(client.set(key, text('w'))))).toBe('NOT_PRIMARY')
+      if (at !== 1) expect(setResultOf(await bench.run(client.set(key, text('w'))))).toBe('NOT_PRIMARY')
     }
     for (const kind of [ReadCode.linearizable, ReadCode.majority]) {
       expect(shown(await bench.run(clients[1].get(key, kind << 2)))).toBe('v')
@@ -58,7 +58,7 @@ describe('roles', () => {
     expect(again.welcome?.clusterId).toBe(client.welcome?.clusterId)
     expect(again.welcome?.incarnation).not.toBe(client.welcome?.incarnation)
     expect(shown(await bench.run(again.get(key)))).toBe('NO_ROLE')
-    expect(written(await bench.run(again.set(key, text('w'))))).toBe('NO_ROLE')
+    expect(setResultOf(await bench.run(again.set(key, text('w'))))).toBe('NO_ROLE')
     bench.heal()
     await bench.cluster.waitFor(() => bench.node(0).core?.status().state === 'serving', 10_000)
     expect(shown(await bench.run(next.get(key)))).toBe('v')
@@ -74,11 +74,11 @@ describe('roles', () => {
     const early = await bench.client(0)
     expect(early.welcome?.topology.length).toBe(0)
     expect(shown(await bench.run(early.get('k')))).toBe('NOT_READY')
-    expect(written(await bench.run(early.set('k', text('v'))))).toBe('NOT_READY')
+    expect(setResultOf(await bench.run(early.set('k', text('v'))))).toBe('NOT_READY')
     bench.cluster.startNode(late, { disk: 'empty' })
     await bench.cluster.waitFor(() => bench.cluster.isServing())
     const key = bench.keyOf(0)
-    expect(written(await bench.run(early.set(key, text('v'))))).toBe(1)
+    expect(setResultOf(await bench.run(early.set(key, text('v'))))).toBe(1)
   })
 
   it('a cluster that has lost all disks gets a new id, and refuses clients of the old cluster', async () => {
@@ -150,7 +150,7 @@ async function expectBudget(bench: ClusterBench, writes: number, valueBytes: num
     const at = i % 3
     const key = bench.keyOf(at, Math.floor(i / 3))
     expect(
-      written(await bench.run(clients[at]?.set(key, new Uint8Array(valueBytes)) as never)),
+      setResultOf(await bench.run(clients[at]?.set(key, new Uint8Array(valueBytes)) as never)),
     ).toBeGreaterThan(0)
   }
   await bench.cluster.time.advance(1000)

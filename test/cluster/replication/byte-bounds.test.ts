@@ -48,15 +48,15 @@ it('hides a removal from all roles once its role tags have been dropped to save 
 it('ends fill leases and frees their memory when the tags invalidated during the loads take too many bytes', () => {
   const engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(64 * MIB) })
   const leases = new FillLeases(engine, new VirtualTime(), undefined, () => {}, new PassedValues(64 * MIB))
-  const lasting = (loads: number): number => {
+  const countSurvivingLoads = (loads: number): number => {
     for (let hash = 0; hash < loads; hash++) leases.grant(0, 1, hash, 0, {}, 30_000, Uint8Array.of(1))
     for (let i = 0; i < 500; i++) leases.onTagInvalidated(0, 0, new Uint8Array(256))
     const count = leases.keysBeingLoaded(0, 0).length
     leases.endPartitionLeases(0)
     return count
   }
-  expect(lasting(200) * 500 * 256).toBeLessThan(16 * MIB)
-  expect(lasting(100)).toBe(100)
+  expect(countSurvivingLoads(200) * 500 * 256).toBeLessThan(16 * MIB)
+  expect(countSurvivingLoads(100)).toBe(100)
 })
 
 it("counts the tags of queued conflicts towards the queue's byte limit", () => {

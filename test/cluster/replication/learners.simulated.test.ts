@@ -9,7 +9,7 @@ import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import { foldDigest } from '../../../src/replication/state/replicas/digests.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
 import { decodeSyncState, encodeSyncState, SyncStatus } from '../../../src/wire/replica-frames.ts'
-import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import type { RawClient } from '../../support/protocol/raw-client.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 import { contentOf } from '../../support/workloads/version-witness.ts'
@@ -67,7 +67,7 @@ describe('a learner', () => {
     for (let i = 0; i < 500; i++) await cluster.run(client.set(`k${i}`, text(`v${i}`.repeat(50))))
     expect(addLearner(3)).toBe(true)
     for (let i = 0; !inSync().includes(3) && i < 300; i++) {
-      expect(written(await cluster.run(client.set(`k${i % 600}`, text(`w${i}`))))).toBeGreaterThan(500)
+      expect(setResultOf(await cluster.run(client.set(`k${i % 600}`, text(`w${i}`))))).toBeGreaterThan(500)
       if (i % 7 === 0) await cluster.run(client.delete(`k${i + 3}`))
     }
     await promoted(3)
@@ -91,7 +91,7 @@ describe('a learner', () => {
     expect(cluster.replica(0)?.commitSequence).toBe(50)
     cluster.register.refuses = undefined
     // After the promotion, the learner and the primary form a majority of the three in-sync replicas.
-    expect(written(await cluster.run(waiting))).toBe(51)
+    expect(setResultOf(await cluster.run(waiting))).toBe(51)
     expect(inSync()).toContain(2)
   })
 

@@ -7,7 +7,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { SINGLE_NODE } from '../../../src/control/node-options.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { ReadCode } from '../../../src/wire/operations.ts'
-import { ClusterBench, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { ClusterBench, setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { ReplicaCluster } from '../../support/replicas/replica-cluster.ts'
 
 const LINEARIZABLE = ReadCode.linearizable << 2
@@ -32,7 +32,7 @@ describe('a linearizable read', () => {
     const answers: (string | number | undefined)[] = []
     void client.get('k', LINEARIZABLE).then((result) => answers.push(shown(result)))
     void client.set('k', text('w'), { condition: 'absent', durability: 1 }).then((result) => {
-      answers.push(written(result))
+      answers.push(setResultOf(result))
     })
     await cluster.time.advance(100)
     const replica = cluster.replica(0)

@@ -7,7 +7,7 @@ import type { LinearizableReads } from '../../../src/replication/primary/lineari
 import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
 import { Flag, ReadCode } from '../../../src/wire/operations.ts'
-import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { placeInTurn } from '../../support/clusters/place-in-turn.ts'
 import type { RawResult } from '../../support/protocol/raw-client.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
@@ -86,7 +86,7 @@ describe('a read', () => {
     expect(shown(await cluster.run(client.get('k')))).toBe('v')
     cluster.heal(0, 1)
     expect(shown(await cluster.run(read))).toBe('v')
-    expect(written(await cluster.run(failed))).toBe('condition failed')
+    expect(setResultOf(await cluster.run(failed))).toBe('condition failed')
   })
 
   it('fails with TIMEOUT if no quorum confirms it', async () => {
@@ -107,7 +107,7 @@ describe('a read', () => {
     await cluster.time.advance(3300)
     expect(shown(await cluster.run(client.get('k')))).toBe('UNAVAILABLE')
     expect(shown(await cluster.run(client.get('k', 0x20)))).toBe('v')
-    expect(written(await cluster.run(client.set('k', text('w'), { durability: 1 })))).toBe('UNAVAILABLE')
+    expect(setResultOf(await cluster.run(client.set('k', text('w'), { durability: 1 })))).toBe('UNAVAILABLE')
     cluster.network.healAll()
     await cluster.time.advance(300)
     expect(shown(await cluster.run(client.get('k')))).toBe('v')
@@ -121,7 +121,7 @@ describe('a read', () => {
     // Node 1 misses a write, is made primary, and is cut off until it is isolated.
     cluster.cut(0, 1)
     cluster.cut(1, 2)
-    expect(written(await cluster.run(client.set('k', text('new'))))).toBeTypeOf('number')
+    expect(setResultOf(await cluster.run(client.set('k', text('new'))))).toBeTypeOf('number')
     cluster.commit({ kind: 'PrimaryMoved', moves: [{ partition: 0, partitionEpoch: 1 as never, node: 1 }] })
     cluster.node(1).learned(cluster.register.topology, cluster.time.monotonicMs())
     await cluster.time.advance(3300)

@@ -45,14 +45,14 @@ it('an invalidation does not check, confirm or encode its partitions one by one'
 describe('a search that names the same partitions as the previous search', () => {
   const PARTITIONS = 12
   /** The partitions whose primary is the first node. */
-  const LED = [0, 3, 6, 9]
+  const FIRST_NODE_PARTITIONS = [0, 3, 6, 9]
   let cluster: ReplicaCluster
   let client: RawClient
   afterEach(() => cluster.close())
 
   /**
    * Starts the cluster and runs a first search.
-   * @returns the replica of a partition that is neither the first nor the last in `LED`
+   * @returns the replica of a partition that is neither the first nor the last in `FIRST_NODE_PARTITIONS`
    */
   async function start(): Promise<Replica> {
     const featureLevel = SUPPORTED_LEVELS.max
@@ -67,11 +67,11 @@ describe('a search that names the same partitions as the previous search', () =>
     const { error, reader } = await client.request((w) => {
       writeOperationStart(w, Opcode.invalidateTags, Flag.tags | (durability << 2), 200)
       w.varint(0)
-      writeAsked(w, LED, () => 1)
+      writeAsked(w, FIRST_NODE_PARTITIONS, () => 1)
       for (const number of [0, 1]) w.varint(number)
       w.text(tag)
     })
-    return error?.code ?? readCovered(reader, LED)
+    return error?.code ?? readCovered(reader, FIRST_NODE_PARTITIONS)
   }
 
   function keyIn(partition: number): string {
@@ -144,7 +144,7 @@ describe('a search that names the same partitions as the previous search', () =>
     const { keySearches } = cluster.node(0).plane?.replicator ?? expect.unreachable()
     const region = cluster.register.topology.regions[0] ?? expect.unreachable()
     const sink = { waits: vi.fn(), completed: vi.fn(), failed: vi.fn() }
-    const partitions = LED.map((partition) => ({ partition, partitionEpoch: 1 }))
+    const partitions = FIRST_NODE_PARTITIONS.map((partition) => ({ partition, partitionEpoch: 1 }))
     const turns = vi.spyOn(cluster.node(0).host, 'nextTurn')
     let longVisits = 40
     for (let i = 0; i < 100; i++) {

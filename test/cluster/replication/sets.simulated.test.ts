@@ -8,22 +8,22 @@ import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { Log } from '../../../src/kernel/log.ts'
 import type { Replicator } from '../../../src/replication/replicator.ts'
 import type { RegionRecord } from '../../../src/topology/topology.ts'
-import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 
 describe('an in-sync set', () => {
   let cluster: ReplicaCluster
-  const said: string[] = []
+  const loggedLines: string[] = []
   const log: Log = {
     debug: () => {},
     info: () => {},
-    warn: (line) => said.push(line),
-    error: (line) => said.push(line),
+    warn: (line) => loggedLines.push(line),
+    error: (line) => loggedLines.push(line),
   }
   afterEach(() => cluster.close())
 
   async function start(options: ReplicaClusterOptions = {}): Promise<void> {
-    said.length = 0
+    loggedLines.length = 0
     cluster = new ReplicaCluster({ network: { slowShare: 0 }, log, ...options })
     await cluster.start()
   }
@@ -49,7 +49,7 @@ describe('an in-sync set', () => {
     cluster.register.refuses = undefined
     await cluster.waitFor(() => inSync().length === 2)
     await cluster.waitFor(() => cluster.replica(0)?.members.length === 1)
-    expect(written(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBe(1)
+    expect(setResultOf(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBe(1)
     expect(cluster.replica(0)).toMatchObject({ role: 'primary', partitionEpoch: 2 })
   })
 
@@ -60,7 +60,7 @@ describe('an in-sync set', () => {
     cluster.cut(0, 2)
     await cluster.time.advance(1500)
     const result = await cluster.run(client.set('k', text('v'), { durability: 3 }))
-    expect(written(result)).toBe('NOT_ENOUGH_REPLICAS')
+    expect(setResultOf(result)).toBe('NOT_ENOUGH_REPLICAS')
     expect(cluster.replica(0)?.lastSequence).toBe(0)
   })
 
@@ -72,7 +72,7 @@ describe('an in-sync set', () => {
     cluster.network.healAll()
     await cluster.time.advance(1200)
     const client = await cluster.client(0)
-    expect(written(await cluster.run(client.set('k', text('v'))))).toBe(1)
+    expect(setResultOf(await cluster.run(client.set('k', text('v'))))).toBe(1)
   })
 
   it('drops a follower whose missing records have left the backlog, and readmits it after a copy', async () => {
@@ -105,7 +105,7 @@ describe('an in-sync set', () => {
     expect(cluster.time.monotonicMs() - fromMs).toBeLessThan(60)
     expect(cluster.replica(0)).toMatchObject({ role: 'backup', frozen: false })
     const again = await cluster.client(2)
-    expect(written(await cluster.run(again.set('k', text('w'), { durability: 3 })))).toBe(22)
+    expect(setResultOf(await cluster.run(again.set('k', text('w'), { durability: 3 })))).toBe(22)
     expect(cluster.replica(0)?.lastSequence).toBe(22)
   })
 
@@ -119,7 +119,7 @@ describe('an in-sync set', () => {
     await cluster.time.advance(200)
     expect(cluster.replica(0)?.frozen).toBe(true)
     await cluster.time.advance(600)
-    expect(written(await cluster.run(client.set('k', text('w'))))).toBe(2)
+    expect(setResultOf(await cluster.run(client.set('k', text('w'))))).toBe(2)
   })
 
   it('that has lost its majority starts over with the best survivor once the old primary can no longer serve', async () => {
@@ -176,7 +176,7 @@ describe('an in-sync set', () => {
     engine?.remove(entries[0] as number)
     await cluster.time.advance(31_000)
     expect(replicator(0).counters.repairs).toBe(1)
-    expect(said.some((line) => line.includes('holds something else'))).toBe(true)
+    expect(loggedLines.some((line) => line.includes('holds something else'))).toBe(true)
     await cluster.waitFor(() => inSync().length === 2)
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
     cluster.commit({

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { LinearizableReads } from '../../../src/replication/primary/linearizable-reads.ts'
 import type { Replica } from '../../../src/replication/state/replicas/replica.ts'
 import { ReadCode } from '../../../src/wire/operations.ts'
-import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 
 const ONE = 1
@@ -25,7 +25,7 @@ describe('takeovers', () => {
   it('the test cluster replicates a write to all replicas when nothing fails', async () => {
     await start()
     const client = await cluster.client(0)
-    expect(written(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBe(1)
+    expect(setResultOf(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBe(1)
     expect([0, 1, 2].map((at) => cluster.replica(at)?.lastSequence)).toEqual([1, 1, 1])
   })
 
@@ -33,7 +33,7 @@ describe('takeovers', () => {
     await start()
     const client = await cluster.client(0)
     for (let i = 1; i <= 5; i++)
-      expect(written(await cluster.run(client.set(`k${i}`, text(`v${i}`))))).toBe(i)
+      expect(setResultOf(await cluster.run(client.set(`k${i}`, text(`v${i}`))))).toBe(i)
     const dead = cluster.crash(0)
     cluster.fail(dead as NonNullable<typeof dead>)
     const next = cluster.primaryOf()
@@ -41,7 +41,7 @@ describe('takeovers', () => {
     const again = await cluster.client(next)
     expect(shown(await cluster.run(again.get('k5')))).toBe('v5')
     // The write gets sequence number 7, because the new primary began its epoch with a log record of its own.
-    expect(written(await cluster.run(again.set('k6', text('v6'))))).toBe(7)
+    expect(setResultOf(await cluster.run(again.set('k6', text('v6'))))).toBe(7)
     const other = next === 1 ? 2 : 1
     expect(cluster.replica(next)).toMatchObject({ partitionEpoch: 2, lastSequence: 7, commitSequence: 7 })
     expect(cluster.replica(other)).toMatchObject({ partitionEpoch: 2, role: 'backup', lastSequence: 7 })
@@ -128,7 +128,7 @@ describe('takeovers', () => {
     cluster.network.healAll()
     await serving(1)
     const client = await cluster.client(1)
-    expect(written(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBeGreaterThan(0)
+    expect(setResultOf(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBeGreaterThan(0)
   })
 
   it('the new primary waits out a lease granted by a follower that left the in-sync set and returned', async () => {
@@ -153,7 +153,7 @@ describe('takeovers', () => {
     await serving(1)
     expect(reads.hasLease(former)).toBe(false)
     const next = await cluster.client(1)
-    expect(written(await cluster.run(next.set('k', text('w'))))).toBeGreaterThan(1)
+    expect(setResultOf(await cluster.run(next.set('k', text('w'))))).toBeGreaterThan(1)
     const read = await cluster.run(old.get('k', ReadCode.linearizable << 2))
     expect(shown(read)).toBe('TIMEOUT')
   })
@@ -167,7 +167,7 @@ describe('takeovers', () => {
     let answered = 0
     for (let i = 0; i < 40; i++) {
       const result = await cluster.run(client.set('k', text(`v${i}`)))
-      if (written(result) !== 'NOT_ENOUGH_REPLICAS') answered++
+      if (setResultOf(result) !== 'NOT_ENOUGH_REPLICAS') answered++
       await cluster.time.advance(2)
     }
     expect(answered).toBe(40)

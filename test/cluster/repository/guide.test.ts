@@ -51,7 +51,7 @@ const DECLARATIONS = `
   declare function importFile(file: string): Promise<void>
   declare function buildReport(signal: AbortSignal): Promise<string>`
 
-function standIns() {
+function createStubs() {
   const names = new Map([
     [1, 'Ada'],
     [2, 'Grace'],
@@ -72,7 +72,7 @@ function standIns() {
   }
 }
 
-function named(name: string, language = 'ts'): Example {
+function findExample(name: string, language = 'ts'): Example {
   const example = examples(language).find((one) => one.name.endsWith(`: ${name}`))
   if (example === undefined) throw new Error(`the guide has no example "${name}"`)
   return example
@@ -91,7 +91,7 @@ describe('every example in the guide', () => {
   // test/integration/security/access.test.ts covers that feature.
   it.for(EXAMPLES.filter(({ code }) => !code.includes('accessControl')))('runs: $name', async (example) => {
     vi.stubEnv('RINGCACHE_ENCRYPTION_KEYS', `2026-01:${randomBytes(32).toString('base64')}`)
-    const given = standIns()
+    const given = createStubs()
     await run(example, given)
     expect(given.console.warn).not.toHaveBeenCalled()
   })
@@ -125,8 +125,8 @@ describe('every example in the guide', () => {
 
 describe('a loading example in the guide', () => {
   it('queries the database once, and again after the user is renamed', async () => {
-    const given = standIns()
-    const app = await run<Application>(named('Loading and invalidating 1'), given)
+    const given = createStubs()
+    const app = await run<Application>(findExample('Loading and invalidating 1'), given)
     expect([await app.findUser(1), await app.findUser(1)]).toEqual(Array(2).fill({ id: 1, name: 'Ada' }))
     expect(given.db.findUser).toHaveBeenCalledTimes(1)
     await app.renameUser(1, 'Edsger')
@@ -135,32 +135,38 @@ describe('a loading example in the guide', () => {
 
   it('stores a value with the options that its loader sets', async () => {
     const { cache, price } = await run<{ cache: Cache; price: number }>(
-      named('Controlling the load 1'),
-      standIns(),
+      findExample('Controlling the load 1'),
+      createStubs(),
     )
     expect(price).toBe(5)
     expect(await cache.getEntry('price:7')).toMatchObject({ value: 5, tags: ['shop:3'] })
   })
 
   it('loads many keys with one query, after which a wrapped function gets cache hits', async () => {
-    const given = { ...standIns(), cache: await openCache() }
-    const { users } = await run<{ users: User[] }>(named('Loading many keys and wrapping functions 1'), given)
+    const given = { ...createStubs(), cache: await openCache() }
+    const { users } = await run<{ users: User[] }>(
+      findExample('Loading many keys and wrapping functions 1'),
+      given,
+    )
     expect(users.map(({ name }) => name)).toEqual(['Ada', 'Grace'])
     expect(given.db.findUsers).toHaveBeenCalledExactlyOnceWith([1, 2])
-    await run(named('Loading many keys and wrapping functions 2'), given)
+    await run(findExample('Loading many keys and wrapping functions 2'), given)
     expect(given.db.findUser).not.toHaveBeenCalled()
   })
 
   it('configures a coherent region', () => {
     const nodes = "nodes: [{ id: a, address: '127.0.0.1:7401' }]\n"
-    const { regions } = parseClusterConfig(nodes + named('Coherent regions 1', 'yaml').code, 'cluster.yaml')
+    const { regions } = parseClusterConfig(
+      nodes + findExample('Coherent regions 1', 'yaml').code,
+      'cluster.yaml',
+    )
     expect(regions).toContainEqual(expect.objectContaining({ name: 'accounts', coherent: true }))
   })
 
   it('keeps working while the cluster is down', async () => {
     const cluster = await createTestCluster({ nodes: 1 })
-    const given = { ...standIns(), connect: () => cluster.run(cluster.connect()) }
-    const app = await run<Application>(named('Running without the cache 1'), given)
+    const given = { ...createStubs(), connect: () => cluster.run(cluster.connect()) }
+    const app = await run<Application>(findExample('Running without the cache 1'), given)
     await cluster.run(app.findUser(1))
     expect(await cluster.run(app.findUser(1))).toEqual({ id: 1, name: 'Ada' })
     expect(given.db.findUser).toHaveBeenCalledTimes(1)
@@ -180,17 +186,24 @@ describe('the locks in the examples of the guide', () => {
   it('are held during the work and released afterwards', async () => {
     const cache = await openCache()
     const buildReport = () => isFree(cache, 'report:today')
-    expect(await run(named('Locks 1'), { cache, buildReport })).toMatchObject({ report: false })
+    expect(await run(findExample('Locks 1'), { cache, buildReport })).toMatchObject({ report: false })
 
     const importFile = vi.fn(async () => expect(await isFree(cache, 'import')).toBe(false))
-    const { cleanup } = await run<{ cleanup: Lock }>(named('Locks 2'), { ...standIns(), cache, importFile })
+    const { cleanup } = await run<{ cleanup: Lock }>(findExample('Locks 2'), {
+      ...createStubs(),
+      cache,
+      importFile,
+    })
     expect(importFile.mock.calls).toEqual([['a'], ['b']])
     expect(typeof cleanup.fencingToken).toBe('bigint')
     for (const key of ['report:today', 'import', 'cleanup']) expect(await isFree(cache, key)).toBe(true)
   })
 
   it('use fencing tokens to reject the write of a former holder once the next holder has read', async () => {
-    const { cache, account } = await run<{ cache: Cache; account: Account }>(named('Fencing tokens 1'), {})
+    const { cache, account } = await run<{ cache: Cache; account: Account }>(
+      findExample('Fencing tokens 1'),
+      {},
+    )
     expect(await isFree(cache, 'account:7')).toBe(true)
     const former = await cache.lock('account:7')
     const cents = account.read(former.fencingToken)
@@ -205,10 +218,10 @@ describe('the locks in the examples of the guide', () => {
 
 describe('the messages in the examples of the guide', () => {
   it('are received by a handler, a for await loop and a watch', async () => {
-    const given = { ...standIns(), cache: await openCache() }
-    const { orders } = await run<{ orders: Subscription }>(named('Messages 1'), given)
-    const { news } = await run<{ news: Subscription }>(named('Messages 2'), given)
-    const { resumed } = await run<{ resumed: Watch<string> }>(named('Watching entries 1'), given)
+    const given = { ...createStubs(), cache: await openCache() }
+    const { orders } = await run<{ orders: Subscription }>(findExample('Messages 1'), given)
+    const { news } = await run<{ news: Subscription }>(findExample('Messages 2'), given)
+    const { resumed } = await run<{ resumed: Watch<string> }>(findExample('Watching entries 1'), given)
     expect(given.console.log.mock.calls).toEqual([
       ['orders', { id: 7, total: 25 }],
       ['news:sport', 'kick-off'],
@@ -221,7 +234,7 @@ describe('the messages in the examples of the guide', () => {
 
   it('keep local state up to date until the client closes', async () => {
     type Variables = { cache: Cache; prices: Map<string, number>; updates: Subscription }
-    const { cache, prices, updates } = await run<Variables>(named('Missed messages 1'), {})
+    const { cache, prices, updates } = await run<Variables>(findExample('Missed messages 1'), {})
     await cache.publish('prices', ['apple', 3])
     await expect.poll(() => [...prices]).toEqual([['apple', 3]])
     await cache.close()

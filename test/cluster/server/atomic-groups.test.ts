@@ -7,7 +7,7 @@ import type { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { type AtomicCheck, writeAtomicCheck } from '../../../src/wire/atomic.ts'
 import { Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
-import { ClusterBench, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { ClusterBench, setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import type { RawClient, RawResult } from '../../support/protocol/raw-client.ts'
 
 type Member = (w: ByteWriter) => void
@@ -38,7 +38,7 @@ describe('an atomic group', () => {
   }
 
   /** Returns the index of the check that failed, or −1 if the group was applied. */
-  function failed(result: RawResult): number {
+  function failedCheckIndex(result: RawResult): number {
     if (result.status === Status.ok) return -1
     expect(result.status).toBe(Status.conditionFailed)
     return result.reader.varint()
@@ -77,7 +77,7 @@ describe('an atomic group', () => {
     }
 
   it('is applied on every copy under one sequence number when all its checks pass', async () => {
-    const version = written(await bench.run(client.set(a, text('one'))))
+    const version = setResultOf(await bench.run(client.set(a, text('one'))))
     const result = await group(
       check(a, { kind: 'present' }),
       check(a, { kind: 'version', partitionEpoch: 1, sequence: Number(version) }),
@@ -86,7 +86,7 @@ describe('an atomic group', () => {
       set(a, 'two'),
       set(b, 'three'),
     )
-    expect(failed(result)).toBe(-1)
+    expect(failedCheckIndex(result)).toBe(-1)
     await bench.cluster.time.advance(200)
     expect(await bench.copies(a)).toEqual(['two', 'two', 'two'])
     expect(await bench.copies(b)).toEqual(['three', 'three', 'three'])
@@ -107,7 +107,7 @@ describe('an atomic group', () => {
     async (_, what, key) => {
       await bench.run(client.set(a, text('one')))
       const result = await group(check(a, { kind: 'present' }), check(key, what), set(a, 'two'), remove(b))
-      expect(failed(result)).toBe(1)
+      expect(failedCheckIndex(result)).toBe(1)
       await bench.cluster.time.advance(200)
       expect(await bench.copies(a)).toEqual(['one', 'one', 'one'])
       expect(bench.replica(at, a).lastSequence).toBe(1)
@@ -123,7 +123,7 @@ describe('an atomic group', () => {
       increment(a, 1),
       set(b, 'x'),
     )
-    expect(failed(result)).toBe(-1)
+    expect(failedCheckIndex(result)).toBe(-1)
     const { reader } = result
     expect(reader.varint()).toBe(6)
     for (const sum of [5, 7]) expect([reader.uint8(), reader.float64()]).toEqual([Status.ok, sum])
@@ -156,16 +156,16 @@ describe('an atomic group', () => {
   })
 
   it('writes no log record if it is empty or contains only checks', async () => {
-    expect(failed(await group(check(a, { kind: 'absent' })))).toBe(-1)
-    expect(failed(await group())).toBe(-1)
-    expect(failed(await group(check(a, { kind: 'present' })))).toBe(0)
+    expect(failedCheckIndex(await group(check(a, { kind: 'absent' })))).toBe(-1)
+    expect(failedCheckIndex(await group())).toBe(-1)
+    expect(failedCheckIndex(await group(check(a, { kind: 'present' })))).toBe(0)
     expect(bench.replica(at, a).lastSequence).toBe(0)
   })
 
   it('treats an expired entry as absent', async () => {
     await bench.run(client.set(a, text('v'), { ttlMs: 50 }))
     await bench.cluster.time.advance(60)
-    expect(failed(await group(check(a, { kind: 'absent' }), set(a, 'new')))).toBe(-1)
+    expect(failedCheckIndex(await group(check(a, { kind: 'absent' }), set(a, 'new')))).toBe(-1)
     expect(shown(await bench.run(client.get(a)))).toBe('new')
   })
 })

@@ -2,7 +2,7 @@
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { DurabilityCode } from '../../../src/wire/operations.ts'
-import { ClusterBench, partitionOfKey, text, written } from '../../support/clusters/cluster-bench.ts'
+import { ClusterBench, partitionOfKey, setResultOf, text } from '../../support/clusters/cluster-bench.ts'
 
 const { one, quorum, all } = DurabilityCode
 
@@ -15,7 +15,7 @@ describe('a write', () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
-    expect(written(await bench.run(client.set(key, text('v'), { durability: all })))).toBe(1)
+    expect(setResultOf(await bench.run(client.set(key, text('v'), { durability: all })))).toBe(1)
     expect([0, 1, 2].map((at) => bench.replica(at, key).lastSequence)).toEqual([1, 1, 1])
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
   })
@@ -26,7 +26,7 @@ describe('a write', () => {
     const client = await bench.client(0)
     bench.cluster.killNode(bench.node(1))
     const startMs = bench.cluster.time.monotonicMs()
-    for (let i = 1; i <= 20; i++) expect(written(await bench.run(client.set(key, text(`${i}`))))).toBe(i)
+    for (let i = 1; i <= 20; i++) expect(setResultOf(await bench.run(client.set(key, text(`${i}`))))).toBe(i)
     // The writes are not delayed either. They take only their round trips, and wait for no timeout.
     expect(bench.cluster.time.monotonicMs() - startMs).toBeLessThan(400)
     expect(bench.replica(2, key).lastSequence).toBe(20)
@@ -39,10 +39,10 @@ describe('a write', () => {
     bench.cluster.killNode(bench.node(1))
     bench.cluster.killNode(bench.node(2))
     await bench.cluster.time.advance(500)
-    expect(written(await bench.run(client.set(key, text('x'))))).toBe('NOT_ENOUGH_REPLICAS')
+    expect(setResultOf(await bench.run(client.set(key, text('x'))))).toBe('NOT_ENOUGH_REPLICAS')
     expect(bench.replica(0, key).lastSequence).toBe(0)
     // A write with durability `one` still succeeds, because it needs only the primary.
-    expect(written(await bench.run(client.set(key, text('x'), { durability: one })))).toBe(1)
+    expect(setResultOf(await bench.run(client.set(key, text('x'), { durability: one })))).toBe(1)
   })
 
   it('has an unknown outcome if the followers fall silent while it waits, and later writes are refused', async () => {
@@ -51,10 +51,12 @@ describe('a write', () => {
     const client = await bench.client(0)
     bench.cut(0, 1)
     bench.cut(0, 2)
-    expect(written(await bench.run(client.set(key, text('x'), { timeoutMs: 300 })))).toBe('OUTCOME_UNKNOWN')
+    expect(setResultOf(await bench.run(client.set(key, text('x'), { timeoutMs: 300 })))).toBe(
+      'OUTCOME_UNKNOWN',
+    )
     expect(bench.replica(0, key).lastSequence).toBe(1)
     await bench.cluster.time.advance(600)
-    expect(written(await bench.run(client.set(key, text('y'), { timeoutMs: 300 })))).toBe(
+    expect(setResultOf(await bench.run(client.set(key, text('y'), { timeoutMs: 300 })))).toBe(
       'NOT_ENOUGH_REPLICAS',
     )
     expect(bench.replica(0, key).lastSequence).toBe(1)
@@ -67,13 +69,13 @@ describe('a write', () => {
     bench = await ClusterBench.start({ regions: [{ minInSync: 3 }] })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
-    expect(written(await bench.run(client.set(key, text('a'))))).toBe(1)
+    expect(setResultOf(await bench.run(client.set(key, text('a'))))).toBe(1)
     bench.cluster.killNode(bench.node(1))
     await bench.cluster.time.advance(1500)
-    expect(written(await bench.run(client.set(key, text('b'), { durability: quorum })))).toBe(
+    expect(setResultOf(await bench.run(client.set(key, text('b'), { durability: quorum })))).toBe(
       'NOT_ENOUGH_REPLICAS',
     )
-    expect(written(await bench.run(client.set(key, text('c'), { durability: one })))).toBe(2)
+    expect(setResultOf(await bench.run(client.set(key, text('c'), { durability: one })))).toBe(2)
   })
 
   it("uses the region's durability by default", async () => {
@@ -83,8 +85,8 @@ describe('a write', () => {
     bench.cluster.killNode(bench.node(1))
     bench.cluster.killNode(bench.node(2))
     await bench.cluster.time.advance(500)
-    expect(written(await bench.run(client.set(key, text('x'))))).toBe(1)
-    expect(written(await bench.run(client.set(key, text('x'), { durability: quorum })))).toBe(
+    expect(setResultOf(await bench.run(client.set(key, text('x'))))).toBe(1)
+    expect(setResultOf(await bench.run(client.set(key, text('x'), { durability: quorum })))).toBe(
       'NOT_ENOUGH_REPLICAS',
     )
   })
@@ -104,8 +106,8 @@ describe('a write', () => {
     await bench.cluster.time.advance(300)
     expect(notified).toBe(false)
     bench.heal()
-    expect(written(await bench.run(first))).toBe(1)
-    expect(written(await bench.run(second))).toBe('condition failed')
+    expect(setResultOf(await bench.run(first))).toBe(1)
+    expect(setResultOf(await bench.run(second))).toBe('condition failed')
   })
 
   it('reaches a follower that was cut off once the link is restored', async () => {
@@ -113,7 +115,7 @@ describe('a write', () => {
     const key = bench.keyOf(0)
     const client = await bench.client(0)
     bench.cut(0, 2)
-    for (let i = 1; i <= 50; i++) expect(written(await bench.run(client.set(key, text(`${i}`))))).toBe(i)
+    for (let i = 1; i <= 50; i++) expect(setResultOf(await bench.run(client.set(key, text(`${i}`))))).toBe(i)
     expect(bench.replica(2, key).lastSequence).toBe(0)
     bench.heal()
     await bench.cluster.time.advance(5000)
@@ -130,7 +132,7 @@ describe('a write', () => {
     const client = await bench.client(0)
     bench.cluster.network.cut(bench.node(0).nodeId, bench.node(2).nodeId)
     for (let i = 1; i <= 100; i++) {
-      expect(written(await bench.run(client.set(key, text('x'.repeat(100)))))).toBe(i)
+      expect(setResultOf(await bench.run(client.set(key, text('x'.repeat(100)))))).toBe(i)
     }
     expect(bench.node(0).core?.dataPlane?.replicator.counters.lagging).toBeGreaterThan(0)
     bench.heal()
@@ -140,7 +142,7 @@ describe('a write', () => {
       return (replica?.members ?? []).map((member) => member.state)
     }
     await bench.cluster.waitFor(() => states().join() === 'replicating,replicating', 60_000)
-    expect(written(await bench.run(client.set(key, text('y'), { durability: all })))).toBe(101)
+    expect(setResultOf(await bench.run(client.set(key, text('y'), { durability: all })))).toBe(101)
     expect(bench.replica(2, key).lastSequence).toBe(101)
   })
 })

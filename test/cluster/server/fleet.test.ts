@@ -3,11 +3,11 @@
 import { afterEach, expect, it } from 'vitest'
 import { SendScheduler, STREAMS_PER_TURN } from '../../../src/server/time-slice.ts'
 import type { VirtualTime } from '../../../src/testing/virtual-time.ts'
-import { ClusterBench, text, written } from '../../support/clusters/cluster-bench.ts'
+import { ClusterBench, setResultOf, text } from '../../support/clusters/cluster-bench.ts'
 import { DirectStream } from '../../support/protocol/direct-stream.ts'
 import { helloBody } from '../../support/protocol/valid-requests.ts'
 
-const FLEET = 2 * STREAMS_PER_TURN + 100
+const CLIENT_COUNT = 2 * STREAMS_PER_TURN + 100
 
 let bench: ClusterBench | undefined
 afterEach(() => bench?.cluster.close())
@@ -29,12 +29,12 @@ class TurnCount {
 }
 
 it('a new topology is pushed to all clients, at most STREAMS_PER_TURN per event-loop turn', async () => {
-  bench = await ClusterBench.start({ node: { sessionsMax: FLEET } })
+  bench = await ClusterBench.start({ node: { sessionsMax: CLIENT_COUNT } })
   const { cluster } = bench
   const { core } = bench.node(0)
   const count = new TurnCount(cluster.time)
   const notified = new Set<number>()
-  for (let i = 0; i < FLEET; i++) {
+  for (let i = 0; i < CLIENT_COUNT; i++) {
     const stream = new DirectStream()
     core
       ?.accept('cache', stream, { address: 'app' })
@@ -46,7 +46,7 @@ it('a new topology is pushed to all clients, at most STREAMS_PER_TURN per event-
     }
   }
   cluster.killNode(bench.node(2))
-  await cluster.waitFor(() => notified.size === FLEET)
+  await cluster.waitFor(() => notified.size === CLIENT_COUNT)
   expect(count.most).toBe(STREAMS_PER_TURN)
 })
 
@@ -58,7 +58,7 @@ it.each(['nextTurn', 'endOfTurn'] as const)(
     const sends = new SendScheduler({ nextTurn: add, endOfTurn: (task) => void ending.push(task) })
     const ending: (() => void)[] = []
     const sent: number[] = []
-    for (let i = 0; i < FLEET; i++) sends[when](() => sent.push(i))
+    for (let i = 0; i < CLIENT_COUNT; i++) sends[when](() => sent.push(i))
     const counts: number[] = []
     for (let turn = ending; turn.length + due.length > 0; [turn, due] = [due, []]) {
       const before = sent.length
@@ -66,7 +66,7 @@ it.each(['nextTurn', 'endOfTurn'] as const)(
       counts.push(sent.length - before)
     }
     expect(Math.max(...counts)).toBe(STREAMS_PER_TURN)
-    expect(sent).toEqual(Array.from({ length: FLEET }, (_, i) => i))
+    expect(sent).toEqual(Array.from({ length: CLIENT_COUNT }, (_, i) => i))
   },
 )
 
@@ -74,11 +74,13 @@ it('the sessions of 20,000 departed clients neither block a new client nor evict
   bench = await ClusterBench.start({ node: { memoryLimitBytes: 1024 ** 3 } })
   const key = bench.keyOf(0)
   const early = await bench.client(0)
-  const first = written(await bench.run(early.set(key, text('a'), { counter: 1 })))
+  const first = setResultOf(await bench.run(early.set(key, text('a'), { counter: 1 })))
   // Create three sessions for each of the 20,000 clients, as if each client had written to three primaries.
   const operations = bench.node(0).core?.dataPlane?.replicator.operations
   for (let i = 0; i < 60_000; i++) operations?.session(i, 7).record(1, 0, 1, i, 0, undefined)
   const late = await bench.client(0)
-  expect(written(await bench.run(late.set(key, text('b'), { counter: 1 })))).toBeGreaterThan(Number(first))
-  expect(written(await bench.run(early.set(key, text('a'), { counter: 1 })))).toBe(first)
+  expect(setResultOf(await bench.run(late.set(key, text('b'), { counter: 1 })))).toBeGreaterThan(
+    Number(first),
+  )
+  expect(setResultOf(await bench.run(early.set(key, text('a'), { counter: 1 })))).toBe(first)
 })

@@ -69,12 +69,12 @@ describe('a node that is sent hostile frames', () => {
     let refused = 0
     const unexpected = new Set<string>()
     const cores = cluster.nodes.map((node) => node.core as NodeCore)
-    const open2 = (core: NodeCore): Hostile => {
+    const openAndGreet = (core: NodeCore): Hostile => {
       const one = open(core)
       greet(one)
       return one
     }
-    const hostile = cores.flatMap((core) => [open2(core), open2(core)])
+    const hostile = cores.flatMap((core) => [openAndGreet(core), openAndGreet(core)])
 
     const { stackTraceLimit } = Error
     for (let sent = 0; sent < FRAMES; ) {

@@ -9,7 +9,7 @@ import { errorCodeFromWire } from '../../../src/kernel/errors.ts'
 import { beginFrame, FRAME_BYTES_MAX, FRAME_HEADROOM, FrameType } from '../../../src/wire/frames.ts'
 import { beginRequest, Flag, Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
-import { ClusterBench, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { ClusterBench, setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { DirectStream } from '../../support/protocol/direct-stream.ts'
 import { uploadFrames } from '../../support/protocol/raw-client.ts'
 import { helloBody } from '../../support/protocol/valid-requests.ts'
@@ -64,7 +64,7 @@ describe('a hostile client', () => {
   async function expectOthersServed(): Promise<void> {
     const client = await bench.client(0)
     const key = bench.keyOf(0, 3, 'honest')
-    expect(written(await bench.run(client.set(key, text('v'))))).toBeGreaterThan(0)
+    expect(setResultOf(await bench.run(client.set(key, text('v'))))).toBeGreaterThan(0)
     expect(shown(await bench.run(client.get(key)))).toBe('v')
     client.close()
   }
@@ -278,7 +278,7 @@ describe('a hostile client', () => {
     expect(refused[0]?.error?.message).toMatch(/limits\.streams/)
     expect(bench.node(0).core?.status().sessions).toBeLessThanOrEqual(100)
     const key = bench.keyOf(0)
-    expect(written(await bench.run(early.set(key, text('v'))))).toBe(1)
+    expect(setResultOf(await bench.run(early.set(key, text('v'))))).toBe(1)
     for (const one of streams) one.hangUp()
     await expectOthersServed()
   })
@@ -359,7 +359,9 @@ describe('a hostile client', () => {
     })
     expect(another).toBe('OVERLOADED')
     // Part of the session table is reserved for clients at other addresses.
-    expect(written(await bench.run(reader.set(bench.keyOf(0), text('v'), { counter: 1 })))).toBeGreaterThan(0)
+    expect(
+      setResultOf(await bench.run(reader.set(bench.keyOf(0), text('v'), { counter: 1 }))),
+    ).toBeGreaterThan(0)
     // A single stream cannot fill the table, because it may name only a limited number of sessions.
     const ids = new Set<string>()
     for (let j = 0; j < 70; j++) {
@@ -377,13 +379,17 @@ describe('a hostile client', () => {
     }
     expect([...ids]).toEqual(['status 0', 'INVALID_ARGUMENT'])
     // A write without an operation id succeeds, because the node need not store its outcome.
-    expect(written(await bench.run(reader.set(bench.keyOf(0), text('v'))))).toBeGreaterThan(1)
+    expect(setResultOf(await bench.run(reader.set(bench.keyOf(0), text('v'))))).toBeGreaterThan(1)
     // The followers have accepted all writes, from this primary and from other primaries.
     const other = await bench.client(1)
-    expect(written(await bench.run(other.set(bench.keyOf(1), text('v'), { counter: 1 })))).toBeGreaterThan(0)
+    expect(
+      setResultOf(await bench.run(other.set(bench.keyOf(1), text('v'), { counter: 1 }))),
+    ).toBeGreaterThan(0)
     expect(bench.node(0).core?.status().laggingReplicas).toBe(0)
     await bench.cluster.time.advance(70_000)
-    expect(written(await bench.run(reader.set(bench.keyOf(0), text('v'), { counter: 2 })))).toBeGreaterThan(1)
+    expect(
+      setResultOf(await bench.run(reader.set(bench.keyOf(0), text('v'), { counter: 2 }))),
+    ).toBeGreaterThan(1)
   })
 
   it('that sends thousands of writes in one frame has each write applied exactly once', async () => {

@@ -13,7 +13,13 @@ import {
   writeTarget,
 } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
-import { ClusterBench, partitionOfKey, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import {
+  ClusterBench,
+  partitionOfKey,
+  setResultOf,
+  shown,
+  text,
+} from '../../support/clusters/cluster-bench.ts'
 import type { RawClient, RawResult } from '../../support/protocol/raw-client.ts'
 
 const SESSION = '00112233aabbccdd'
@@ -50,7 +56,7 @@ describe('a write that is sent again under its operation id', () => {
       (client) => client.set(key, text('first'), { counter: 1 }),
       () => other.set(key, text('later')),
     )
-    expect([written(one), written(two)]).toEqual([1, 1])
+    expect([setResultOf(one), setResultOf(two)]).toEqual([1, 1])
     expect(await bench.copies(key)).toEqual(['later', 'later', 'later'])
   })
 
@@ -87,7 +93,7 @@ describe('a write that is sent again under its operation id', () => {
     const [one, two] = await twice((client) =>
       client.set(key, text('v'), { counter: 1, condition: 'absent' }),
     )
-    expect([written(one), written(two)]).toEqual([1, 1])
+    expect([setResultOf(one), setResultOf(two)]).toEqual([1, 1])
   })
 
   it('returns the number of entries that a clear removed in the first attempt', async () => {
@@ -118,7 +124,7 @@ describe('a write that is sent again under its operation id', () => {
   it('stores a large value only once, and frees the second upload', async () => {
     const value = new Uint8Array(200_000).fill(65)
     const [one, two] = await twice((client) => client.setLarge(key, value, { counter: 1 }), undefined, 'bulk')
-    expect([written(one), written(two)]).toEqual([1, 1])
+    expect([setResultOf(one), setResultOf(two)]).toEqual([1, 1])
     await bench.cluster.time.advance(500)
     for (const at of [0, 1, 2]) {
       const { engine, replicator } = bench.node(at).core?.dataPlane ?? {}
@@ -155,7 +161,7 @@ describe('a write that is sent again under its operation id', () => {
     await bench.cluster.time.advance(200)
     expect(notified).toBe(0)
     bench.heal()
-    expect([written(await bench.run(one)), written(await bench.run(two))]).toEqual([1, 1])
+    expect([setResultOf(await bench.run(one)), setResultOf(await bench.run(two))]).toEqual([1, 1])
   })
 
   it('is refused if it names a key of another partition', async () => {
@@ -172,7 +178,7 @@ describe('a write that is sent again under its operation id', () => {
     const client = await bench.client(0, SESSION)
     await bench.run(client.set(key, text('v'), { counter: 5 }))
     client.firstIncomplete = 6
-    expect(written(await bench.run(client.set(key, text('w'), { counter: 5 })))).toBe('STALE_OPERATION')
+    expect(setResultOf(await bench.run(client.set(key, text('w'), { counter: 5 })))).toBe('STALE_OPERATION')
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
   })
 

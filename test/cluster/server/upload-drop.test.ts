@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { beginFrame, FrameType, finishFrame } from '../../../src/wire/frames.ts'
 import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
-import { ClusterBench, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { ClusterBench, setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { DirectStream } from '../../support/protocol/direct-stream.ts'
 import { uploadFrames } from '../../support/protocol/raw-client.ts'
 import { helloBody } from '../../support/protocol/valid-requests.ts'
@@ -30,7 +30,7 @@ describe('an abandoned upload', () => {
       client.send(drop(1005, 1006, 1007, 1008, 1009, 77))
     }
     const key = bench.keyOf(0)
-    expect(written(await bench.run(client.setLarge(key, VALUE)))).toBeGreaterThan(0)
+    expect(setResultOf(await bench.run(client.setLarge(key, VALUE)))).toBeGreaterThan(0)
     expect(client.error).toBeUndefined()
     expect(held()).toBe(0)
   })
@@ -41,7 +41,7 @@ describe('an abandoned upload', () => {
     const key = bench.keyOf(0)
     const write = client.setLarge(key, text('small'))
     client.send(drop(1))
-    expect(written(await bench.run(write))).toBeGreaterThan(0)
+    expect(setResultOf(await bench.run(write))).toBeGreaterThan(0)
     expect(shown(await bench.run(client.get(key)))).toBe('small')
   })
 

@@ -15,7 +15,7 @@ const MONDAY = 19_723
  * Returns the history that results from `days` days of reads, starting on a Monday.
  * @param read returns the keys that were read on a day, or undefined if no process was running on that day
  */
-function after(days: number, read: (day: number) => string[] | undefined): HourHistory {
+function historyAfter(days: number, read: (day: number) => string[] | undefined): HourHistory {
   let history = historyOf(undefined)
   for (let day = 0; day < days; day++) {
     const keys = read(day)
@@ -25,7 +25,7 @@ function after(days: number, read: (day: number) => string[] | undefined): HourH
 }
 
 const likelyOn = (day: number, read: (day: number) => string[] | undefined): string[] =>
-  likelyKeys(after(day, read), MONDAY + day, LIMITS.windowDays, 0.7).sort()
+  likelyKeys(historyAfter(day, read), MONDAY + day, LIMITS.windowDays, 0.7).sort()
 
 describe('a history of reads', () => {
   const habits = (day: number): string[] => [
@@ -54,7 +54,7 @@ describe('a history of reads', () => {
 
   it('stays within its key limit, and keeps regularly read keys among many keys that are read once', () => {
     const flood = (day: number) => [...habits(day), ...Array.from({ length: 50 }, (_, i) => `${day} ${i}`)]
-    expect(after(21, flood).keys).toHaveLength(LIMITS.keysMax)
+    expect(historyAfter(21, flood).keys).toHaveLength(LIMITS.keysMax)
     expect(likelyOn(21, flood)).toEqual(['daily', 'workday'])
   })
 

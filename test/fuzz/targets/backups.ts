@@ -25,7 +25,7 @@ function joined(objects: readonly Uint8Array[]): Uint8Array {
   return join(...objects.flatMap((bytes) => [new Uint8Array(Uint32Array.of(bytes.length).buffer), bytes]))
 }
 
-function apart(input: Uint8Array): Uint8Array[] {
+function splitObjects(input: Uint8Array): Uint8Array[] {
   const objects: Uint8Array[] = []
   for (let at = 0; objects.length < NAMES.length; ) {
     const bytes =
@@ -36,7 +36,7 @@ function apart(input: Uint8Array): Uint8Array[] {
   return objects
 }
 
-function described(text: string): Uint8Array {
+function withChecksumLine(text: string): Uint8Array {
   const body = Buffer.from(text)
   return new Uint8Array(Buffer.concat([Buffer.from(`${crc32(body).toString(16).padStart(8, '0')}\n`), body]))
 }
@@ -46,14 +46,14 @@ function described(text: string): Uint8Array {
  * manifest.
  */
 function seal(input: Uint8Array): Uint8Array {
-  const [part, manifest, data] = apart(input) as [Uint8Array, Uint8Array, Uint8Array]
+  const [part, manifest, data] = splitObjects(input) as [Uint8Array, Uint8Array, Uint8Array]
   const textOf = (object: Uint8Array): string => Buffer.from(object.subarray(CRC_LINE_BYTES)).toString()
   const partText = textOf(part)
   const manifestText = textOf(manifest).replace(
     new RegExp(IN_MANIFEST),
     (_, bytes: string, crc: string) => `${bytes}${data.length}${crc}${crc32(partText)}`,
   )
-  return joined([described(partText), described(manifestText), data])
+  return joined([withChecksumLine(partText), withChecksumLine(manifestText), data])
 }
 
 const NO_TIME = { monotonicMs: () => 0, wallMs: () => 0 }
@@ -74,7 +74,8 @@ export const backups: Target = target({
   refusals: ['DATA_LOSS', 'VERSION_MISMATCH', 'INVALID_ARGUMENT'],
   read: async (input) => {
     const store = new MemoryStore()
-    for (const [at, object] of apart(input).entries()) store.objects.set(`${NAME}/${NAMES[at]}`, object)
+    for (const [at, object] of splitObjects(input).entries())
+      store.objects.set(`${NAME}/${NAMES[at]}`, object)
     const reader = await BackupReader.open(NAME, {
       store,
       compression: immediateCompression,

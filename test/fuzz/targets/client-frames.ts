@@ -29,14 +29,14 @@ import { golden } from './golden.ts'
 const REGION = new RegionHandle('default', '')
 
 /** Returns a reader that starts after the frame's type byte. */
-const behindType = (body: Uint8Array): ByteReader => new ByteReader(body, Math.min(1, body.length))
+const readerAfterType = (body: Uint8Array): ByteReader => new ByteReader(body, Math.min(1, body.length))
 
 const hello = target({
   name: 'HELLO',
   headBytes: 5,
   samples: () => golden('frames.txt', 'HELLO'),
   refusals: ['PROTOCOL_ERROR', 'VERSION_MISMATCH'],
-  read: (body) => decodeHello(behindType(body)),
+  read: (body) => decodeHello(readerAfterType(body)),
   write: (message) => openFrame(encodeHello(message)),
 })
 
@@ -45,7 +45,7 @@ const welcome = target({
   headBytes: 3,
   samples: () => golden('frames.txt', 'WELCOME'),
   refusals: ['PROTOCOL_ERROR'],
-  read: (body) => decodeWelcome(behindType(body)),
+  read: (body) => decodeWelcome(readerAfterType(body)),
   write: (message) => openFrame(encodeWelcome(message)),
 })
 
@@ -55,7 +55,7 @@ const error = target({
   samples: () => golden('frames.txt', 'ERROR'),
   refusals: ['PROTOCOL_ERROR'],
   read: (body) => {
-    const { code, message } = decodeError(behindType(body))
+    const { code, message } = decodeError(readerAfterType(body))
     return { code, message }
   },
   write: ({ code, message }) => openFrame(encodeError(code, message)),
@@ -106,7 +106,7 @@ const messages = target({
   samples: () => golden('messages.txt', 'MESSAGE'),
   refusals: ['PROTOCOL_ERROR'],
   read: (body) => {
-    const r = behindType(body)
+    const r = readerAfterType(body)
     const found: unknown[] = []
     while (r.remaining > 0) {
       const subscription = r.varint()

@@ -122,7 +122,7 @@ interface ReadFrame {
 }
 
 /** Encodes an operation again from its parsed fields. */
-function written(op: Operation, body: Uint8Array): Uint8Array {
+function encodeOperation(op: Operation, body: Uint8Array): Uint8Array {
   const w = new ByteWriter(64)
   w.uint8(op.opcode)
   w.uint8(op.flags)
@@ -227,7 +227,7 @@ export const requests: Target = target<ReadFrame>({
       if (!queue.nextOperation()) continue
       const { op } = queue
       if (op.opcode === Opcode.atomic) readMembers(op, body)
-      operations.push(written(op, body))
+      operations.push(encodeOperation(op, body))
     }
     return { frameNumber: queue.frameNumber, firstIncomplete: queue.firstIncomplete, operations }
   },

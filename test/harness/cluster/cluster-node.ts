@@ -9,7 +9,7 @@ import { type Launched, launchNode } from '../launch.ts'
 import { nowMs } from '../monotonic.ts'
 import type { Network } from '../network/network.ts'
 import { accepts } from '../processes.ts'
-import type { FalseClock } from './false-clock.ts'
+import type { ShiftedClock } from './false-clock.ts'
 
 /**
  * The time limit for a node to start listening. The limit only catches hangs, because even a slow and busy machine
@@ -27,13 +27,13 @@ export interface ClusterNodeOptions {
   readonly configFile: string
   readonly dataDir: string
   readonly logFile: string
-  readonly clock: FalseClock | undefined
+  readonly clock: ShiftedClock | undefined
 }
 
 export class ClusterNode {
   readonly id: string
   readonly dataDir: string
-  readonly clock: FalseClock | undefined
+  readonly clock: ShiftedClock | undefined
   readonly #options: ClusterNodeOptions
   #process: Launched | undefined
   /** Descriptions of the unexpected exits of this node's process. */

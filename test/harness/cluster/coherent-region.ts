@@ -6,6 +6,6 @@ import { join } from 'node:path'
 export const COHERENT_REGION = 'coherent'
 
 /** Returns whether the build supports near caches, and therefore coherent regions. */
-export function hasCoherent(build: string): boolean {
+export function supportsCoherentRegions(build: string): boolean {
   return existsSync(join(build, 'dist', 'client', 'near'))
 }

@@ -8,7 +8,7 @@ import { readdirSync, renameSync, writeFileSync } from 'node:fs'
 /** How many seconds a process may cache the clock offset before reading the offset file again. */
 const CACHE_SECONDS = 1
 
-export class FalseClock {
+export class ShiftedClock {
   readonly #file: string
   readonly env: Readonly<Record<string, string>>
 

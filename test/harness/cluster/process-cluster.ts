@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { stringify } from 'yaml'
 import type { Network } from '../network/network.ts'
 import { ClusterNode } from './cluster-node.ts'
-import { COHERENT_REGION, hasCoherent } from './coherent-region.ts'
-import { FalseClock } from './false-clock.ts'
+import { COHERENT_REGION, supportsCoherentRegions } from './coherent-region.ts'
+import { ShiftedClock } from './false-clock.ts'
 import { SmallDisk } from './small-disk.ts'
 
 export interface ProcessClusterOptions {
@@ -71,7 +71,7 @@ export class ProcessCluster implements AsyncDisposable {
     const disk = options.smallDisk
       ? await SmallDisk.mount(join(folder, 'small-disk'), DISK_MEBIBYTES)
       : undefined
-    const library = options.falseClock ? FalseClock.library() : undefined
+    const library = options.falseClock ? ShiftedClock.library() : undefined
     const diskAt = options.nodes - 1
     const dataDirs = ids.map((id, at) =>
       disk !== undefined && at === diskAt ? disk.dataDir : join(folder, 'data', id),
@@ -92,7 +92,7 @@ export class ProcessCluster implements AsyncDisposable {
         logFile: join(folder, `${id}.log`),
         clock:
           library !== undefined && at === 0
-            ? new FalseClock(library, join(folder, `${id}.clock`))
+            ? new ShiftedClock(library, join(folder, `${id}.clock`))
             : undefined,
       })
     }
@@ -156,7 +156,9 @@ function clusterFile(
     })),
     replication: { partitions, backlog: '16mb' },
     memory: { limit: memoryLimit },
-    ...(hasCoherent(build) ? { regions: { [COHERENT_REGION]: { coherent: true }, ...regions } } : {}),
+    ...(supportsCoherentRegions(build)
+      ? { regions: { [COHERENT_REGION]: { coherent: true }, ...regions } }
+      : {}),
     ...(snapshots === undefined ? {} : { snapshots }),
     ...(backup === undefined ? {} : { backup: backupSection(backup) }),
     log: { level: 'info' },

@@ -212,7 +212,7 @@ class ProxyPipe {
     const { delayMs, timer, rate } = this.#flow
     if (rate !== undefined) this.#hold(rate.spend(chunk.length, performance.now()))
     if (delayMs === 0 && this.#delayed.length === 0) {
-      this.#give(chunk)
+      this.#forward(chunk)
       return
     }
     // A chunk is never due before earlier chunks, even if the delay has been shortened since.
@@ -234,7 +234,7 @@ class ProxyPipe {
     ) {
       this.#delayed.shift()
       this.#delayedBytes -= first.chunk.length
-      this.#give(first.chunk)
+      this.#forward(first.chunk)
     }
     const next = this.#delayed[0]
     if (next !== undefined) this.#wait(next.dueMs)
@@ -255,7 +255,7 @@ class ProxyPipe {
     }, ms)
   }
 
-  #give(chunk: Buffer): void {
+  #forward(chunk: Buffer): void {
     this.#flow.bytes += chunk.length
     if (!this.#to.destroyed && this.#to.writable && !this.#to.write(chunk)) this.#from.pause()
   }

@@ -10,7 +10,7 @@ import { Engine } from '../../../src/engine/engine.ts'
 import type { NodeViewMessage } from '../../../src/wire/admin.ts'
 import { RELEASE_VERSION } from '../../../src/wire/release.ts'
 import { launchNode, type Printed } from '../../harness/launch.ts'
-import { asking, startCommand } from '../../harness/run-command.ts'
+import { startCommand, withConnectionOptions } from '../../harness/run-command.ts'
 import { startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { ObservedNode } from '../../support/clusters/observed-node.ts'
 import { ask, runInTerminal } from '../../support/processes/commands.ts'
@@ -174,7 +174,7 @@ it('cluster verify names the node that reads a value differently, and exits with
 async function cancelsTheJoin(): Promise<void> {
   const isDrained = async (): Promise<boolean> =>
     (await json<NodeViewMessage>('node', 'info', 'node4')).drained
-  const refused = await runInTerminal(asking(ASKED, ['cluster', 'cancel']), 'n\n')
+  const refused = await runInTerminal(withConnectionOptions(ASKED, ['cluster', 'cancel']), 'n\n')
   expect(refused).toMatchObject({
     code: 3,
     stderr: expect.stringMatching(/the node that joined is drained. Continue/),

@@ -3,7 +3,7 @@
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { connect } from '../../../src/client/connect.ts'
-import { asking } from '../../harness/run-command.ts'
+import { withConnectionOptions } from '../../harness/run-command.ts'
 import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { ObservedNode } from '../../support/clusters/observed-node.ts'
 import { runCommand } from '../../support/processes/commands.ts'
@@ -40,7 +40,7 @@ function ringcache(
   input: string | Buffer = '',
   addresses: readonly string[] = cluster.addresses,
 ) {
-  return runCommand(asking(addresses, args), {}, input)
+  return runCommand(withConnectionOptions(addresses, args), {}, input)
 }
 
 async function json<T>(...args: string[]): Promise<T> {

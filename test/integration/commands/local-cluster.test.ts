@@ -195,7 +195,7 @@ it('`down` fails if a node could not save its last snapshot', async () => {
  * Starts a fake node process that the launcher recognizes as node1. The process runs the code in `onStop` when it
  * receives SIGTERM.
  */
-async function standIn(onStop: string): Promise<NodeProcess> {
+async function startFakeNode(onStop: string): Promise<NodeProcess> {
   const main = join(folder, 'main.js')
   const node = new NodeProcess(homeOf(config), 'node1')
   mkdirSync(join(folder, '.ringcache'))
@@ -213,7 +213,7 @@ async function standIn(onStop: string): Promise<NodeProcess> {
 }
 
 it('`down` names the node that it waits for, and fails if that node dies while stopping', async () => {
-  await standIn("log('stopping')")
+  await startFakeNode("log('stopping')")
   const { child, ended } = launch(['down', '--config', config], { stdio: ['ignore', 'ignore', 'pipe'] })
   let said = ''
   child.stderr?.on('data', (part) => {
@@ -227,7 +227,7 @@ it('`down` names the node that it waits for, and fails if that node dies while s
 })
 
 it('a node that is slow to stop is killed only once its snapshot makes no progress, and the kill is reported', async () => {
-  const node = await standIn('')
+  const node = await startFakeNode('')
   let looks = 0
   const failure = await node.stop({ limitMs: 0, stillMs: 10, saved: () => `${Math.min(++looks, 10)}` })
   expect(looks).toBeGreaterThan(10)

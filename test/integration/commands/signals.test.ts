@@ -44,7 +44,7 @@ function signalInside({ child }: Launched, signal: NodeJS.Signals): void {
 }
 
 /** Collects the stream's output from now on, and resolves with that output once it contains `text`. */
-function said(stream: Readable | null, text: string): Promise<string> {
+function waitForOutput(stream: Readable | null, text: string): Promise<string> {
   return new Promise((resolve, reject) => {
     let all = ''
     stream?.once('end', () => reject(new Error(`it ended without "${text}": ${all}`)))
@@ -91,7 +91,7 @@ describe('a node', () => {
         ['ignore', 'pipe', 'inherit'],
         ['env', `NODE_OPTIONS=--require=${witness}`, ...CONTAINER],
       )
-      expect(await said(node.child.stdout, ';')).toBe('modules: 1;')
+      expect(await waitForOutput(node.child.stdout, ';')).toBe('modules: 1;')
       node.child.stdout?.resume()
       await sleep(delayMs)
       signalInside(node, 'SIGTERM')
@@ -102,9 +102,9 @@ describe('a node', () => {
   it.each(SIGNALS)('that waits for its peers is ended by %s', async (signal) => {
     using cluster = configure(PORT + 2, 3)
     const node = launchForTest(cluster.start(1), ['ignore', 'pipe', 'inherit'])
-    await said(node.child.stdout, 'listening')
+    await waitForOutput(node.child.stdout, 'listening')
     node.child.kill(signal)
-    await said(node.child.stdout, 'stopped')
+    await waitForOutput(node.child.stdout, 'stopped')
     expect(await node.ended).toEqual({ code: 0, signal: null })
   })
 
@@ -150,7 +150,7 @@ describe('a node behind an init process, as compose.yaml starts it', () => {
       ['ignore', 'pipe', 'inherit'],
       [...CONTAINER, 'sh', '-c', init, 'sh'],
     )
-    await said(node.child.stdout, 'up')
+    await waitForOutput(node.child.stdout, 'up')
     node.child.stdout?.resume()
     await sleep(delayMs)
     signalInside(node, 'SIGTERM')
@@ -164,12 +164,12 @@ describe('a command with --follow', () => {
   it.each(SIGNALS)('is terminated at once by %s, even if its output pipe is closed', async (signal) => {
     await using _node = await startNodeCluster(PORT + 5, 1)
     const read = launchForTest(follow, ['ignore', 'pipe', 'inherit'])
-    await said(read.child.stdout, 'node.started')
+    await waitForOutput(read.child.stdout, 'node.started')
     read.child.kill(signal)
     expect(await read.ended).toEqual({ code: null, signal })
 
     const unread = launchForTest(follow, ['ignore', 'pipe', 'inherit'])
-    await said(unread.child.stdout, 'node.started')
+    await waitForOutput(unread.child.stdout, 'node.started')
     unread.child.stdout?.destroy()
     unread.child.kill(signal)
     expect(await unread.ended).toEqual({ code: null, signal })
@@ -184,7 +184,7 @@ describe('a command with --follow', () => {
       ['SIGINT', 130],
     ] as const) {
       const command = launchForTest(follow, ['ignore', 'pipe', 'inherit'], CONTAINER)
-      await said(command.child.stdout, 'node.started')
+      await waitForOutput(command.child.stdout, 'node.started')
       signalInside(command, signal)
       expect(await command.ended).toEqual({ code, signal: null })
     }

@@ -23,7 +23,7 @@ const TOKENS = { admin: newToken(new SeededRandom(1)), web: newToken(new SeededR
 /** A key with characters that would clear the screen, break the line or reverse its text. */
 const ODD = 'a\u001b[2Jb\nc\u202ed'
 // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters must not be printed
-const HIDDEN = /[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u202a-\u202e]/
+const CONTROL_CHARACTERS = /[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u202a-\u202e]/
 /** A flush interval so long that writes are flushed only by `flush` and `close`. */
 const NEVER = '1d'
 
@@ -100,7 +100,7 @@ describe('on a cluster', () => {
     const { stdout } = await ringcache('store pending --region waiting')
     expect(stdout).toMatch(/^KEY +WRITE +AGE\n(.+\n){3}3 pending writes in the region waiting\n$/)
     expect(stdout).toMatch(/^gone +delete /m)
-    expect(stdout).not.toMatch(HIDDEN)
+    expect(stdout).not.toMatch(CONTROL_CHARACTERS)
     expect(await json('store drop kept --region waiting --yes')).toEqual({ region: 'waiting', count: 1 })
     expect(await region.get('kept')).toBe(1)
     await region.flush()
@@ -119,7 +119,7 @@ describe('on a cluster', () => {
     expect(stdout).toMatch(
       /^KEY +WRITE +AGE +REASON\n.+ set .+not a.+\n1 failed write in the region refused\n$/,
     )
-    expect(stdout).not.toMatch(HIDDEN)
+    expect(stdout).not.toMatch(CONTROL_CHARACTERS)
     expect(await json('store failed --region refused')).toMatchObject({
       count: 1,
       writes: [{ key: ODD, operation: 'set', reason: `not ${ODD}` }],
@@ -144,7 +144,7 @@ describe('on a cluster', () => {
     expect(await ringcache('store drop --region refused --all')).toMatchObject(refusal('--yes'))
     const missing = await ringcache('store retry --region refused', ODD)
     expect(missing).toMatchObject({ code: 3, stderr: expect.stringMatching(/^.*no failed write of .+\n$/) })
-    expect(missing.stderr).not.toMatch(HIDDEN)
+    expect(missing.stderr).not.toMatch(CONTROL_CHARACTERS)
     expect((await ringcache('store failed --region refused --limit 2')).stdout).toContain(
       '3 failed writes in the region refused; the oldest 2 are listed',
     )

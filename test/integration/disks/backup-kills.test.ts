@@ -37,7 +37,7 @@ it(
     const { addresses } = nodes
     await using cache = await connect({ ...PATIENT, nodes: addresses })
     const known = await writeVaried(cache, 400)
-    const shaken = async (): Promise<string> => {
+    const killRandomNode = async (): Promise<string> => {
       const id = `node${integerBetween(random, 1, 3)}`
       await sleep(integerBetween(random, 100, 2200))
       await nodes.kill(id)
@@ -48,7 +48,7 @@ it(
       const order = [...addresses.slice(kill % 3), ...addresses.slice(0, kill % 3)]
       if (kill % 2 === 0) {
         const create = startCommand(order, 'backup', 'create', name, '--rate', '2mb', ...to)
-        const id = await shaken()
+        const id = await killRandomNode()
         const found = await resultOf<BackupListing[]>(addresses, 'backup', 'list', ...to)
         for (const { name: one, state } of found) {
           expect(state).not.toBe('unusable')
@@ -65,7 +65,7 @@ it(
       } else {
         for (const region of ['default', 'sessions', 'products']) await cache.region(region).clear()
         const restore = startCommand(order, 'backup', 'restore', `kill-${kill - 1}`, '--rate', '2mb', ...to)
-        nodes.start(await shaken())
+        nodes.start(await killRandomNode())
         expect(await restore.ended).toMatchObject({ code: 0 })
         await expectVaried(cache, known, 60_000)
         await resultOf(addresses, 'backup', 'delete', `kill-${kill - 1}`, ...to)

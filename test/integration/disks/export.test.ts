@@ -25,7 +25,7 @@ const settings = {
 
 const ADDRESSES = [`127.0.0.1:${PORT}`]
 const start = (...args: string[]) => startCommand(ADDRESSES, 'backup', ...args)
-const snapshot = (...args: string[]) => ask(ADDRESSES, 'backup', ...args)
+const runBackupCommand = (...args: string[]) => ask(ADDRESSES, 'backup', ...args)
 
 /** Writes `count` entries, and throws if any write fails. */
 async function fill(cache: Cache, count: number, make: (i: number) => unknown): Promise<void> {
@@ -49,25 +49,33 @@ it('an export from one cluster can be imported into another cluster, including i
       serializer: { encode: () => new Uint8Array([0xff, 0]), decode: (bytes) => [...bytes] },
     })
     await foreign.set('foreign', { any: 1 })
-    const written = await snapshot('export', '--file', file, '-o', 'json')
+    const written = await runBackupCommand('export', '--file', file, '-o', 'json')
     expect(written).toMatchObject({ code: 0, stderr: '' })
     expect(JSON.parse(written.stdout)).toMatchObject({ regions: ['default', 'sessions'], entries: 2005 })
-    expect(await snapshot('export', '--file', file)).toMatchObject({
+    expect(await runBackupCommand('export', '--file', file)).toMatchObject({
       code: 1,
       stderr: `${file} already exists; choose another name or use --replace\n`,
     })
-    const some = await snapshot('export', '--region', 'default', '--prefix', 'key:199')
+    const some = await runBackupCommand('export', '--region', 'default', '--prefix', 'key:199')
     expect(some.stdout.trim().split('\n')).toHaveLength(11 + 2)
     expect(some.stderr).toMatch(/^11 entries of default written, /)
   }
   await using cluster = await startNodeCluster(PORT, 4, { ...settings, regions: { default: {} } })
   await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
-  const refused = await snapshot('import', '--file', file)
+  const refused = await runBackupCommand('import', '--file', file)
   expect(refused.code).toBe(1)
   expect(refused.stderr).toContain(
     'there is no region "sessions"; the cluster has: default. Use --create-regions',
   )
-  const read = await snapshot('import', '--file', file, '--create-regions', '--overwrite', '-o', 'json')
+  const read = await runBackupCommand(
+    'import',
+    '--file',
+    file,
+    '--create-regions',
+    '--overwrite',
+    '-o',
+    'json',
+  )
   expect(read).toMatchObject({ code: 0, stderr: '' })
   expect(JSON.parse(read.stdout)).toMatchObject({
     stored: 2005,
@@ -102,7 +110,7 @@ it('Ctrl-C, a full disk, a closed pipe and bad lines each end the command with a
   expect(stopped.stderr).toMatch(/stopped after \d+ entries\n$/)
   expect(readdirSync(folder).filter((name) => name.startsWith('stopped'))).toEqual([])
 
-  const full = await snapshot('export', '--file', '/dev/full')
+  const full = await runBackupCommand('export', '--file', '/dev/full')
   expect(full.code).toBe(3)
   expect(full.stderr).toMatch(/\/dev\/full: .*no space left/)
 
@@ -116,10 +124,10 @@ it('Ctrl-C, a full disk, a closed pipe and bad lines each end the command with a
 
   const bad = join(folder, 'bad.jsonl')
   writeFileSync(bad, '{"key":"a","value":1}\n{"key":"b","value":{"$dat":1}}\n{"key":"c","value":1}\n')
-  const refused = await snapshot('import', '--file', bad)
+  const refused = await runBackupCommand('import', '--file', bad)
   expect(refused.code).toBe(3)
   expect(refused.stderr).toContain(`${bad}:2: "$dat" is not a known type tag`)
-  const skipped = await snapshot('import', '--file', bad, '--skip-bad-lines', '-o', 'json')
+  const skipped = await runBackupCommand('import', '--file', bad, '--skip-bad-lines', '-o', 'json')
   expect(skipped.code).toBe(0)
   expect(JSON.parse(skipped.stdout)).toMatchObject({ stored: 1, kept: 1, badLines: 1 })
 
@@ -132,10 +140,10 @@ it('Ctrl-C, a full disk, a closed pipe and bad lines each end the command with a
   expect(interrupted.stdout).toMatch(/^1 entry stored, in /)
 
   const whole = join(folder, 'whole.jsonl')
-  expect((await snapshot('export', '--file', whole)).code).toBe(0)
+  expect((await runBackupCommand('export', '--file', whole)).code).toBe(0)
   writeFileSync(whole, readFileSync(whole, 'utf8').split('\n').slice(0, 10).join('\n'))
-  const cut = await snapshot('import', '--file', whole)
+  const cut = await runBackupCommand('import', '--file', whole)
   expect(cut.code).toBe(3)
   expect(cut.stderr).toContain('the file is truncated and entries are missing')
-  expect((await snapshot('import', '--file', join(folder, 'none'))).code).toBe(1)
+  expect((await runBackupCommand('import', '--file', join(folder, 'none'))).code).toBe(1)
 })

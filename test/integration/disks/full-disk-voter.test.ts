@@ -37,7 +37,7 @@ async function start(dataDir: string): Promise<void> {
   await once(voter, 'message')
 }
 
-async function isKept(round: number): Promise<boolean> {
+async function writeRound(round: number): Promise<boolean> {
   const answer = once(voter, 'message')
   voter.send(round)
   return (await answer)[0]
@@ -66,11 +66,11 @@ async function voteOn(disk: { fill(): unknown; free(): unknown }): Promise<numbe
   let round = 1
   for (let times = 0; times < 3; times++) {
     await disk.fill()
-    while (await isKept(round)) expect(++round).toBeLessThan(ROUNDS_MAX)
+    while (await writeRound(round)) expect(++round).toBeLessThan(ROUNDS_MAX)
     // Send a few more rounds while the disk is full, and ignore their results.
-    for (let i = 0; i < 3; i++) await isKept(++round)
+    for (let i = 0; i < 3; i++) await writeRound(++round)
     await disk.free()
-    for (let i = 0; i < 30; i++) expect(await isKept(++round)).toBe(true)
+    for (let i = 0; i < 30; i++) expect(await writeRound(++round)).toBe(true)
     round++
   }
   return round - 1

@@ -49,7 +49,7 @@ it('encryption keys are rotated under load without a failed call', async () => {
     }),
   )
   /** Returns whether `reader` can decrypt a value that `writer` has written. */
-  const reads = async (reader: Cache, writer: Cache): Promise<boolean> => {
+  const canRead = async (reader: Cache, writer: Cache): Promise<boolean> => {
     await writer.set('probe', 1)
     const value = await reader.get('probe').catch(() => undefined)
     await writer.delete('probe')
@@ -60,11 +60,11 @@ it('encryption keys are rotated under load without a failed call', async () => {
     await using former = await connect({ ...common, encryption: { keys: keysText(`k${next - 1}`) } })
     await using latest = await connect({ ...common, encryption: { keys: keysText(`k${next}`) } })
     writeFileSync(file, keysText(`k${next}`, `k${next - 1}`))
-    for (const client of [one, other]) await until(() => reads(latest, client), 50)
+    for (const client of [one, other]) await until(() => canRead(latest, client), 50)
     const { code, stdout } = await runCommand([...command, '--encryption-keys', file, '-o', 'json'])
     expect({ code, ...JSON.parse(stdout) }).toMatchObject({ code: 0, scanned: ENTRIES + 8, failed: 0 })
     writeFileSync(file, keysText(`k${next}`))
-    for (const client of [one, other]) await until(async () => !(await reads(client, former)), 50)
+    for (const client of [one, other]) await until(async () => !(await canRead(client, former)), 50)
   }
   isOver = true
   expect((await load).filter(({ status }) => status === 'rejected')).toEqual([])

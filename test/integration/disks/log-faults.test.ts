@@ -17,7 +17,7 @@ const PORT = 9210
 const DROPPED = 'ringcache_log_lines_dropped_total'
 
 /** Makes the node log `lines` lines, by opening that many streams whose first frame is invalid. */
-async function provoke(address: string, lines: number): Promise<void> {
+async function causeLogLines(address: string, lines: number): Promise<void> {
   const dialer = new GrpcDialer()
   for (let i = 0; i < lines; i += 10) {
     const streams = Array.from(
@@ -57,7 +57,7 @@ it('a node whose output pipe is closed keeps serving, and shuts down cleanly', a
   node.child.stderr?.destroy()
   const [address = ''] = cluster.addresses
   await using cache = await connect({ ...PATIENT, nodes: [address] })
-  await provoke(address, 20)
+  await causeLogLines(address, 20)
   expect(await cache.increment('visits')).toBe(1)
   using observed = new ObservedNode(address)
   expect(await observed.figure(DROPPED)).toBeGreaterThan(20)
@@ -72,7 +72,7 @@ it('a node whose output pipe is full because its reader hangs keeps serving, and
   const [address = ''] = cluster.addresses
   await using cache = await connect({ ...PATIENT, nodes: [address] })
   // Log enough lines to fill the output buffer, which holds 64 KiB for a pipe and somewhat more for a socket.
-  await provoke(address, 1500)
+  await causeLogLines(address, 1500)
   expect(await cache.increment('visits')).toBe(1)
   node.child.kill('SIGTERM')
   expect(await node.ended).toEqual({ code: 0, signal: null })
@@ -88,7 +88,7 @@ it('a log that becomes writable again reports the number of dropped lines, and r
   closeSync(fd)
   const [address = ''] = cluster.addresses
   await (await connect({ ...PATIENT, nodes: [address] })).close()
-  await provoke(address, 30)
+  await causeLogLines(address, 30)
   using observed = new ObservedNode(address)
   const dropped = (await observed.figure(DROPPED)) ?? 0
   expect(dropped).toBeGreaterThan(10)

@@ -12,7 +12,7 @@ import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { sealFrame } from '../../../src/wire/frames.ts'
 import { encodeHello } from '../../../src/wire/handshake.ts'
 import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
-import { partitionOfKey, shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { partitionOfKey, setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { RawClient, type RawResult } from '../../support/protocol/raw-client.ts'
 import { callHeaders, Http2Frame, http2Frame, RawHttp2 } from '../../support/protocol/raw-http2.ts'
@@ -67,14 +67,14 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
   /** Asserts that the client can write and read back `operations` keys. */
   async function expectServed(client: RawClient, operations: number): Promise<void> {
     for (let i = 0; i < operations; i++) {
-      const result = await inContact(() => client.set(`honest-${i}`, text('v')))
-      expect(written(result), result.error?.message).toEqual(expect.any(Number))
-      expect(shown(await inContact(() => client.get(`honest-${i}`)))).toBe('v')
+      const result = await retryWhileIsolated(() => client.set(`honest-${i}`, text('v')))
+      expect(setResultOf(result), result.error?.message).toEqual(expect.any(Number))
+      expect(shown(await retryWhileIsolated(() => client.get(`honest-${i}`)))).toBe('v')
     }
   }
 
   /** Opens a connection with one stream from the flooding address. */
-  async function flooding(): Promise<RawHttp2> {
+  async function openFloodConnection(): Promise<RawHttp2> {
     const connection = await RawHttp2.open(PORT, FLOODER)
     connection.answersPings = true
     flood.push(connection)
@@ -86,11 +86,13 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
   it('keeps serving clients at other addresses', async () => {
     const early = await honest()
     for (const key of KEYS)
-      expect(written(await inContact(() => early.set(key, text('v'))))).toBeGreaterThan(0)
-    expect(written(await inContact(() => early.set('large', new Uint8Array(60_000))))).toBeGreaterThan(0)
+      expect(setResultOf(await retryWhileIsolated(() => early.set(key, text('v'))))).toBeGreaterThan(0)
+    expect(
+      setResultOf(await retryWhileIsolated(() => early.set('large', new Uint8Array(60_000)))),
+    ).toBeGreaterThan(0)
 
     // Open more connections than one address is allowed, each of which requests a stream.
-    for (let i = 0; i < 600; i++) await flooding()
+    for (let i = 0; i < 600; i++) await openFloodConnection()
     await until(() => flood.filter(({ goAway }) => goAway !== undefined).length >= 100)
     expect(flood.filter(({ goAway }) => goAway !== undefined)).toHaveLength(100)
     expect(flood.find(({ goAway }) => goAway !== undefined)?.goAway?.text).toContain(
@@ -126,7 +128,7 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
  * error is returned. A node that has stalled for three seconds refuses all calls until it reaches the voters again,
  * even if it is the only voter.
  */
-async function inContact(call: () => Promise<RawResult>): Promise<RawResult> {
+async function retryWhileIsolated(call: () => Promise<RawResult>): Promise<RawResult> {
   let result: RawResult | undefined
   await until(async () => {
     result = await call()

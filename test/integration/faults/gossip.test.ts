@@ -45,11 +45,11 @@ describe('gossip between processes', () => {
     return [...new Map(all.map((one) => [one.by, one])).values()]
   }
 
-  const bothHold = (nodeId: string, verdict: string): boolean =>
+  const bothPeersReport = (nodeId: string, verdict: string): boolean =>
     verdictsOn(nodeId).filter((one) => one.verdict === verdict).length === 2
 
   const untilAllAlive = (): Promise<void> =>
-    until(() => [...children.keys()].every((nodeId) => bothHold(nodeId, 'alive')))
+    until(() => [...children.keys()].every((nodeId) => bothPeersReport(nodeId, 'alive')))
 
   const provenDead = (): Set<string> =>
     new Set(seen.filter(({ verdict, proven }) => proven && verdict.endsWith('dead')).map(({ of }) => of))
@@ -80,15 +80,15 @@ describe('gossip between processes', () => {
 
   it('proves a killed process dead, and accepts the restarted process as alive', async () => {
     child('n3').kill('SIGKILL')
-    await until(() => bothHold('n3', 'dead') && verdictsOn('n3').every(({ proven }) => proven))
+    await until(() => bothPeersReport('n3', 'dead') && verdictsOn('n3').every(({ proven }) => proven))
     expect(provenDead()).toEqual(new Set(['n3']))
     start('n3')
-    await until(() => bothHold('n3', 'alive'))
+    await until(() => bothPeersReport('n3', 'alive'))
   })
 
   it('declares a suspended process dead without proof, and accepts it as alive when it resumes', async () => {
     child('n2').kill('SIGSTOP')
-    await until(() => bothHold('n2', 'dead'))
+    await until(() => bothPeersReport('n2', 'dead'))
     child('n2').kill('SIGCONT')
     await untilAllAlive()
     expect(provenDead()).toEqual(new Set())

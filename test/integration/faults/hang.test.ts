@@ -22,7 +22,7 @@ let watch: TopologyWatch
 const stateOf = (id: string): string | undefined =>
   watch.topology.nodes.find(({ nodeId, state }) => nodeId === id && state !== 'gone')?.state
 
-async function untilWhole(): Promise<void> {
+async function untilHealthy(): Promise<void> {
   const states = (): unknown[] => [...processes.nodes.map(({ id }) => stateOf(id)), watch.problem()]
   await expect.poll(states).toEqual(['active', 'active', 'active', undefined])
 }
@@ -41,11 +41,11 @@ it.each([0, 1, 2])(
   'process %i is marked as failed while suspended, and gets its replicas back after it resumes',
   async (at) => {
     const { id, child } = processes.nodes[at] as NodeProcess
-    await untilWhole()
+    await untilHealthy()
     child.kill('SIGSTOP')
     await expect.poll(() => stateOf(id)).toBe('failed')
     await sleep(HELD_MS)
     child.kill('SIGCONT')
-    await untilWhole()
+    await untilHealthy()
   },
 )

@@ -35,7 +35,7 @@ describe('a job that is scheduled every second', () => {
     const ended = new Map<number, string>()
     const missed: EndedRunMessage[] = []
     const problems: string[] = []
-    const look = async (): Promise<void> => {
+    const collectHistory = async (): Promise<void> => {
       for (const run of await resultOf<EndedRunMessage[]>(addresses, 'jobs', 'history')) {
         if (run.outcome === 'missed') {
           const known = missed.findIndex(({ atMs }) => atMs === run.atMs)
@@ -60,14 +60,14 @@ describe('a job that is scheduled every second', () => {
       await processes.kill(victim.id)
       lastKillMs = Date.now()
       await sleep(2500)
-      await look()
+      await collectHistory()
       processes.start(victim.id)
       await untilSafe(addresses, victim.address)
-      await look()
+      await collectHistory()
     }
     const lastStartMs = Date.now()
     await until(async () => {
-      await look()
+      await collectHistory()
       return Math.max(...ended.keys()) > Math.max(lastStartMs, Math.min(...ended.keys()) + KILLS * 5000)
     }, 500)
     const { jobs } = await resultOf<ListJobsReply>(addresses, 'jobs', 'list')

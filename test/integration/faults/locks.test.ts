@@ -29,7 +29,7 @@ it('a counter protected by a lock loses no increment when holders or nodes are k
     users.set(name, child)
   }
   /** Calls `act` on the next process that holds the lock, in the middle of its critical section. */
-  const toHolder = async (act: (child: ChildProcess, name: string) => void): Promise<ChildProcess> => {
+  const actOnLockHolder = async (act: (child: ChildProcess, name: string) => void): Promise<ChildProcess> => {
     const child = await new Promise<ChildProcess>((resolve) => {
       counter.onRead = (name) => {
         counter.onRead = undefined
@@ -48,14 +48,14 @@ it('a counter protected by a lock loses no increment when holders or nodes are k
   const faults = [
     ...Array.from({ length: KILLS }, () => async () => {
       let killed = ''
-      await toHolder((child, name) => {
+      await actOnLockHolder((child, name) => {
         killed = name
         child.kill('SIGKILL')
       })
       start(killed)
     }),
     ...Array.from({ length: STOPS }, () => async () => {
-      const child = await toHolder((holder) => holder.kill('SIGSTOP'))
+      const child = await actOnLockHolder((holder) => holder.kill('SIGSTOP'))
       await sleep(STOP_MS)
       child.kill('SIGCONT')
     }),

@@ -12,7 +12,7 @@ const INDEX = new URL('../../../dist/lib/index.js', import.meta.url).href
  * Code that prints 'alive' and closes the cache after 300 ms. Its timer is unreferenced, so it fires only if the cache
  * keeps the process alive.
  */
-const STAYS = "setTimeout(() => { console.log('alive'); void end() }, 300).unref()"
+const PRINT_IF_ALIVE = "setTimeout(() => { console.log('alive'); void end() }, 300).unref()"
 
 interface Ended {
   readonly code: number
@@ -65,7 +65,7 @@ describe('the process stays alive until close is called on', () => {
     const { code, lines } = await run(`
       const cache = await connect({ nodes: ${JSON.stringify(cluster.addresses)}, connectTimeout: '60s' })
       const end = () => cache.close()
-      ${STAYS}`)
+      ${PRINT_IF_ALIVE}`)
     expect({ code, lines }).toEqual({ code: 0, lines: ['alive'] })
   })
 
@@ -73,7 +73,7 @@ describe('the process stays alive until close is called on', () => {
     const { code, lines } = await run(`
       const cache = await connect({ nodes: ['127.0.0.1:${PORT + 1}'], lazy: true, ...${JSON.stringify(PATIENT)} })
       const end = () => { console.log(cache.status); return cache.close() }
-      ${STAYS}`)
+      ${PRINT_IF_ALIVE}`)
     expect({ code, lines }).toEqual({ code: 0, lines: ['alive', 'connecting'] })
   })
 
@@ -83,7 +83,7 @@ describe('the process stays alive until close is called on', () => {
       const embedded = { join: ${JSON.stringify(cluster.addresses)}, address: '127.0.0.1:${PORT + 2}' }
       const cache = await connect({ embedded, connectTimeout: '30s' })
       const end = () => cache.close()
-      ${STAYS}`)
+      ${PRINT_IF_ALIVE}`)
     expect({ code, lines }).toEqual({ code: 0, lines: ['alive'] })
   })
 })

@@ -43,7 +43,7 @@ function paced(cache: Cache): Cache {
 }
 
 /** Restarts the nodes one at a time with the given release. */
-async function exchange(processes: MixedProcesses, release: string): Promise<void> {
+async function rollingRestart(processes: MixedProcesses, release: string): Promise<void> {
   for (const id of processes.ids) {
     expect(await processes.stop(id)).toBe(0)
     processes.start(id, release)
@@ -142,12 +142,12 @@ describe('a cluster of an earlier release', () => {
       const loads = [new WriteLoad(paced(oldCache)), new WriteLoad(paced(newCache))] as const
 
       await processes.command(earlier, 'cluster', 'pause')
-      await exchange(processes, THIS_BUILD)
+      await rollingRestart(processes, THIS_BUILD)
       // Wait longer than the delay after which the feature level would rise if the cluster were not paused.
       await sleep(7000)
       expect(await processes.isHeldBack()).toBe(true)
-      await exchange(processes, earlier)
-      await exchange(processes, THIS_BUILD)
+      await rollingRestart(processes, earlier)
+      await rollingRestart(processes, THIS_BUILD)
       await processes.command(THIS_BUILD, 'cluster', 'resume')
       await until(async () => !(await processes.isHeldBack()), 500)
 

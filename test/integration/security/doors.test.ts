@@ -266,7 +266,7 @@ describe('an embedded member without its own TLS or authentication settings', ()
     token: newToken(systemRandom),
   }))
   const tokenNamed = (name: string): string | undefined => tokens.find((one) => one.name === name)?.token
-  const SHOWN: readonly [Credentials, string | undefined][] = [
+  const PRESENTED_TOKENS: readonly [Credentials, string | undefined][] = [
     ['none', undefined],
     ['wrong', newToken(systemRandom)],
     ['wrong', `${tokenNamed('reader')}x`],
@@ -307,7 +307,7 @@ describe('an embedded member without its own TLS or authentication settings', ()
     await cluster?.close()
   })
 
-  it.concurrent.each(SHOWN)(
+  it.concurrent.each(PRESENTED_TOKENS)(
     "requires the cluster's credentials from clients (credentials: %s)",
     async (kind, shown) => {
       const open = async (): Promise<unknown> => {
@@ -319,7 +319,7 @@ describe('an embedded member without its own TLS or authentication settings', ()
     },
   )
 
-  it.concurrent.each(SHOWN)(
+  it.concurrent.each(PRESENTED_TOKENS)(
     "requires the cluster's credentials for unary calls (credentials: %s)",
     async (kind, shown) => {
       const cache = stub(cacheProto, 'Cache')
@@ -330,7 +330,7 @@ describe('an embedded member without its own TLS or authentication settings', ()
     },
   )
 
-  it.concurrent.each(SHOWN)(
+  it.concurrent.each(PRESENTED_TOKENS)(
     "requires the cluster's credentials for admin calls (credentials: %s)",
     async (kind, shown) => {
       const admin = stub(adminProto, 'Admin')

@@ -19,7 +19,7 @@ import {
 } from '../../../src/wire/frames.ts'
 import { decodeError, encodeHello } from '../../../src/wire/handshake.ts'
 import { beginRequest, Opcode, writeOperationStart, writeTarget } from '../../../src/wire/operations.ts'
-import { written } from '../../support/clusters/cluster-bench.ts'
+import { setResultOf } from '../../support/clusters/cluster-bench.ts'
 import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { mutated, noise } from '../../support/generators/hostile-bytes.ts'
 import { RawClient } from '../../support/protocol/raw-client.ts'
@@ -50,7 +50,7 @@ describe('a node among hostile clients', () => {
   afterEach(async () => {
     for (const client of clients.splice(0)) client.close()
     expect(honest.ended).toBe(false)
-    expect(written(await honest.set('honest', new Uint8Array(3)))).toBeGreaterThan(0)
+    expect(setResultOf(await honest.set('honest', new Uint8Array(3)))).toBeGreaterThan(0)
   })
   afterAll(async () => {
     honest.close()
@@ -120,7 +120,7 @@ describe('a node among hostile clients', () => {
 
   it('buffers little memory for a client that requests much data and never reads it', async () => {
     const value = new Uint8Array(60_000).fill(1)
-    expect(written(await honest.set('large', value))).toBeGreaterThan(0)
+    expect(setResultOf(await honest.set('large', value))).toBeGreaterThan(0)
     const before = process.memoryUsage().arrayBuffers
     const sessions: ClientHttp2Session[] = []
     for (let i = 0; i < 8; i++) {
@@ -142,7 +142,7 @@ describe('a node among hostile clients', () => {
     // The clients have requested 8 × 30 × 200 × 60,000 bytes, or 2.9 GB.
     let highest = 0
     const served = async (): Promise<void> => {
-      expect(written(await honest.set('honest', new Uint8Array(10)))).toBeGreaterThan(0)
+      expect(setResultOf(await honest.set('honest', new Uint8Array(10)))).toBeGreaterThan(0)
       highest = Math.max(highest, process.memoryUsage().arrayBuffers)
       await sleep(20)
     }
@@ -201,7 +201,7 @@ describe('a node among hostile clients', () => {
     }
     // Wait until the node has closed the sockets that began with random bytes, and the other sockets have connected.
     await until(() => sockets.every((socket, i) => (i % 3 === 0 ? socket.destroyed : !socket.connecting)))
-    expect(written(await honest.set('honest', new Uint8Array(3)))).toBeGreaterThan(0)
+    expect(setResultOf(await honest.set('honest', new Uint8Array(3)))).toBeGreaterThan(0)
     for (const socket of sockets) socket.destroy()
   })
 })

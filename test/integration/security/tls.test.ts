@@ -144,7 +144,7 @@ describe('a cluster with TLS', () => {
     const load = new Load(client)
     try {
       await load.progress()
-      const former = await servedBy(cluster.addresses)
+      const former = await certificateSerials(cluster.addresses)
 
       await store.renewAuthority('test')
       // The nodes trust the new authority once they accept a client that it has signed.
@@ -154,13 +154,16 @@ describe('a cluster with TLS', () => {
       await load.progress()
 
       await issueAll()
-      await until(async () => (await servedBy(cluster.addresses)).every((name, i) => name !== former[i]), 100)
+      await until(
+        async () => (await certificateSerials(cluster.addresses)).every((name, i) => name !== former[i]),
+        100,
+      )
       await load.progress()
 
       expect(await store.dropFormerAuthorities()).toBe(1)
-      const now = await servedBy(cluster.addresses)
+      const now = await certificateSerials(cluster.addresses)
       await load.progress()
-      expect(await servedBy(cluster.addresses)).toEqual(now)
+      expect(await certificateSerials(cluster.addresses)).toEqual(now)
     } finally {
       await load.stop()
     }
@@ -170,17 +173,17 @@ describe('a cluster with TLS', () => {
   it('keeps using the previous certificate while the new certificate file is invalid', async () => {
     await using cluster = await startNodeCluster(FIRST_PORT, 1, { tls })
     const [address = ''] = cluster.addresses
-    const [before] = await servedBy([address])
+    const [before] = await certificateSerials([address])
     const { cert } = certificatesOf(tls, 'node1')
     const text = await readFile(cert, 'utf8')
     await writeFile(cert, text.slice(0, 200))
     await using cache = await client()
     expect(await cache.has('x')).toBe(false)
-    expect(await servedBy([address])).toEqual([before])
+    expect(await certificateSerials([address])).toEqual([before])
   })
 
   /** Returns the serial numbers of the certificates that the nodes present. */
-  async function servedBy(addresses: readonly string[]): Promise<string[]> {
+  async function certificateSerials(addresses: readonly string[]): Promise<string[]> {
     const ca = await readFile(tls.ca)
     return Promise.all(
       addresses.map(
@@ -206,7 +209,7 @@ class Load {
   readonly #done: Promise<unknown>
 
   constructor(open: () => Promise<Cache>) {
-    this.#done = Promise.all([this.#stay(open), this.#comeAndGo(open)])
+    this.#done = Promise.all([this.#runLongLivedClient(open), this.#runShortLivedClients(open)])
   }
 
   /** Waits until another 100 calls and three connections have been made. */
@@ -220,13 +223,13 @@ class Load {
     await this.#done
   }
 
-  async #stay(open: () => Promise<Cache>): Promise<void> {
+  async #runLongLivedClient(open: () => Promise<Cache>): Promise<void> {
     await using cache = await open()
     while (!this.#isOver)
       await this.#try(2, async () => void (await cache.increment(`key-${this.#calls++ % 100}`)))
   }
 
-  async #comeAndGo(open: () => Promise<Cache>): Promise<void> {
+  async #runShortLivedClients(open: () => Promise<Cache>): Promise<void> {
     while (!this.#isOver) {
       await this.#try(2, async () => {
         await using cache = await open()

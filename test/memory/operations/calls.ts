@@ -41,7 +41,7 @@ export const CALLS: Operations = {
   },
 
   async resize({ pages, plan }) {
-    await pages.pour(0.6, { valueBytes: Math.min(...plan.valueBytes) < 16_000 ? MB : 400 })
+    await pages.writeShareOfLimit(0.6, { valueBytes: Math.min(...plan.valueBytes) < 16_000 ? MB : 400 })
   },
 
   async scans({ cache }) {
@@ -85,7 +85,7 @@ export const CALLS: Operations = {
   },
 
   async expiry({ pages, phase }) {
-    await pages.pour(1 / 3, { set: { ttl: '2s' } })
+    await pages.writeShareOfLimit(1 / 3, { set: { ttl: '2s' } })
     await sleep(2000)
     phase('refill')
     await pages.fill()
@@ -146,7 +146,7 @@ export const CALLS: Operations = {
   async watches({ cluster, pages, values, phase }) {
     const clients = await atOnce(6, () => cluster.connect())
     const watches = await Promise.all(clients.map((cache) => cache.watch({ pattern: 'page:*' })))
-    await pages.pour(1 / 4)
+    await pages.writeShareOfLimit(1 / 4)
     phase('read')
     await Promise.all(
       watches.map(async (watch) => {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { until } from '../../support/runner/patience.ts'
-import type { Operations, Scene } from './operation.ts'
+import type { OperationContext, Operations } from './operation.ts'
 
 /**
  * Options that restrict an export or a restore to the filler entries. The ledger keys are excluded, because their old
@@ -58,9 +58,11 @@ export const COMMANDS: Operations = {
       await pages.write(1, { cache: here, valueBytes })
       return (await there.stats()).entries > 0
     }, 200)
-    await Promise.all([here, there].map((site) => pages.pour(1 / 16, { cache: site, valueBytes })))
+    await Promise.all(
+      [here, there].map((site) => pages.writeShareOfLimit(1 / 16, { cache: site, valueBytes })),
+    )
     phase('warm')
-    await pages.pour(1 / 16, { cache: here })
+    await pages.writeShareOfLimit(1 / 16, { cache: here })
     const { code, stderr } = await cluster.launch('site warm remote').ended
     // Code 4 means that the other site has dropped entries, which it may do while changes arrive.
     assert(code === 0 || code === 4, `site warm ended with ${code}: ${stderr}`)
@@ -71,7 +73,7 @@ export const COMMANDS: Operations = {
   },
 }
 
-async function backUpAndRestore({ cluster, phase }: Scene, backup: string): Promise<void> {
+async function backUpAndRestore({ cluster, phase }: OperationContext, backup: string): Promise<void> {
   await cluster.run(`backup create ${backup}`)
   phase('verify')
   await cluster.run(`backup verify ${backup}`)

@@ -13,7 +13,7 @@ import { loadSync } from '@grpc/proto-loader'
 import type { Reply } from '../../support/protocol/grpc-stub.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
 import { MB } from '../values.ts'
-import { atOnce, type Operations, type Scene } from './operation.ts'
+import { atOnce, type OperationContext, type Operations } from './operation.ts'
 
 export const GATEWAY: Operations = {
   async unary(scene) {
@@ -58,12 +58,12 @@ export const GATEWAY: Operations = {
     })
     const message = values.make('news', 60_000)
     await atOnce(500, () => refusals.tolerate(cache.publish('news', message)))
-    await pages.pour(1 / 4)
+    await pages.writeShareOfLimit(1 / 4)
     for (const stream of streams) stream.cancel()
   },
 }
 
-function openStub({ cluster, target }: Scene): Reply {
+function openStub({ cluster, target }: OperationContext): Reply {
   const protos: Reply = loadPackageDefinition(loadSync(join(cluster.build, 'proto', 'cache.proto')))
   const stub = new protos.ringcache.v1.Cache(
     cluster.addressOf(target.id),

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { ClusterNode } from '../../harness/cluster/cluster-node.ts'
 import { until } from '../../support/runner/patience.ts'
 import { MB } from '../values.ts'
-import type { Operations, Scene } from './operation.ts'
+import type { OperationContext, Operations } from './operation.ts'
 
 /** The time allowed for a clean shutdown, which matches the stop timeout recommended for the container image. */
 const STOP_TIMEOUT_MS = 70_000
@@ -30,7 +30,7 @@ export const MEMBERS: Operations = {
   async kill({ cluster, target, pages, refusals, phase }) {
     refusals.allowOutage()
     await target.kill()
-    await pages.pour(1 / 4)
+    await pages.writeShareOfLimit(1 / 4)
     phase('rejoin')
     await target.start()
     await cluster.untilSafe()
@@ -40,7 +40,7 @@ export const MEMBERS: Operations = {
     refusals.allowOutage()
     target.pause()
     // Run these writes concurrently, so that log records pile up for the stalled follower.
-    await Promise.all([pages.write(16 * MB, { set: { durability: 'one' } }), pages.pour(1 / 4)])
+    await Promise.all([pages.write(16 * MB, { set: { durability: 'one' } }), pages.writeShareOfLimit(1 / 4)])
     phase('catch up')
     target.resume()
     await cluster.untilSafe()
@@ -67,7 +67,10 @@ export const MEMBERS: Operations = {
   },
 }
 
-async function restart({ cluster, refusals, phase }: Scene, nodes: readonly ClusterNode[]): Promise<void> {
+async function restart(
+  { cluster, refusals, phase }: OperationContext,
+  nodes: readonly ClusterNode[],
+): Promise<void> {
   refusals.allowOutage()
   await Promise.all(nodes.map((node) => node.stop(STOP_TIMEOUT_MS)))
   for (const { id, exitCode } of nodes)

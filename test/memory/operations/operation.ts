@@ -12,7 +12,7 @@ import type { Refusals } from '../refusals.ts'
 import type { Values } from '../values.ts'
 import type { Workload } from '../workload.ts'
 
-export interface Scene {
+export interface OperationContext {
   readonly plan: Plan
   readonly cluster: LimitedCluster
   /** The member on which single-node operations act. */
@@ -26,7 +26,7 @@ export interface Scene {
   phase(name: string): void
 }
 
-export type Operations = Readonly<Record<string, (scene: Scene) => Promise<void>>>
+export type Operations = Readonly<Record<string, (scene: OperationContext) => Promise<void>>>
 
 export function atOnce<T>(count: number, run: (index: number) => Promise<T>): Promise<T[]> {
   return Promise.all(Array.from({ length: count }, (_, index) => run(index)))

@@ -4,7 +4,7 @@
 
 import { describe, expect, it } from 'vitest'
 import type { EveryNode } from '../../../src/admin/every-node.ts'
-import { Patience } from '../../../src/admin/patience.ts'
+import { WaitMonitor } from '../../../src/admin/patience.ts'
 import type { SimulatedDisk } from '../../../src/testing/simulated-disk.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { NodeIndex } from '../../../src/topology/topology.ts'
@@ -61,7 +61,7 @@ it('waiting for a decommission fails if the leaving node dies', async () => {
 })
 
 /** Starts waiting for partitions to move off node-4, and kills the nodes in `victims` at the first progress report. */
-async function interrupted(cluster: ScriptedCluster, work: string, victims: readonly number[]) {
+async function startWaitAndKill(cluster: ScriptedCluster, work: string, victims: readonly number[]) {
   const admin = adminOf(cluster, [cluster.node(0)], true)
   const said: string[] = []
   const options = {
@@ -95,7 +95,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
     'the wait reports "%s" and times out, and the moves continue once the nodes return',
     async (cause, victims) => {
       const cluster = await ScriptedCluster.start({ nodes: 4 })
-      const { said, end } = await interrupted(cluster, work, victims)
+      const { said, end } = await startWaitAndKill(cluster, work, victims)
       await cluster.time.advance(5000)
       expect(said.at(-1)).toContain(cause)
       await cluster.time.advance(10_000)
@@ -110,7 +110,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
 
   it('the wait succeeds if the failed node restarts in time', async () => {
     const cluster = await ScriptedCluster.start({ nodes: 4 })
-    const { said, end } = await interrupted(cluster, work, [2])
+    const { said, end } = await startWaitAndKill(cluster, work, [2])
     await cluster.time.advance(9000)
     expect(said.at(-1)).toContain('too few nodes are up')
     cluster.startNode(cluster.node(2))
@@ -121,7 +121,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
   it('the wait continues while a restarted node slowly loads its snapshots', async () => {
     const cluster = await ScriptedCluster.start({ nodes: 4, node: { snapshots: SNAPSHOTS } })
     const disk = cluster.node(2).snapshotDisk as SimulatedDisk
-    const { said, end } = await interrupted(cluster, work, [2])
+    const { said, end } = await startWaitAndKill(cluster, work, [2])
     await cluster.time.advance(9000)
     disk.hangs = true
     cluster.startNode(cluster.node(2))
@@ -134,7 +134,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
 
   it("the wait succeeds if another node can take over the failed node's copies", async () => {
     const cluster = await ScriptedCluster.start({ nodes: 5 })
-    const { said, end } = await interrupted(cluster, work, [2])
+    const { said, end } = await startWaitAndKill(cluster, work, [2])
     await cluster.time.advance(10_000)
     expect(said.at(-1)).toContain('node-3 returns or is replaced')
     await cluster.waitFor(() => end() !== 'waits', MINUTE_MS)
@@ -159,9 +159,9 @@ it('waiting for a safe cluster survives a long outage of one node and a restart 
 it('a wait lasts for hours while slow work progresses, and times out after 15 minutes without progress', async () => {
   const time = new VirtualTime()
   const findings = [{ code: 'partitions-learning', severity: 'info', message: 'being copied' }]
-  // This stub needs only `clusterCheck`, because the `Patience` class makes no other call.
+  // This stub needs only `clusterCheck`, because the `WaitMonitor` class makes no other call.
   const nodes = { any: () => ({ clusterCheck: async () => ({ findings }) }) } as unknown as EveryNode
-  const patience = new Patience({ nodes, clock: time, scheduler: time }, undefined)
+  const patience = new WaitMonitor({ nodes, clock: time, scheduler: time }, undefined)
   const begunMs = time.monotonicMs()
   const minutes = (): number => Math.floor((time.monotonicMs() - begunMs) / MINUTE_MS)
   const wait = async (): Promise<never> => {

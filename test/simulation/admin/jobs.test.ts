@@ -65,14 +65,14 @@ async function heal({ cluster, start }: Bench): Promise<void> {
   await cluster.time.advance(40_000)
 }
 
-function expectSound({ cluster, ledger }: Bench, sinceMs: number): void {
+function expectJobInvariants({ cluster, ledger }: Bench, sinceMs: number): void {
   expect(ledger.problems).toEqual([])
   const nowMs = cluster.time.wallMs()
   for (const { name, schedule } of [PROBE, SLOW])
     expect(ledger.unaccounted(name, schedule, sinceMs, nowMs - 6000), name).toEqual([])
 }
 
-async function sinceOf({ cluster, ledger }: Bench): Promise<number> {
+async function jobsDefinedAtMs({ cluster, ledger }: Bench): Promise<number> {
   await cluster.waitFor(() => ledger.record?.jobs.length === 2, 5000)
   return Math.max(...(ledger.record?.jobs ?? []).map((job) => job.accountedMs))
 }
@@ -80,9 +80,9 @@ async function sinceOf({ cluster, ledger }: Bench): Promise<number> {
 describe('a cluster with jobs', () => {
   it('runs each job once at each scheduled time, and records the outcome', async () => {
     const bench = await openBench(1)
-    const sinceMs = await sinceOf(bench)
+    const sinceMs = await jobsDefinedAtMs(bench)
     await bench.cluster.time.advance(30_000)
-    expectSound(bench, sinceMs)
+    expectJobInvariants(bench, sinceMs)
     expect(bench.ledger.missed).toEqual([])
     const { history = [], jobs = [] } = bench.ledger.record ?? {}
     expect(new Set(history.map(({ outcome }) => outcome))).toEqual(new Set(['done', 'failed']))
@@ -105,7 +105,7 @@ describe('a cluster with jobs', () => {
     async (seed) => {
       const bench = await openBench(100 + seed)
       const { cluster, ledger } = bench
-      const sinceMs = await sinceOf(bench)
+      const sinceMs = await jobsDefinedAtMs(bench)
       await cluster.time.advance(3000 + seed * 70)
       await cluster.waitFor(() => (ledger.record?.runs.length ?? 0) > 0, 5000)
       const owner = ledger.record?.runs[0]?.owner.nodeId
@@ -121,7 +121,7 @@ describe('a cluster with jobs', () => {
       expect(ended?.attempt).toBe(2)
       expect(ended?.nodeId).not.toBe(owner)
       await heal(bench)
-      expectSound(bench, sinceMs)
+      expectJobInvariants(bench, sinceMs)
       cluster.close()
     },
   )
@@ -134,7 +134,7 @@ describe('a cluster with jobs', () => {
   )('starts exactly one run when the coordinator dies just as the job is due (seed %i)', async (seed) => {
     const bench = await openBench(200 + seed)
     const { cluster } = bench
-    const sinceMs = await sinceOf(bench)
+    const sinceMs = await jobsDefinedAtMs(bench)
     const driver = cluster.nodes[0]
     if (driver === undefined) throw new Error('three nodes')
     const due = 6000 - (cluster.time.wallMs() % 2000)
@@ -143,7 +143,7 @@ describe('a cluster with jobs', () => {
     await cluster.time.advance(8000)
     expect(bench.ledger.missed).toEqual([])
     await heal(bench)
-    expectSound(bench, sinceMs)
+    expectJobInvariants(bench, sinceMs)
     cluster.close()
   })
 
@@ -185,12 +185,12 @@ describe('a cluster with jobs', () => {
   it('reports runs as missed if they were due while all nodes were down', async () => {
     const bench = await openBench(300)
     const { cluster, ledger } = bench
-    const sinceMs = await sinceOf(bench)
+    const sinceMs = await jobsDefinedAtMs(bench)
     await cluster.time.advance(5000)
     for (const node of cluster.nodes) cluster.killNode(node)
     await cluster.time.advance(60_000)
     await heal(bench)
-    expectSound(bench, sinceMs)
+    expectJobInvariants(bench, sinceMs)
     expect(ledger.missed.some(({ job, count }) => job === 'tick' && count > 20)).toBe(true)
     expect(ledger.record?.jobs.find(({ name }) => name === 'tick')?.missedCount).toBeGreaterThan(20)
     cluster.close()
@@ -213,7 +213,7 @@ describe('a cluster with jobs', () => {
     async (seed) => {
       const bench = await openBench(1000 + seed)
       const { cluster, start } = bench
-      const sinceMs = await sinceOf(bench)
+      const sinceMs = await jobsDefinedAtMs(bench)
       const random = new SeededRandom(5000 + seed)
       const pick = <T>(list: readonly T[]): T => list[Math.floor(uniform(random) * list.length)] as T
       for (let fault = 0; fault < 14; fault++) {
@@ -251,7 +251,7 @@ describe('a cluster with jobs', () => {
         }
       }
       await heal(bench)
-      expectSound(bench, sinceMs)
+      expectJobInvariants(bench, sinceMs)
       cluster.close()
     },
   )

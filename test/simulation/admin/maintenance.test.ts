@@ -10,14 +10,14 @@ let cluster: TestCluster
 
 afterEach(() => cluster.close())
 
-function first(): TestNode['core'] & object {
+function firstCore(): TestNode['core'] & object {
   const core = cluster.nodes[0]?.core
   if (core === undefined) throw new Error('no node')
   return core
 }
 
 async function run(kind: string, spec: object, isDryRun = false): Promise<EndedRun> {
-  const { jobs } = first()
+  const { jobs } = firstCore()
   const work = { kind, spec, timeLimitMs: 60_000 }
   const name = await cluster.run(jobs.run({ job: kind, work, isDryRun }))
   return cluster.run(jobs.whenEnded(name))
@@ -70,7 +70,7 @@ describe('cleanup', () => {
     const name = await cluster.run(jobs.run({ job: 'cleanup', work }))
     await cluster.time.advance(20)
     cluster.killNode(owner)
-    const ended = await cluster.run(first().jobs.whenEnded(name))
+    const ended = await cluster.run(firstCore().jobs.whenEnded(name))
     expect(ended).toMatchObject({ outcome: 'done', attempt: 2 })
     expect((await cluster.run(cache.mget(keys))).filter((value) => value !== undefined)).toEqual([])
   })
@@ -83,7 +83,7 @@ describe('a job whose work is spread over all nodes', () => {
     const keys = Array.from({ length: 2000 }, (_, i) => `k${i}`)
     await cluster.run(cache.mset(keys.map((key) => [key, key] as const)))
     await cluster.time.advance(10_000)
-    const { jobs } = first()
+    const { jobs } = firstCore()
     const work = { kind: 'cleanup', spec: { olderThanMs: 5000, regions: [] }, timeLimitMs: 60_000 }
     const name = await cluster.run(jobs.run({ job: 'cleanup', work }))
     await cluster.time.advance(3)
@@ -108,7 +108,7 @@ describe('compact', () => {
     for (let at = 0; at < keys.length; at += 500)
       await cluster.run(cache.mdelete(keys.slice(at, at + 500).filter((_, i) => i % 6 === 0)))
     await cluster.time.advance(5000)
-    const engine = first().dataPlane?.engine
+    const engine = firstCore().dataPlane?.engine
     const before = engine?.deadBytes ?? 0
     expect(before).toBeGreaterThan(0)
     const dry = await run('compact', { threshold: 0.01 }, true)
@@ -127,7 +127,7 @@ describe('rebalance', () => {
     expect((await run('rebalance', { threshold: 0.2 })).result).toMatch(/nothing to do$/)
     const node = cluster.addNode()
     cluster.startNode(node)
-    await cluster.waitFor(() => first().control.topology?.nodes.length === 4, 5000)
+    await cluster.waitFor(() => firstCore().control.topology?.nodes.length === 4, 5000)
     expect((await run('rebalance', { threshold: 0.2 })).outcome).toBe('done')
   })
 
@@ -143,7 +143,7 @@ describe('rebalance', () => {
 describe('a manually started run', () => {
   it('is refused while a run of the same job is in progress, and can be cancelled', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 7 })
-    const { jobs } = first()
+    const { jobs } = firstCore()
     jobs.register({
       kind: 'long',
       run: ({ signal }) =>
@@ -165,7 +165,7 @@ describe('a manually started run', () => {
 
   it('fails when it exceeds its time limit', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 8 })
-    const { jobs } = first()
+    const { jobs } = firstCore()
     jobs.register({
       kind: 'long',
       run: ({ signal }) =>

@@ -16,7 +16,7 @@ let scanned = 0
 
 afterEach(() => cluster.close())
 
-async function use(cache: Cache, value: unknown = 1): Promise<void> {
+async function warmHotKeys(cache: Cache, value: unknown = 1): Promise<void> {
   await cluster.run(cache.mset(HOT.map((key) => [key, value] as const)))
   // Write some other entries, which push the hot keys out of the admission window of w-tinylfu.
   await scan(cache, 20, value)
@@ -28,7 +28,7 @@ async function scan(cache: Cache, count: number, value: unknown = 1): Promise<vo
     await cluster.run(Promise.all(Array.from({ length: 20 }, () => cache.set(`scan-${scanned++}`, value))))
 }
 
-async function kept(cache: Cache, keys: readonly string[] = HOT): Promise<number> {
+async function countPresent(cache: Cache, keys: readonly string[] = HOT): Promise<number> {
   return (await cluster.run(cache.mget(keys))).filter((value) => value !== undefined).length
 }
 
@@ -36,23 +36,23 @@ describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with %s', (policy) =>
   it('switches policy at run time without losing entries, and keeps hot entries through a scan and a takeover', async () => {
     cluster = await createTestCluster({ node: NODE, regions: [{ maxEntries: 300 }] })
     const [cache, admin] = [await cluster.connect({ timeout: '10s' }), adminOf(cluster)]
-    await use(cache)
+    await warmHotKeys(cache)
     await cluster.run(admin.regions.alter('default', { policy }))
     await cluster.time.advance(200)
-    expect(await kept(cache)).toBe(60)
-    await use(cache)
+    expect(await countPresent(cache)).toBe(60)
+    await warmHotKeys(cache)
     await scan(cache, 600)
-    expect(await kept(cache)).toBe(60)
+    expect(await countPresent(cache)).toBe(60)
     cluster.killNode(cluster.nodes[2] as TestNode)
-    expect(await kept(cache)).toBe(60)
-    await use(cache)
+    expect(await countPresent(cache)).toBe(60)
+    await warmHotKeys(cache)
     await scan(cache, 600)
-    expect(await kept(cache)).toBe(60)
+    expect(await countPresent(cache)).toBe(60)
     await cluster.run(admin.regions.alter('default', { policy: 'lru' }))
     await cluster.time.advance(200)
-    expect(await kept(cache)).toBe(60)
+    expect(await countPresent(cache)).toBe(60)
     await scan(cache, 600)
-    expect(await kept(cache)).toBe(0)
+    expect(await countPresent(cache)).toBe(0)
   })
 
   it('keeps hot entries through a scan when only memory.limit bounds the region', async () => {
@@ -60,10 +60,10 @@ describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with %s', (policy) =>
     cluster = await createTestCluster({ node, regions: [{ policy }] })
     const cache = await cluster.connect({ compression: false, timeout: '10s' })
     const page = new Uint8Array(16_000)
-    await use(cache, page)
+    await warmHotKeys(cache, page)
     await scan(cache, 1000, page)
     expect((await cluster.run(cache.stats())).entries).toBeLessThan(750)
-    expect(await kept(cache)).toBe(60)
+    expect(await countPresent(cache)).toBe(60)
   })
 
   it('keeps the entries that a client reads only from its near cache', async () => {
@@ -80,8 +80,8 @@ describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with %s', (policy) =>
       const others = HOT.map((key) => `${second}-${key}`)
       for (let use = 0; use < 7; use++) await cluster.run(cache.mset(others.map((key) => [key, 1] as const)))
     }
-    expect(await kept(cache)).toBe(60)
-    expect(await kept(cache, idle)).toBeLessThan(30)
+    expect(await countPresent(cache)).toBe(60)
+    expect(await countPresent(cache, idle)).toBeLessThan(30)
   })
 
   it('is shown to clients as an LRU region, which all releases can read', async () => {

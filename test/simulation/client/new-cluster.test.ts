@@ -20,7 +20,7 @@ function killAll(cluster: TestCluster): void {
   for (const node of cluster.nodes) cluster.killNode(node)
 }
 
-async function createAnew(cluster: TestCluster): Promise<void> {
+async function replaceCluster(cluster: TestCluster): Promise<void> {
   killAll(cluster)
   for (const node of cluster.nodes) cluster.startNode(node, { disk: 'empty' })
   await cluster.waitFor(() => cluster.isServing())
@@ -30,7 +30,7 @@ async function createAnew(cluster: TestCluster): Promise<void> {
  * Starts a cluster whose nodes read their options from `changed` at every start, so that a test can change the options
  * between starts.
  */
-async function changeable(changed: Record<string, Partial<NodeOptions>>) {
+async function openReconfigurableCluster(changed: Record<string, Partial<NodeOptions>>) {
   return openOwnCluster({}, { eachNode: (nodeId) => ({ ...changed['all'], ...changed[nodeId] }) })
 }
 
@@ -40,7 +40,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     let adoptions = 0
     cache.on('newCluster', () => adoptions++)
     await run(cache.set('old', 1))
-    await createAnew(cluster)
+    await replaceCluster(cluster)
     expect(await run(cache.increment('new'))).toBe(1)
     expect(await run(cache.get('old'))).toBeUndefined()
     expect(await run((await connect()).get('new'))).toBe(1)
@@ -49,13 +49,13 @@ describe('a client whose cluster is replaced by a new cluster', () => {
 
   it('reconnects by itself after a long outage, even if the partition count and region ids have changed', async () => {
     const changed: Record<string, Partial<NodeOptions>> = {}
-    const { cluster, cache, run, time, connect } = await changeable(changed)
+    const { cluster, cache, run, time, connect } = await openReconfigurableCluster(changed)
     const regions = cluster.nodes[0]?.core?.options.regions.toReversed() ?? []
     killAll(cluster)
     await time.advance(60_000)
     expect(cache.status).toBe('disconnected')
     changed['all'] = { partitionCount: 5, regions }
-    await createAnew(cluster)
+    await replaceCluster(cluster)
     await cluster.waitFor(() => cache.status === 'connected')
     const entries = Array.from({ length: 20 }, (_, i) => [`k${i}`, i] as const)
     await run(cache.mset(entries))
@@ -66,13 +66,13 @@ describe('a client whose cluster is replaced by a new cluster', () => {
 
   it('refuses the new cluster if newCluster is refuse, or if the cluster has a different name', async () => {
     const changed: Record<string, Partial<NodeOptions>> = {}
-    const { cluster, cache, failure, connect, time } = await changeable(changed)
+    const { cluster, cache, failure, connect, time } = await openReconfigurableCluster(changed)
     const refusing = await connect({ newCluster: 'refuse' })
-    await createAnew(cluster)
+    await replaceCluster(cluster)
     await time.advance(5000)
     expect(await failure(refusing.get('k'))).toMatchObject({ code: 'WRONG_CLUSTER' })
     changed['all'] = { clusterName: 'staging' }
-    await createAnew(cluster)
+    await replaceCluster(cluster)
     await time.advance(5000)
     expect(await failure(cache.get('k'))).toMatchObject({
       code: 'WRONG_CLUSTER',
@@ -84,7 +84,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     'stays with the old cluster while it is alive, even if a foreign node answers first after an outage',
     async () => {
       const changed: Record<string, Partial<NodeOptions>> = {}
-      const { cluster, cache, run, time } = await changeable(changed)
+      const { cluster, cache, run, time } = await openReconfigurableCluster(changed)
       let adoptions = 0
       cache.on('newCluster', () => adoptions++)
       await run(cache.set('k', 1))
@@ -127,7 +127,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     cluster.network.healAll()
     await time.advance(10)
     const unsent = cache.increment('unsent', 1, LONG)
-    await createAnew(cluster)
+    await replaceCluster(cluster)
     expect(await failure(sent)).toMatchObject({
       code: 'OUTCOME_UNKNOWN',
       message: expect.stringContaining('created anew'),
@@ -157,7 +157,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
         })
         await cluster.time.advance(10 + 3 * seed)
         const inOld = entries()
-        await createAnew(cluster)
+        await replaceCluster(cluster)
         await cluster.run(cache.get('adopted'))
         await cluster.time.advance(20)
         isOver = true
@@ -186,7 +186,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     const { cluster, cache, run } = await openOwnCluster({}, { nodes: 1 })
     const written = await run(cache.set('k', 'old'))
     const read = (await run(cache.getEntry('k')))?.version ?? written
-    await createAnew(cluster)
+    await replaceCluster(cluster)
     const present = await run(cache.set('k', 'new'))
     expect([written, read]).toStrictEqual([present, present])
     for (const when of [{ version: written }, { version: read }, { valueVersion: read }]) {
@@ -203,7 +203,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     await run(cache.set('k', 'old'))
     await run(cache.get('k'))
     cache.on('invalidation', ({ kind }) => kinds.push(kind))
-    await createAnew(cluster)
+    await replaceCluster(cluster)
     await cluster.waitFor(() => kinds.includes('flush'), 3000)
     expect(await run(cache.get('k'))).toBeUndefined()
     const other = await connect()
@@ -220,7 +220,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     const load = () => new Promise<string>((resolve) => loads.push(resolve))
     const first = cache.getOrSet('k', load)
     await time.advance(10)
-    await createAnew(cluster)
+    await replaceCluster(cluster)
     await run(cache.get('adopted'))
     const second = (await connect()).getOrSet('k', load)
     await time.advance(10)
@@ -235,7 +235,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     const { cluster, cache, run } = await openOwnCluster()
     for (let i = 0; i < 20; i++) await run(cache.withLock('account', () => {}))
     const before = await run(cache.lock('account', { ttl: '30s' }))
-    await createAnew(cluster)
+    await replaceCluster(cluster)
     await cluster.waitFor(() => before.signal.aborted, 3000)
     expect(before.signal.reason).toMatchObject({
       code: 'LOCK_LOST',
@@ -249,7 +249,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
 
   it('reports a gap to its subscriptions and watches, which then continue', async () => {
     const changed: Record<string, Partial<NodeOptions>> = {}
-    const { cluster, cache, run, time, connect } = await changeable(changed)
+    const { cluster, cache, run, time, connect } = await openReconfigurableCluster(changed)
     const received: Record<string, unknown[]> = { channel: [], pattern: [], key: [], keys: [] }
     for (const [name, what] of [
       ['channel', 'news'],
@@ -275,7 +275,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     const counts = sized([3], [8, 3])
     for (const partitionCount of counts) {
       changed['all'] = { partitionCount }
-      await createAnew(cluster)
+      await replaceCluster(cluster)
       await time.advance(5000)
       await announce(`with ${partitionCount}`)
     }
@@ -298,7 +298,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     for (let i = 1; i <= 5; i++) await run(carts.set('cart', i))
     await run(carts.flush())
     await run(carts.set('cart', 6))
-    await createAnew(cluster)
+    await replaceCluster(cluster)
     expect(await run(carts.get('cart'))).toBe(5)
     expect(codes).toEqual(['DATA_LOSS'])
     await run(carts.set('cart', 7))

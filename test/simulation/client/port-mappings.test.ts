@@ -16,7 +16,7 @@ const LARGE = Buffer.from(Array.from({ length: 100_000 }, (_, i) => (i * i) % 25
 /**
  * @param route maps a dialled address to its real destination. The destinations `refusing` and `silent` reach no node.
  */
-async function behind(route: (address: string) => string, nodes = PORTS) {
+async function connectThroughMapping(route: (address: string) => string, nodes = PORTS) {
   const cluster = await createTestCluster()
   const host = cluster.clientHost('app')
   cluster.network.cut('app', 'silent')
@@ -49,7 +49,7 @@ function mapped(otherwise: string): (address: string) => string {
 it.for(['refusing', 'silent'])(
   'a client uses its configured addresses from the first call if the advertised addresses are %s',
   async (kind) => {
-    const { cluster, cache, dialled, failures } = await behind(mapped(kind))
+    const { cluster, cache, dialled, failures } = await connectThroughMapping(mapped(kind))
     expect((await cluster.run(cache.stats())).missing).toEqual([])
     expect(await failures()).toEqual([])
     expect(await failures(LARGE)).toEqual([])
@@ -63,7 +63,7 @@ it.runIf(isFull)(
   'a client finds nodes again after they restart, swap their ports, or form a new cluster',
   async () => {
     let route = mapped('refusing')
-    const { cluster, failures } = await behind((address) => route(address))
+    const { cluster, failures } = await connectThroughMapping((address) => route(address))
     for (const disk of ['kept', 'empty'] as const) {
       for (const node of cluster.nodes) cluster.killNode(node)
       const before = route
@@ -79,7 +79,7 @@ it.runIf(isFull)(
 it.runIf(isFull)('a client finds a node that was down when the client connected', async () => {
   let isDown = true
   const route = mapped('refusing')
-  const { cluster, cache, failures } = await behind((address) =>
+  const { cluster, cache, failures } = await connectThroughMapping((address) =>
     isDown && address === 'host:2' ? 'refusing' : route(address),
   )
   const node = cluster.nodes[1] as TestNode
@@ -95,7 +95,7 @@ it.runIf(isFull)('a client finds a node that was down when the client connected'
 it.for(['refusing', 'silent'])(
   "a client's errors name a %s advertised address that has no port mapping",
   async (kind) => {
-    const { failures } = await behind(mapped(kind), PORTS.slice(0, 2))
+    const { failures } = await connectThroughMapping(mapped(kind), PORTS.slice(0, 2))
     const errors = await failures()
     expect(errors.length).toBeGreaterThan(0)
     for (const { message } of errors)
@@ -105,7 +105,7 @@ it.for(['refusing', 'silent'])(
 
 it('a client bypasses a load balancer that routes each stream to a different node', async () => {
   let turn = 0
-  const { cluster, failures } = await behind(
+  const { cluster, failures } = await connectThroughMapping(
     (address) => (address === 'balancer:1' ? `10.0.0.${(turn++ % 3) + 1}:7401` : address),
     ['balancer:1'],
   )

@@ -49,7 +49,7 @@ const FAULT_SECONDS = 50
 const HEALED_MS = 40_000
 const CAUSE_CODES = /^(moves|links|disks|node)-|unwritable/
 
-const WORKS: Readonly<Record<string, (scene: Scene, onProgress: Listener) => Promise<unknown>>> = {
+const ADMIN_OPERATIONS: Readonly<Record<string, (scene: Scene, onProgress: Listener) => Promise<unknown>>> = {
   drain: ({ admin, subject }, onProgress) =>
     admin.drainNode(subject.nodeId, { wait: true, force: true, onProgress }),
   decommission: ({ admin, subject }, onProgress) =>
@@ -146,7 +146,7 @@ async function checkWait(scene: Scene, work: string, faultName: string, leadMs: 
   const listen: Listener = (progress, causes = []) => {
     wait.said = [JSON.stringify(progress), ...causes].join('\n')
   }
-  WORKS[work]?.(scene, listen).then(
+  ADMIN_OPERATIONS[work]?.(scene, listen).then(
     () => Object.assign(wait, { end: {} }),
     (error: unknown) => Object.assign(wait, { end: { error: toCacheError(error).message } }),
   )
@@ -189,7 +189,7 @@ async function checkWait(scene: Scene, work: string, faultName: string, leadMs: 
   expect(findings.filter(({ code }) => CAUSE_CODES.test(code))).toEqual([])
 }
 
-const [WORK_NAMES, FAULT_NAMES] = [Object.keys(WORKS), Object.keys(FAULTS)]
+const [WORK_NAMES, FAULT_NAMES] = [Object.keys(ADMIN_OPERATIONS), Object.keys(FAULTS)]
 /**
  * The runs cycle through the operations and the faults. The two list lengths are coprime, so a full test run has each
  * combination eight times.

@@ -16,7 +16,7 @@ async function open(seed: number): Promise<[publisher: Cache, subscriber: Cache]
   return [await cluster.connect({ timeout: 5000 }), await cluster.connect({ timeout: 5000 }, 'subscriber')]
 }
 
-function primaryOfSome(): TestNode {
+function firstNode(): TestNode {
   return cluster.nodes[0] as TestNode
 }
 
@@ -50,7 +50,7 @@ it('a subscription continues after a node dies, and reports that messages may ha
   const subscriptions = await cluster.run(
     Promise.all(CHANNELS.map((channel) => subscriber.subscribe(channel, handler, { onMissed }))),
   )
-  cluster.killNode(primaryOfSome())
+  cluster.killNode(firstNode())
   await cluster.time.advance(5000)
   const gaps = subscriptions.filter((one) => one.gaps > 0).length
   expect(gaps).toBeGreaterThan(0)
@@ -142,8 +142,8 @@ it('a handler gets messages that arrived before subscribe resolved only after it
 })
 
 it.each([
-  ['a connection broke', () => cluster.network.reset('subscriber', primaryOfSome().nodeId)],
-  ['a node died', () => cluster.killNode(primaryOfSome())],
+  ['a connection broke', () => cluster.network.reset('subscriber', firstNode().nodeId)],
+  ['a node died', () => cluster.killNode(firstNode())],
 ])('a pending subscription delivers its buffered messages and then reports a gap if %s', async (_, fault) => {
   const [publisher, subscriber] = await open(6)
   const events: string[] = []
@@ -162,7 +162,7 @@ it('a pending subscription with buffered messages reports a gap if its region wa
   cluster = await createTestCluster({ nodes: 3, seed: 8, regions: [{}, { name: 'short' }] })
   const publisher = (await cluster.connect()).region('short')
   const subscriber = (await cluster.connect({}, 'subscriber')).region('short')
-  const control = primaryOfSome().core?.control
+  const control = firstNode().core?.control
   const regions = (): readonly RegionRecord[] => control?.topology?.regions ?? []
   const { regionId, ...region } = regions().find(({ name }) => name === 'short') as RegionRecord
   const events: string[] = []
@@ -183,7 +183,7 @@ it('a pending subscription without buffered messages reports no gap if a node di
   const [, subscriber] = await open(7)
   const events: string[] = []
   const { goLive } = await subscribeSlowly(subscriber, events)
-  cluster.killNode(primaryOfSome())
+  cluster.killNode(firstNode())
   await cluster.time.advance(3000)
   await goLive()
   expect(events).toEqual(['live'])

@@ -16,7 +16,7 @@ const snapshots = { intervalMs: 3000, onStop: false, keepFulls: 2, bytesPerSecon
 /**
  * Starts three nodes whose snapshots have the value 1 for each key. After the first crash they write no more snapshots.
  */
-async function saved(options: Partial<NodeOptions>) {
+async function startWithSnapshots(options: Partial<NodeOptions>) {
   const settings = { partitionCount: 12, snapshots, ...options }
   const cluster = await createTestCluster({ nodes: 3, node: settings, eachNode: () => settings })
   onTestFinished(() => cluster.close())
@@ -48,7 +48,10 @@ describe('after a second loss of all copies', () => {
   it.each(['serve', 'block'] as const)(
     'no deleted entry reappears from a snapshot that was unavailable in the first recovery (%s)',
     async (onMajorityLoss) => {
-      const { cluster, cache, nodes, crash, read } = await saved({ replicationFactor: 1, onMajorityLoss })
+      const { cluster, cache, nodes, crash, read } = await startWithSnapshots({
+        replicationFactor: 1,
+        onMajorityLoss,
+      })
       await crash(nodes.slice(1))
       const values = await read()
       expect(new Set(values)).toEqual(new Set([1, undefined]))
@@ -60,7 +63,7 @@ describe('after a second loss of all copies', () => {
   )
 
   it('the snapshot used in the first recovery is preferred to a newer snapshot that was unavailable then', async () => {
-    const { nodes, save, crash, read } = await saved({ replicationFactor: 3 })
+    const { nodes, save, crash, read } = await startWithSnapshots({ replicationFactor: 3 })
     await save(2, [nodes[0]])
     await crash(nodes.slice(1))
     expect(await read()).toEqual(all(1))
@@ -69,7 +72,7 @@ describe('after a second loss of all copies', () => {
   })
 
   it('a node whose newest snapshot missed the first recovery offers its previous snapshot', async () => {
-    const { nodes, save, crash, read } = await saved({ replicationFactor: 2 })
+    const { nodes, save, crash, read } = await startWithSnapshots({ replicationFactor: 2 })
     await save(2, [nodes[0]])
     await crash(nodes.slice(1))
     await crash(nodes)
@@ -81,7 +84,10 @@ describe('after a second loss of all copies', () => {
   it.each([8, 9])(
     'the same snapshots are restored after every further crash (feature level %i)',
     async (max) => {
-      const { nodes, crash, read } = await saved({ replicationFactor: 1, featureLevels: { min: 1, max } })
+      const { nodes, crash, read } = await startWithSnapshots({
+        replicationFactor: 1,
+        featureLevels: { min: 1, max },
+      })
       for (let i = 0; i < 5; i++) {
         await crash(nodes)
         expect(await read()).toEqual(all(1))
@@ -90,7 +96,7 @@ describe('after a second loss of all copies', () => {
   )
 
   it('an older snapshot is used if the snapshot of the first recovery is unavailable', async () => {
-    const { nodes, save, crash, read } = await saved({ replicationFactor: 3 })
+    const { nodes, save, crash, read } = await startWithSnapshots({ replicationFactor: 3 })
     await save(2, [nodes[0]])
     await crash(nodes)
     expect(await read()).toEqual(all(2))

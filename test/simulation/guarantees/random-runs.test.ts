@@ -19,7 +19,7 @@ const SEEDS_MAX = 100
 const root = path.resolve(import.meta.dirname, '../../..')
 
 /** Runs the seed in a separate process, and returns the hash of its trace. */
-function traceElsewhere(seed: number): string | undefined {
+function traceHashInChildProcess(seed: number): string | undefined {
   const script = `import { simulate } from './test/simulation/harness/simulation.ts'
     simulate(${seed}).then((report) => console.log('trace ' + report.traceHash))`
   const output = execFileSync(process.execPath, ['--import', 'tsx', '--input-type=module', '-e', script], {
@@ -70,6 +70,6 @@ describe.runIf(isFull)('a cluster on virtual time, under faults', () => {
     expect(second.history).toEqual(first.history)
     expect(second.coverage).toEqual(first.coverage)
     expect(second.traceHash).toBe(first.traceHash)
-    expect(traceElsewhere(42)).toBe(first.traceHash)
+    expect(traceHashInChildProcess(42)).toBe(first.traceHash)
   })
 })

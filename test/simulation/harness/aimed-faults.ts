@@ -50,7 +50,7 @@ export class AimedFaults {
   constructor(ports: AimedFaultPorts) {
     this.#ports = ports
     ports.cluster.network.hold((frame) => {
-      if (!this.#held.has(frame.body)) this.#look(frame)
+      if (!this.#held.has(frame.body)) this.#injectIfTargeted(frame)
       return this.#held.has(frame.body)
     })
   }
@@ -66,7 +66,7 @@ export class AimedFaults {
     this.#aims.clear()
   }
 
-  #look(frame: SimulatedFrame): void {
+  #injectIfTargeted(frame: SimulatedFrame): void {
     const aim = this.#aims.get(frame.type)
     if (aim === undefined || aim.passes-- > 0) return
     this.#aims.delete(frame.type)

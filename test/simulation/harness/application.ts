@@ -35,7 +35,7 @@ export interface ApplicationPorts {
 }
 
 /** The error codes that a call may fail with while nodes die. Any other error is a bug in the cluster or the client. */
-export const EXPECTED: ReadonlySet<ErrorCode> = new Set([
+export const EXPECTED_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
   'NOT_PRIMARY',
   'NO_ROLE',
   'STALE_EPOCH',
@@ -108,7 +108,7 @@ export class Application {
   async run(enough: () => boolean): Promise<void> {
     while (!enough() && !this.stop) {
       await this.#think()
-      await this.#one()
+      await this.#makeRandomCall()
     }
   }
 
@@ -126,7 +126,7 @@ export class Application {
     return all
   }
 
-  async #one(): Promise<void> {
+  async #makeRandomCall(): Promise<void> {
     const { random, keys } = this.#ports
     const dice = uniform(random)
     if (dice < 0.2) await this.#onCounter(this.#pick(keys.counters))
@@ -169,13 +169,13 @@ export class Application {
       const value = keys.fresh(key)
       const when = uniform(random) < 0.6 ? 'absent' : 'present'
       await this.#call(key, 'set', { value, when }, async () =>
-        this.#met(key, await cache.set(key, value, { when })),
+        this.#conditionalSetOutput(key, await cache.set(key, value, { when })),
       )
     } else if (dice < 0.85) {
       if (version === undefined) return void (await this.#read(key))
       const value = keys.fresh(key)
       await this.#call(key, 'cas', { value, version: text(version) }, async () =>
-        this.#met(key, await cache.set(key, value, { when: { version } })),
+        this.#conditionalSetOutput(key, await cache.set(key, value, { when: { version } })),
       )
     } else if (dice < 0.95 || version === undefined) {
       const isOneOfMany = uniform(random) < 0.3
@@ -271,11 +271,11 @@ export class Application {
     const batch = cache.batch().set(register, value).increment(counter)
     if (uniform(random) < 0.5) batch.has(register)
     const [set, sum] = await batch.execute()
-    this.#ended(open[0], set, (version) => this.#noteVersion(register, version as Version))
-    this.#ended(open[1], sum, (total) => ({ value: total as number }))
+    this.#recordBatchResult(open[0], set, (version) => this.#noteVersion(register, version as Version))
+    this.#recordBatchResult(open[1], sum, (total) => ({ value: total as number }))
   }
 
-  #ended(
+  #recordBatchResult(
     open: OpenOperation | undefined,
     result: BatchResult<unknown> | undefined,
     output: (value: unknown) => HistoryOutput,
@@ -333,7 +333,7 @@ export class Application {
     const known = error instanceof CacheError ? error : undefined
     const code = known?.code ?? 'thrown'
     this.errors.set(code, (this.errors.get(code) ?? 0) + 1)
-    if (known === undefined || !EXPECTED.has(known.code))
+    if (known === undefined || !EXPECTED_ERROR_CODES.has(known.code))
       this.#ports.violation(`a call ended ${code}: ${error instanceof Error ? error.stack : String(error)}`)
     return known
   }
@@ -343,7 +343,7 @@ export class Application {
     return { version: text(version) }
   }
 
-  #met(key: string, result: SetResult<unknown>): HistoryOutput {
+  #conditionalSetOutput(key: string, result: SetResult<unknown>): HistoryOutput {
     if (result.ok) return { applied: true, ...this.#noteVersion(key, result.version) }
     const { current } = result
     if (current === undefined) return { applied: false, found: null }

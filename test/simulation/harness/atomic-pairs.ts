@@ -85,7 +85,7 @@ export class AtomicPairs {
     const by = integerBetween(random, 1, 3)
     await call(pair, 'increment', { by }, async () => {
       const group = cache.atomic().increment(first(pair), by).increment(second(pair), by)
-      return { value: this.#agreed(pair, await group.execute()) as number }
+      return { value: this.#commonResult(pair, await group.execute()) as number }
     })
   }
 
@@ -124,7 +124,7 @@ export class AtomicPairs {
     const { cache, call } = this.#ports
     await call(pair, 'delete', {}, async () => {
       const group = cache.atomic().delete(first(pair)).delete(second(pair))
-      return { existed: this.#agreed(pair, await group.execute()) as boolean }
+      return { existed: this.#commonResult(pair, await group.execute()) as boolean }
     })
   }
 
@@ -139,7 +139,7 @@ export class AtomicPairs {
   }
 
   /** Returns the result that the group produced for both keys, and reports a violation if the two results differ. */
-  #agreed(pair: string, result: AtomicResult): Half {
+  #commonResult(pair: string, result: AtomicResult): Half {
     if (!result.ok) throw new Error(`a group without checks failed at ${result.failedCheck}`)
     const [one, two] = result.results
     if (one !== two)

@@ -124,9 +124,9 @@ class Disaster {
       const writers = await Promise.all(Array.from({ length: WRITERS }, (_, i) => this.#writer(i)))
       for (let round = this.#between(2, 4); round > 0; round--) {
         await time.advance(this.#between(500, 3 * this.#intervalMs + 3000))
-        await this.#strike()
+        await this.#crashAllNodes()
         await this.#heal()
-        await this.#look()
+        await this.#checkAllKeys()
       }
       this.#isOver = true
       await this.#cluster.run(Promise.all(writers.map(({ done }) => done)), 60_000)
@@ -191,16 +191,16 @@ class Disaster {
     }
     const expiresAtMs = isDelete || ttl === 0 ? Number.POSITIVE_INFINITY : calledMs + ttl
     key.written.push({ value: isDelete ? undefined : value, expiresAtMs, version, calledMs, doneMs })
-    if (version !== undefined) this.#rises(key, version)
+    if (version !== undefined) this.#checkVersionIncreases(key, version)
   }
 
-  #rises(key: Key, version: Version): void {
+  #checkVersionIncreases(key: Key, version: Version): void {
     if (compareVersions(version, key.newest) <= 0)
       this.#log.violation(`${key.name}: version ${text(version)} after ${text(key.newest)}`)
     key.newest = version
   }
 
-  async #strike(): Promise<void> {
+  async #crashAllNodes(): Promise<void> {
     const { time, nodes } = this.#cluster
     this.#disasters++
     // Sometimes choose a node whose snapshot disk has a fault around the time of the crash.
@@ -275,7 +275,7 @@ class Disaster {
    * Reads all keys while the writers are paused. Each key must have a value that it had since `floorMs`, the earliest
    * time at which the last snapshots before the crash can have begun.
    */
-  async #look(): Promise<void> {
+  async #checkAllKeys(): Promise<void> {
     const { time } = this.#cluster
     this.#looking = true
     await time.advance(4000)

@@ -101,10 +101,10 @@ export class Faults {
   }
 
   /** Periodically restarts the nodes that have stopped with a fatal error, as a process supervisor would. */
-  tend(): void {
+  superviseNodes(): void {
     const { cluster } = this.#ports
     cluster.time.after(TEND_EVERY_MS, () => {
-      if (this.#isAside) return this.tend()
+      if (this.#isAside) return this.superviseNodes()
       for (const node of cluster.nodes) {
         if (node.core?.failure === undefined || node.host.paused) continue
         cluster.killNode(node)
@@ -112,7 +112,7 @@ export class Faults {
           if (node.core === undefined) this.#restart(node)
         })
       }
-      this.tend()
+      this.superviseNodes()
     })
   }
 
@@ -135,7 +135,7 @@ export class Faults {
    * Suspends the random faults while `fault` runs. That fault has several steps, decides itself which processes run,
    * and may wipe any number of disks.
    */
-  async standAside(fault: () => Promise<void>): Promise<void> {
+  async runExclusiveFault(fault: () => Promise<void>): Promise<void> {
     this.end()
     this.#isAside = true
     this.#diskLost = true
@@ -169,15 +169,15 @@ export class Faults {
 
   #cutOneWay(): void {
     const [a, b] = this.#twoNodes()
-    this.#cut([[a.nodeId, b.nodeId]], this.#lasting())
+    this.#cut([[a.nodeId, b.nodeId]], this.#randomDurationMs())
   }
 
   #cutPair(): void {
     const [a, b] = this.#twoNodes()
-    this.#cut(bothWays([a.nodeId], [b.nodeId]), this.#lasting())
+    this.#cut(bothWays([a.nodeId], [b.nodeId]), this.#randomDurationMs())
   }
 
-  #isolate(node: TestNode, fromClients: boolean, ms: number = this.#lasting()): void {
+  #isolate(node: TestNode, fromClients: boolean, ms: number = this.#randomDurationMs()): void {
     const others = this.#names().filter((name) => name !== node.nodeId)
     this.#cut(bothWays([node.nodeId], fromClients ? [...others, ...this.#ports.clients] : others), ms)
   }
@@ -186,11 +186,11 @@ export class Faults {
     const names = this.#names()
     const left = names.filter(() => uniform(this.#ports.random) < 0.5)
     const right = names.filter((name) => !left.includes(name))
-    this.#cut(bothWays(left, right), this.#lasting())
+    this.#cut(bothWays(left, right), this.#randomDurationMs())
   }
 
   #cutClient(): void {
-    this.#cut(bothWays([this.#anyClient()], [this.#anyNode().nodeId]), this.#lasting())
+    this.#cut(bothWays([this.#anyClient()], [this.#anyNode().nodeId]), this.#randomDurationMs())
   }
 
   #slow(): void {
@@ -198,10 +198,10 @@ export class Faults {
     const [a, b] = this.#twoNodes()
     const extraMs = this.#between(15, 400)
     cluster.network.delay(a.nodeId, b.nodeId, extraMs)
-    cluster.time.after(this.#lasting(), () => cluster.network.delay(a.nodeId, b.nodeId, 0))
+    cluster.time.after(this.#randomDurationMs(), () => cluster.network.delay(a.nodeId, b.nodeId, 0))
   }
 
-  #pause(node: TestNode, ms: number = this.#lasting()): void {
+  #pause(node: TestNode, ms: number = this.#randomDurationMs()): void {
     if (node.host.paused || node.core === undefined) return
     this.#ports.say(`${node.nodeId} stands still for ${ms} ms`)
     node.host.pause()
@@ -289,7 +289,7 @@ export class Faults {
   #slowDisk(): void {
     const { disk } = this.#anyNode()
     disk.slowness = this.#between(5, 60)
-    this.#ports.cluster.time.after(this.#lasting(), () => {
+    this.#ports.cluster.time.after(this.#randomDurationMs(), () => {
       disk.slowness = this.#ports.diskSlowness?.() ?? 1
     })
   }
@@ -299,7 +299,7 @@ export class Faults {
     // Skip the fault if the node must not die, because a node exits if it cannot write its Paxos promises to disk.
     if (core !== undefined && !this.#mayLose(core.incarnation)) return
     disk.full = true
-    this.#ports.cluster.time.after(this.#lasting(), () => {
+    this.#ports.cluster.time.after(this.#randomDurationMs(), () => {
       disk.full = false
     })
   }
@@ -401,7 +401,7 @@ export class Faults {
   /**
    * Suspends a machine, which also stops its clocks. In half of the cases, its wall clock is corrected when it resumes.
    */
-  #suspend(node: TestNode, ms: number = this.#lasting()): void {
+  #suspend(node: TestNode, ms: number = this.#randomDurationMs()): void {
     const { cluster, random, say } = this.#ports
     if (node.host.paused || node.core === undefined) return
     say(`the machine of ${node.nodeId} is suspended for ${ms} ms`)
@@ -509,7 +509,7 @@ export class Faults {
     return clients[this.#between(0, clients.length - 1)] as string
   }
 
-  #lasting(): number {
+  #randomDurationMs(): number {
     return this.#between(20, 3000)
   }
 

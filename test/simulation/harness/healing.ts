@@ -4,7 +4,7 @@
  */
 
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
-import { expectedOf } from './regrouping.ts'
+import { expectedPlacement } from './regrouping.ts'
 
 /** Returns the remaining problems of the cluster, or an empty list once it has healed. */
 export function unhealed(cluster: Pick<TestCluster, 'nodes'>): string[] {
@@ -20,7 +20,7 @@ export function unhealed(cluster: Pick<TestCluster, 'nodes'>): string[] {
   }
   if (problems.length > 0) return problems
   const wanted = topology.groups.flatMap((group) =>
-    Array<number>(group.partitionCount).fill(expectedOf(topology, group).copies),
+    Array<number>(group.partitionCount).fill(expectedPlacement(topology, group).copies),
   )
   topology.partitions.forEach((partition, index) => {
     const { inSync, learners, unsettled } = partition

@@ -54,7 +54,7 @@ export class Invariants {
   }
 
   check(): void {
-    if (++this.#events % LOOK_EVERY === 0) this.#look()
+    if (++this.#events % LOOK_EVERY === 0) this.#checkStoredEntries()
     for (const node of this.#cluster.nodes) {
       if (!node.host.active) continue
       node.host.active = false
@@ -63,7 +63,7 @@ export class Invariants {
   }
 
   /** Checks that all replicas, including learners, hold the same content for the same version of an entry. */
-  #look(): void {
+  #checkStoredEntries(): void {
     for (const { nodeId, core } of this.#cluster.nodes) {
       for (const { message } of core?.observer.events.list({ kinds: ['node.disbelieved'] }) ?? [])
         this.#log.violation(`${nodeId} accuses a sound node: ${message}`)

@@ -13,7 +13,7 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
-import { EXPECTED } from './application.ts'
+import { EXPECTED_ERROR_CODES } from './application.ts'
 import type { ChangeWitness } from './change-witness.ts'
 
 export interface LoadingPorts {
@@ -109,7 +109,7 @@ export class LoadingApplication {
    * Makes several concurrent `getOrSet` calls for one key.
    * @param read supplies the value of each load
    */
-  rush(key: string, read: () => number): Promise<unknown[]> {
+  loadConcurrently(key: string, read: () => number): Promise<unknown[]> {
     const { cache } = this.#ports
     const load = async (): Promise<unknown> => {
       const value = read()
@@ -144,7 +144,9 @@ export class LoadingApplication {
       await this.#change('atomic delete', [key], () => cache.atomic().delete(key).execute())
     } else if (dice < 0.87) {
       const value = witness.given(key)
-      const isOver = await this.#change('set', [key], () => cache.set(key, value, this.#life(key)))
+      const isOver = await this.#change('set', [key], () =>
+        cache.set(key, value, this.#randomEntryOptions(key)),
+      )
       if (isOver) witness.settled(value)
     } else if (dice < 0.96) {
       await this.#invalidate()
@@ -207,7 +209,7 @@ export class LoadingApplication {
     const value = witness.given(key)
     const beganMs = witness.nowMs
     const call = async (): Promise<unknown> => {
-      const result = await cache.set(key, value, { ...this.#life(key), when: 'absent' })
+      const result = await cache.set(key, value, { ...this.#randomEntryOptions(key), when: 'absent' })
       if (!result.ok) return result.current?.value
       witness.changed([key], beganMs)
       witness.settled(value)
@@ -220,7 +222,7 @@ export class LoadingApplication {
     const { cache, random, timeoutMs } = this.#ports
     const hardMs = integerBetween(random, LOAD_MAX_MS + 50, 1500)
     const options: GetOrSetOptions = {
-      ...this.#life(key),
+      ...this.#randomEntryOptions(key),
       hardTimeout: hardMs,
       graceBackoff: integerBetween(random, 1, 500),
       ...(uniform(random) < 0.3 ? { refreshAhead: 0.5 } : {}),
@@ -304,7 +306,7 @@ export class LoadingApplication {
           : witness.complaint(key, value, oldestMs)
       if (
         complaint === undefined ||
-        this.#isSharedAlone(value ?? key, startedMs) ||
+        this.#joinedLoadWhileDisconnected(value ?? key, startedMs) ||
         isLost(key === CROWDED ? (CROWD[0] as string) : key) ||
         (!isAlwaysCurrent && areLeasesDoubtful())
       )
@@ -324,7 +326,7 @@ export class LoadingApplication {
    * Returns whether the call joined an already running load while no node was reachable. In that case, the client could
    * not learn of the changes made since that load began.
    */
-  #isSharedAlone(value: unknown, startedMs: number): boolean {
+  #joinedLoadWhileDisconnected(value: unknown, startedMs: number): boolean {
     const endedMs = this.#loadEnds.get(value)
     return endedMs !== undefined && endedMs >= startedMs && this.#ports.cache.status !== 'connected'
   }
@@ -360,7 +362,7 @@ export class LoadingApplication {
   }
 
   #failed(what: string, error: unknown): CacheError | undefined {
-    if (error instanceof CacheError && EXPECTED.has(error.code)) return error
+    if (error instanceof CacheError && EXPECTED_ERROR_CODES.has(error.code)) return error
     const description = error instanceof Error ? error.stack : String(error)
     this.#ports.violation(`${this.#ports.name} ${what} ended ${description}`)
     return undefined
@@ -370,7 +372,11 @@ export class LoadingApplication {
    * Returns random options for storing an entry. The time to live is short enough that some entries expire during a
    * run.
    */
-  #life(key: string): { readonly ttl: number; readonly grace?: number; readonly tags: readonly string[] } {
+  #randomEntryOptions(key: string): {
+    readonly ttl: number
+    readonly grace?: number
+    readonly tags: readonly string[]
+  } {
     const { random } = this.#ports
     const ttl = integerBetween(random, 100, 4000)
     const tags = TAGS.get(key) ?? []

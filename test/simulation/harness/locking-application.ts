@@ -130,8 +130,8 @@ export class LockingApplication {
       try {
         // Repeat the check whenever the lock's primary has moved. Partitions may still be returning to their preferred
         // nodes, which makes the clients queue again.
-        let line = await this.#line(key, all)
-        for (let left = 20; line.hasMoved && left > 0; left--) line = await this.#line(key, all)
+        let line = await this.#queueAllClients(key, all)
+        for (let left = 20; line.hasMoved && left > 0; left--) line = await this.#queueAllClients(key, all)
         const isInOrder = line.order.length === all.length && line.order.every((one, at) => one === at)
         if (line.hasMoved || !isInOrder) violation(`${key} went to clients in the order ${line.order.join()}`)
       } catch (error) {
@@ -144,7 +144,7 @@ export class LockingApplication {
    * Makes all applications request the lock, one after the other.
    * @returns the order in which they got the lock, and whether its primary moved meanwhile
    */
-  async #line(
+  async #queueAllClients(
     key: string,
     all: readonly LockingApplication[],
   ): Promise<{ readonly order: readonly number[]; readonly hasMoved: boolean }> {

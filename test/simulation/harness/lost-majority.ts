@@ -76,7 +76,7 @@ export class LostMajority {
   async run(faults: Faults): Promise<void> {
     await this.#pause(this.#between(0, 3000))
     this.isStriking = true
-    await faults.standAside(() => this.#strike())
+    await faults.runExclusiveFault(() => this.#strike())
     this.isStriking = false
     await Promise.all([this.#write('after'), this.#pause(this.#between(1000, 4000))])
     this.isOver = true
@@ -113,7 +113,7 @@ export class LostMajority {
       cluster.killNode(node)
       cluster.startNode(node)
     }
-    await this.#until('the cluster is whole', () => this.#isWhole())
+    await this.#until('the cluster is whole', () => this.#isClusterHealthy())
     const lost = this.#chooseLost(watch.newest as Topology)
     const survivors = cluster.nodes.filter((node) => !lost.includes(node))
     log.say(`FAULT the majority is lost: ${lost.map(({ nodeId }) => nodeId).join(', ')}`)
@@ -144,7 +144,7 @@ export class LostMajority {
     for (const node of lost) if (!replaced.includes(node)) await this.#bringBack(node)
     await this.#until('the lost nodes are replaced', () => {
       for (const node of cluster.nodes) if (node.core?.failure !== undefined) this.#replace(node)
-      return this.#isWhole()
+      return this.#isClusterHealthy()
     })
   }
 
@@ -235,7 +235,7 @@ export class LostMajority {
   }
 
   /** Returns whether every node is a serving member, and every voter still has its disk. */
-  #isWhole(): boolean {
+  #isClusterHealthy(): boolean {
     const { cluster, watch } = this.#ports
     const { voters = [], epoch } = watch.newest ?? {}
     return (

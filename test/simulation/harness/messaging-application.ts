@@ -34,7 +34,7 @@ interface Published {
   outcome: 'open' | 'done' | 'failed' | 'unknown' | 'doubtful'
 }
 
-interface Seen {
+interface SubscriptionRecord {
   readonly subscription: () => Subscription | undefined
   /** The subscribed channel, or undefined for a subscription to `PATTERN`. */
   readonly channel: string | undefined
@@ -86,7 +86,7 @@ export interface MessagingPorts {
 
 export class MessagingApplication {
   readonly #ports: MessagingPorts
-  readonly #subscriptions: Seen[] = []
+  readonly #subscriptions: SubscriptionRecord[] = []
   #next = 0
   /** The number of published messages that were acknowledged. */
   messages = 0
@@ -115,7 +115,7 @@ export class MessagingApplication {
     for (const channel of CHANNELS) {
       const live = all.flatMap((application) =>
         application.#subscriptions.filter(
-          (seen) => seen.endedMs === Number.POSITIVE_INFINITY && takes(seen, channel),
+          (seen) => seen.endedMs === Number.POSITIVE_INFINITY && matchesChannel(seen, channel),
         ),
       )
       let problem: string | undefined = 'not tried'
@@ -126,8 +126,8 @@ export class MessagingApplication {
     }
   }
 
-  async #reach(channel: string, live: readonly Seen[]): Promise<string | undefined> {
-    const one = this.#number(channel)
+  async #reach(channel: string, live: readonly SubscriptionRecord[]): Promise<string | undefined> {
+    const one = this.#registerMessage(channel)
     try {
       const count = await this.#ports.cache.publish(channel, this.#body(one), { timeout: 10_000 })
       one.outcome = 'done'
@@ -147,7 +147,12 @@ export class MessagingApplication {
     for (const seen of this.#subscriptions) {
       for (const one of witness.published) {
         const wasLive = one.beganMs >= seen.liveMs && one.beganMs < seen.endedMs - NOTIFICATION_MS_MAX
-        if (one.outcome !== 'done' || !wasLive || !takes(seen, one.channel) || seen.messages.has(one))
+        if (
+          one.outcome !== 'done' ||
+          !wasLive ||
+          !matchesChannel(seen, one.channel) ||
+          seen.messages.has(one)
+        )
           continue
         if (seen.missedMs.some((ms) => ms >= one.beganMs)) continue
         violation(
@@ -166,7 +171,7 @@ export class MessagingApplication {
     const isPattern = uniform(random) < 0.3
     const channel = isPattern ? undefined : (CHANNELS[integerBetween(random, 0, 3)] as string)
     let subscription: Subscription | undefined
-    const seen: Seen = {
+    const seen: SubscriptionRecord = {
       subscription: () => subscription,
       channel,
       liveMs: Number.POSITIVE_INFINITY,
@@ -209,10 +214,10 @@ export class MessagingApplication {
     await closed
   }
 
-  #receive(seen: Seen, channel: string, [publisher, to, n]: [string, string, number]): void {
+  #receive(seen: SubscriptionRecord, channel: string, [publisher, to, n]: [string, string, number]): void {
     const { name, witness, violation } = this.#ports
     const one = witness.find(publisher, to, n)
-    if (one === undefined || to !== channel || !takes(seen, channel)) {
+    if (one === undefined || to !== channel || !matchesChannel(seen, channel)) {
       violation(`${name} got a message of ${to} from ${channel}`)
       return
     }
@@ -236,7 +241,7 @@ export class MessagingApplication {
 
   async #publish(channel: string): Promise<void> {
     const { cache, host, areLeasesDoubtful, witness, violation } = this.#ports
-    const one = this.#number(channel)
+    const one = this.#registerMessage(channel)
     let isDoubtful = areLeasesDoubtful()
     await this.#attempt(
       'publish',
@@ -258,7 +263,7 @@ export class MessagingApplication {
     )
   }
 
-  #number(channel: string): Published {
+  #registerMessage(channel: string): Published {
     const { name, witness } = this.#ports
     const one: Published = {
       publisher: name,
@@ -294,7 +299,7 @@ export class MessagingApplication {
   }
 }
 
-function takes({ channel }: Seen, published: string): boolean {
+function matchesChannel({ channel }: SubscriptionRecord, published: string): boolean {
   return channel === undefined ? published.startsWith('news-') : channel === published
 }
 

@@ -8,7 +8,7 @@ import type { Cache } from '../../../src/client/cache.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
-import { EXPECTED } from './application.ts'
+import { EXPECTED_ERROR_CODES } from './application.ts'
 import type { ChangeWitness } from './change-witness.ts'
 import { TAGS } from './loading-application.ts'
 
@@ -86,7 +86,7 @@ export class NearReader {
       await call()
       return true
     } catch (error) {
-      if (!(error instanceof CacheError && EXPECTED.has(error.code)))
+      if (!(error instanceof CacheError && EXPECTED_ERROR_CODES.has(error.code)))
         this.#ports.violation(`${this.#ports.name} got ${String(error)}`)
       return false
     }

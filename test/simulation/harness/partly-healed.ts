@@ -240,14 +240,18 @@ export class PartlyHealed {
     )
     const hasCopies = (cores: readonly NodeCore[]): boolean =>
       Math.max(1, cores.filter(({ incarnation }) => members?.includes(incarnation)).length) >= minInSync
-    return this.#hasMajority() && this.#suffice(hasCopies) && !this.#isParted(firstPartition + partition)
+    return (
+      this.#hasMajority() &&
+      this.#suffice(hasCopies) &&
+      !this.#needsReplicaBehindCutLink(firstPartition + partition)
+    )
   }
 
   /**
    * Returns whether a new primary needs the replica on the other side of the cut link, because that replica may be the
    * only one with an acknowledged write.
    */
-  #isParted(partition: number): boolean {
+  #needsReplicaBehindCutLink(partition: number): boolean {
     const { nodes, partitions } = this.#topology
     const record = partitions[partition]
     const ends = this.#link?.ends.map(({ core }) =>

@@ -5,7 +5,7 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import type { SeededRandom } from '../../../src/kernel/random.ts'
 import type { HistoryInput, HistoryOp, HistoryOutput, HistoryRecorder } from '../../../src/testing/history.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
-import { EXPECTED } from './application.ts'
+import { EXPECTED_ERROR_CODES } from './application.ts'
 
 export interface RecordingPorts {
   readonly process: number
@@ -32,7 +32,7 @@ export async function recordCall(
     open.ok(await perform())
     onAnswer?.()
   } catch (error) {
-    if (!(error instanceof CacheError && EXPECTED.has(error.code)))
+    if (!(error instanceof CacheError && EXPECTED_ERROR_CODES.has(error.code)))
       ports.violation(`${op} ${key} ended ${String(error)}`)
     if (op === 'get' || (error as CacheError).outcome === 'none') open.fail()
     else open.unknown()

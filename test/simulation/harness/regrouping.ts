@@ -117,7 +117,10 @@ export class Regrouping {
 /**
  * Returns the nodes that may hold a group once all nodes are back, and the expected number of copies of each partition.
  */
-export function expectedOf(topology: Topology, group: GroupRecord): { nodes: string[]; copies: number } {
+export function expectedPlacement(
+  topology: Topology,
+  group: GroupRecord,
+): { nodes: string[]; copies: number } {
   const isDrained = (id: string): boolean =>
     topology.ring.nodes.some(({ nodeId, weight }) => nodeId === id && weight === 0)
   const all = topology.nodes
@@ -135,7 +138,7 @@ export function expectedOf(topology: Topology, group: GroupRecord): { nodes: str
 export function misplaced(topology: Topology | undefined, mayWait = false): string[] {
   if (topology === undefined) return []
   return topology.groups.flatMap((group) => {
-    const { nodes, copies } = expectedOf(topology, group)
+    const { nodes, copies } = expectedPlacement(topology, group)
     const { name, firstPartition, partitionCount } = group
     return topology.partitions
       .slice(firstPartition, firstPartition + partitionCount)

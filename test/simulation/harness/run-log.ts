@@ -17,7 +17,7 @@ export class RunLog {
   }
 
   /** Whether tracing is on, so that log lines are printed. */
-  get isRead(): boolean {
+  get isTracing(): boolean {
     return this.#print !== undefined
   }
 
@@ -38,7 +38,7 @@ export class RunLog {
       (message: string, details?: object): void => {
         if (isInternalError(level, message, details))
           this.violation(`${nodeId} logs: ${message} ${JSON.stringify(details)}`)
-        if (this.isRead)
+        if (this.isTracing)
           this.say(`${nodeId} ${level}: ${message} ${details === undefined ? '' : JSON.stringify(details)}`)
       }
     return { debug: line('debug'), info: line('info'), warn: line('warn'), error: line('error') }

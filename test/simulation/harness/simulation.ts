@@ -247,7 +247,7 @@ class Run {
     const disaster = this.#lostMajority
     this.#slowness.begin(this.#scenario.speeds, SLOW_MS_MAX)
     faults.start()
-    faults.tend()
+    faults.superviseNodes()
     const runMs = RUN_MS_MAX + (disaster === undefined ? 0 : RECOVERY_MS_MAX)
     const untilMs = this.#cluster.time.monotonicMs() + runMs
     const enough = (): boolean =>
@@ -324,7 +324,7 @@ class Run {
     faults.again()
     await cluster.time.advance(1500)
     await cluster.run(
-      faults.standAside(() => partly.run()),
+      faults.runExclusiveFault(() => partly.run()),
       PARTLY_HEALED_MS_MAX,
     )
     this.#slowness.end()
@@ -348,7 +348,7 @@ class Run {
       thinkMaxMs,
       timeoutMs,
       violation: (what) => this.#log.violation(what),
-      say: this.#log.isRead ? (line) => this.#log.say(line) : undefined,
+      say: this.#log.isTracing ? (line) => this.#log.say(line) : undefined,
     })
   }
 
@@ -424,7 +424,7 @@ class Run {
         for (const { nodeId } of nodes) this.#cluster.network.delay(nodeId, name, extraMs)
       },
       violation: (what) => this.#log.violation(what),
-      say: this.#log.isRead ? (line) => this.#log.say(line) : undefined,
+      say: this.#log.isTracing ? (line) => this.#log.say(line) : undefined,
     })
   }
 
@@ -453,7 +453,7 @@ class Run {
         host.lostTimeWithin(maxStaleness) ||
         this.#cluster.nodes.some((node) => node.host.lostTimeWithin(LEASE_MAX_MS + maxStaleness)),
       violation: (what) => this.#log.violation(what),
-      say: this.#log.isRead ? (line) => this.#log.say(line) : undefined,
+      say: this.#log.isTracing ? (line) => this.#log.say(line) : undefined,
     })
   }
 
@@ -528,7 +528,7 @@ class Run {
       thinkMaxMs,
       areLeasesDoubtful: () => nodes.some(({ host }) => host.lostTimeWithin(LEASE_MAX_MS)),
       violation: (what) => this.#log.violation(what),
-      say: this.#log.isRead ? (line) => this.#log.say(line) : undefined,
+      say: this.#log.isTracing ? (line) => this.#log.say(line) : undefined,
     })
   }
 
@@ -546,7 +546,7 @@ class Run {
       thinkMaxMs,
       stateOf: (key) => lockState(this.#cluster, key),
       violation: (what) => this.#log.violation(what),
-      say: this.#log.isRead ? (line) => this.#log.say(line) : undefined,
+      say: this.#log.isTracing ? (line) => this.#log.say(line) : undefined,
     })
   }
 
@@ -562,7 +562,7 @@ class Run {
       witness: this.#changes,
       thinkMaxMs,
       violation: (what) => this.#log.violation(what),
-      say: this.#log.isRead ? (line) => this.#log.say(line) : undefined,
+      say: this.#log.isTracing ? (line) => this.#log.say(line) : undefined,
     })
   }
 
@@ -646,24 +646,26 @@ class Run {
     // Wait until all earlier cuts have expired. The end of a cut may still reset a stream, which ends the fill leases
     // granted on that stream.
     await this.#cluster.time.advance(CUT_MS_MAX)
-    if (this.#loaders.length > 0) await this.#cluster.run(this.#rush(), 120_000)
+    if (this.#loaders.length > 0) await this.#cluster.run(this.#checkSingleLoad(), 120_000)
     for (const one of this.#messengers) await this.#cluster.run(one.finish(this.#messengers), 120_000)
     for (const one of this.#messengers) one.check()
     await this.#cluster.run(this.#lockers[0]?.finish(this.#lockers) ?? Promise.resolve(), 300_000)
-    for (const one of this.#watchers) await this.#cluster.run(one.goOnAll(), 120_000)
+    for (const one of this.#watchers) await this.#cluster.run(one.resumeAllWatches(), 120_000)
     for (const one of this.#watchers) await this.#cluster.run(one.writeLast(), 120_000)
     for (const one of this.#watchers) await this.#cluster.run(one.finish(), 120_000)
   }
 
   /** Checks that, without faults, concurrent requests of all clients for a missing entry cause only one load. */
-  async #rush(): Promise<void> {
+  async #checkSingleLoad(): Promise<void> {
     const key = 'rush'
     await Promise.all(this.#loaders.map((one) => one.waitFor(key)))
     const partition = partitionOfKey(key, this.#scenario.partitions, LOADED_ID)
     const primary = (): number | undefined => this.#watch.newest?.partitions[partition]?.primary
     const before = primary()
     let loads = 0
-    const values = (await Promise.all(this.#loaders.map((one) => one.rush(key, () => ++loads)))).flat()
+    const values = (
+      await Promise.all(this.#loaders.map((one) => one.loadConcurrently(key, () => ++loads)))
+    ).flat()
     if (
       this.#loaders.length > 0 &&
       primary() === before &&

@@ -124,7 +124,7 @@ class StoreRun {
         invariants.check()
         // Allow unflushed writes to be lost when a partition starts over, which two simultaneous faults can cause.
         if (!this.#isThrough && (this.#isLosing || this.#coverage.recovered > recovered))
-          this.#witness.excuseAll()
+          this.#witness.allowLossOfAllWrites()
       }
       for (const name of APPLICATIONS) this.#start(name)
       await this.#underFaults(this.#between(3000, 6000))
@@ -162,7 +162,7 @@ class StoreRun {
       say: (line) => this.#log.say(line),
     })
     faults.start()
-    faults.tend()
+    faults.superviseNodes()
     for (const untilMs = cluster.time.monotonicMs() + ms; cluster.time.monotonicMs() < untilMs; ) {
       await cluster.time.advance(this.#between(100, 900))
       this.#strike()

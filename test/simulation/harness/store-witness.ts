@@ -63,7 +63,7 @@ export class StoreWitness {
   }
 
   /** Marks all writes so far as possibly lost, because a data loss may have destroyed them before they were flushed. */
-  excuseAll(): void {
+  allowLossOfAllWrites(): void {
     for (const write of this.#writes) write.isExcused = true
   }
 

@@ -104,7 +104,7 @@ class TableRun {
       const everyMs = this.#between(400, 1500)
       const faults = new Faults({ cluster, random, watch, coverage, clients: APPLICATIONS, everyMs, say })
       faults.start()
-      faults.tend()
+      faults.superviseNodes()
       for (let strikes = 0; strikes < 10; strikes++) {
         await cluster.time.advance(this.#between(100, 900))
         this.#strike()
@@ -158,7 +158,7 @@ class TableRun {
     await sleep(this.#cluster.time, 100)
     for (const key of this.#keys) {
       const row = this.#table.rows.get(key)
-      this.#found('the last row', key, row, this.#nowMs())
+      this.#checkObservedRow('the last row', key, row, this.#nowMs())
       for (const [name, { rows, copies }] of this.#applications)
         for (const found of [(await copies.get(key)) ?? row, await rows.get(key)])
           if (!isDeepStrictEqual(found, row) && this.#coverage.recovered === 0)
@@ -168,7 +168,7 @@ class TableRun {
     }
   }
 
-  #found(what: string, key: string, row: Row | undefined, sinceMs: number): void {
+  #checkObservedRow(what: string, key: string, row: Row | undefined, sinceMs: number): void {
     // Skip the check once a partition has started over and may have lost writes. Two simultaneous faults can cause
     // that.
     if (this.#coverage.recovered > 0) return
@@ -241,11 +241,13 @@ class TableRun {
       const spanMs = this.#nowMs() - sinceMs + LEASE_MAX_MS
       const isExact =
         name !== 'app-near' && !this.#cluster.nodes.some(({ host }) => host.lostTimeWithin(spanMs))
-      if (isExact && (row === undefined || 'sum' in row)) this.#found(`a read of ${name}`, key, row, sinceMs)
+      if (isExact && (row === undefined || 'sum' in row))
+        this.#checkObservedRow(`a read of ${name}`, key, row, sinceMs)
     } else if (dice < 0.9) await rows.evict(key)
     else {
       await rows.flush()
-      for (const one of this.#keys) this.#found('the flushed row', one, this.#table.rows.get(one), sinceMs)
+      for (const one of this.#keys)
+        this.#checkObservedRow('the flushed row', one, this.#table.rows.get(one), sinceMs)
     }
   }
 

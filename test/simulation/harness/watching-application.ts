@@ -12,7 +12,7 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
-import { EXPECTED } from './application.ts'
+import { EXPECTED_ERROR_CODES } from './application.ts'
 
 const PATTERN = 'watched-*'
 const KEYS = 2
@@ -33,7 +33,7 @@ interface Written {
  * The changes that one application receives for one key or for the pattern, through a series of watches that each
  * resume the previous one.
  */
-interface Trail {
+interface WatchHistory {
   /** The watched key, or undefined for a watch on `PATTERN`. */
   readonly key: string | undefined
   readonly liveMs: number
@@ -78,7 +78,7 @@ export interface WatchingPorts {
 
 export class WatchingApplication {
   readonly #ports: WatchingPorts
-  readonly #trails: Trail[] = []
+  readonly #trails: WatchHistory[] = []
   /**
    * The number of received changes. `resumed` counts the watches that resumed from a cursor, and `missed` counts the
    * reports of missed changes.
@@ -97,20 +97,20 @@ export class WatchingApplication {
       await sleep(this.#ports.host, uniform(random) * thinkMaxMs)
       const dice = uniform(random)
       if (dice < 0.1) await this.#begin()
-      else if (dice < 0.2) await this.#goOn()
+      else if (dice < 0.2) await this.#closeOrResumeWatch()
       else await this.#write(dice < 0.35 ? 'delete' : 'set')
     }
   }
 
   /** Resumes every closed watch. Call this once the cluster has healed. */
-  async goOnAll(): Promise<void> {
+  async resumeAllWatches(): Promise<void> {
     for (const trail of this.#trails)
       for (let left = 10; trail.watch === undefined && left > 0; left--) await this.#resume(trail)
   }
 
   /**
    * Waits until the last writes have reached each watch, and compares the delivered changes with the writes. Call this
-   * after `goOnAll` and `writeLast` of all applications.
+   * after `resumeAllWatches` and `writeLast` of all applications.
    */
   async finish(): Promise<void> {
     const { witness, violation, name } = this.#ports
@@ -145,7 +145,7 @@ export class WatchingApplication {
    * Checks the delivered changes of one key against its writes. The writes are ordered, because a single process makes
    * them and awaits each one. A write with an unknown outcome may have taken effect later, or never.
    */
-  #check(trail: Trail, key: string, all: readonly Written[]): void {
+  #check(trail: WatchHistory, key: string, all: readonly Written[]): void {
     const { name, violation } = this.#ports
     const what = `${name}, which watches ${trail.key ?? PATTERN},`
     const byNumber = new Map(all.map((one) => [one.n, one]))
@@ -207,14 +207,14 @@ export class WatchingApplication {
     if (this.#trails.length >= TRAILS_MAX) return
     await this.#attempt('watch', async () => {
       const watch = await cache.watch(key ?? { pattern: PATTERN })
-      const trail: Trail = { key, liveMs: witness.nowMs, received: [], cursor: watch.cursor, watch }
+      const trail: WatchHistory = { key, liveMs: witness.nowMs, received: [], cursor: watch.cursor, watch }
       this.#trails.push(trail)
       void this.#follow(trail, watch)
     })
   }
 
   /** Picks a random watch, and closes it if it is open or resumes it if it is closed. */
-  async #goOn(): Promise<void> {
+  async #closeOrResumeWatch(): Promise<void> {
     const { random } = this.#ports
     const trail = this.#trails[integerBetween(random, 0, Math.max(0, this.#trails.length - 1))]
     if (trail === undefined) return
@@ -230,7 +230,7 @@ export class WatchingApplication {
     trail.cursor = watch.cursor
   }
 
-  async #resume(trail: Trail): Promise<void> {
+  async #resume(trail: WatchHistory): Promise<void> {
     await this.#attempt('watch again', async () => {
       const watch = await this.#ports.cache.watch(trail.key ?? { pattern: PATTERN }, { from: trail.cursor })
       trail.watch = watch
@@ -239,7 +239,7 @@ export class WatchingApplication {
     })
   }
 
-  async #follow(trail: Trail, watch: Watch): Promise<void> {
+  async #follow(trail: WatchHistory, watch: Watch): Promise<void> {
     for await (const change of watch) {
       const key = change.type === 'missed' ? '' : change.key
       const n = change.type === 'set' ? Number(change.value) : 0
@@ -261,7 +261,7 @@ export class WatchingApplication {
       return true
     } catch (error) {
       say?.(`${name}: ${what} -> ${String(error)}`)
-      if (!(error instanceof CacheError && EXPECTED.has(error.code)))
+      if (!(error instanceof CacheError && EXPECTED_ERROR_CODES.has(error.code)))
         violation(`${name}: ${what}: ${String(error)}`)
       else failed?.(error)
       return false
@@ -269,6 +269,6 @@ export class WatchingApplication {
   }
 }
 
-function concerns(trail: Trail, key: string): boolean {
+function concerns(trail: WatchHistory, key: string): boolean {
   return trail.key === undefined || trail.key === key
 }

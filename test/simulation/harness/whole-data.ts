@@ -64,7 +64,7 @@ export class WholeData {
       this.#writtenMs = this.#cluster.time.monotonicMs()
       await Promise.all(Array.from({ length: 32 }, (_, i) => client.region(COLD).increment(`last:${i}`)))
     })
-    const [problem] = await this.#rest()
+    const [problem] = await this.#waitUntilIdle()
     if (problem !== undefined) throw new Error(`no rest after the cold entries were written: ${problem}`)
     this.#outcomes = this.#replicas().map(([primary], partition) => outcomesOf(primary, partition))
   }
@@ -82,7 +82,7 @@ export class WholeData {
    * @returns the problems found
    */
   async check(mayLose = true): Promise<string[]> {
-    const unrest = await this.#rest()
+    const unrest = await this.#waitUntilIdle()
     if (unrest.length > 0) return unrest.slice(0, SHOWN)
     const problems = this.#replicas().flatMap((planes, partition) => this.#compare(planes, partition))
     const { topology } = this.#planes()[0] as DataPlane
@@ -118,7 +118,7 @@ export class WholeData {
   }
 
   /** @returns the problems that remain if the cluster does not heal and finish its copies in time */
-  async #rest(): Promise<string[]> {
+  async #waitUntilIdle(): Promise<string[]> {
     for (let waitedMs = 0; ; waitedMs += 100) {
       const nodes = this.#cluster.nodes.filter(({ core }) => core !== undefined)
       const problems = [...unhealed({ nodes }), ...this.#planes().flatMap(leftovers)]

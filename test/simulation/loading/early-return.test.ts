@@ -142,7 +142,7 @@ describe('a miss', () => {
 })
 
 describe('while the loaded value is being stored in the background', () => {
-  const SEES: Readonly<Record<string, () => Promise<boolean>>> = {
+  const VISIBILITY_CHECKS: Readonly<Record<string, () => Promise<boolean>>> = {
     get: async () => (await cache.get('k')) === LARGE,
     'get from a replica': async () => (await cache.get('k', { read: 'replica' })) === LARGE,
     'get of another handle': async () => (await cache.region('default').get('k')) === LARGE,
@@ -161,7 +161,7 @@ describe('while the loaded value is being stored in the background', () => {
 
   it.each([false, true])('every call of the client finds the value (near cache: %s)', async (nearCache) => {
     await start({ nearCache })
-    for (const [name, sees] of Object.entries(SEES)) {
+    for (const [name, sees] of Object.entries(VISIBILITY_CHECKS)) {
       await run(cache.delete('k'))
       await run(cache.get('k'))
       expect(await duringStore(sees), name).toBe(true)

@@ -14,7 +14,7 @@ import { createTestCluster, type TestCluster } from '../../../src/testing/index.
 import { isFull } from '../../support/runner/test-size.ts'
 
 const PAGE = { kind: 'APP_PAGE' }
-const LIFE = { cacheControl: { revalidate: false, expire: 3600 } } as const
+const PAGE_CACHE_CONTROL = { cacheControl: { revalidate: false, expire: 3600 } } as const
 const TAG = 'product'
 const LAYOUT = '_N_T_/layout'
 const PATHS = Array.from({ length: 8 }, (_, i) => `/${i}`)
@@ -97,7 +97,7 @@ async function instance(cluster: TestCluster, name: string, load: () => Promise<
     // Next.js fails the request if `revalidate` is less than 1.
     expect(revalidate).toBeGreaterThanOrEqual(1)
     const headers = { version, 'x-next-cache-tags': [...tags, ...softTags].join(',') }
-    await handler.set(path, { ...PAGE, headers }, LIFE)
+    await handler.set(path, { ...PAGE, headers }, PAGE_CACHE_CONTROL)
     return { isHit: false, version }
   }
 }

@@ -9,7 +9,7 @@ import { createTestCluster, TestCluster, type TestNode } from '../../../src/test
 const epochs = (cluster: TestCluster): number[] => cluster.nodes.map((node) => node.core?.control.epoch ?? 0)
 
 /** Returns the topology on which all running nodes agree, or undefined while they disagree. */
-function agreed(cluster: TestCluster) {
+function agreedTopology(cluster: TestCluster) {
   const planes = cluster.nodes.flatMap((node) => (node.core === undefined ? [] : [node.core.control]))
   const [first] = planes
   return planes.every((plane) => plane.epoch === first?.epoch && plane.recordHash === first?.recordHash)
@@ -18,12 +18,16 @@ function agreed(cluster: TestCluster) {
 }
 
 const stateOf = (cluster: TestCluster, nodeId: string): string | undefined =>
-  agreed(cluster)?.nodes.findLast((node) => node.nodeId === nodeId && node.state !== 'gone')?.state
+  agreedTopology(cluster)?.nodes.findLast((node) => node.nodeId === nodeId && node.state !== 'gone')?.state
 
 describe('the control plane', () => {
   it('forms a cluster whose topology all nodes agree on', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 1 })
-    expect(agreed(cluster)?.voters.map((voter) => voter.nodeId)).toEqual(['node-1', 'node-2', 'node-3'])
+    expect(agreedTopology(cluster)?.voters.map((voter) => voter.nodeId)).toEqual([
+      'node-1',
+      'node-2',
+      'node-3',
+    ])
     cluster.close()
   })
 
@@ -49,7 +53,7 @@ describe('the control plane', () => {
     cluster.killNode(node)
     await cluster.waitFor(() => stateOf(cluster, node.nodeId) === 'failed', 2000)
     expect(cluster.time.monotonicMs() - killedMs).toBeLessThan(300)
-    const primaries = agreed(cluster)?.partitions.map((partition) => partition.primary)
+    const primaries = agreedTopology(cluster)?.partitions.map((partition) => partition.primary)
     expect(primaries).not.toContain(victim)
     cluster.close()
   })
@@ -62,7 +66,7 @@ describe('the control plane', () => {
     await cluster.waitFor(() => stateOf(cluster, node.nodeId) === 'failed', 2000)
     cluster.startNode(node)
     await cluster.waitFor(() => stateOf(cluster, node.nodeId) === 'active', 3000)
-    const record = agreed(cluster)?.nodes.findLast(
+    const record = agreedTopology(cluster)?.nodes.findLast(
       (one) => one.nodeId === node.nodeId && one.state === 'active',
     )
     expect(record?.incarnation).toBe(node.core?.incarnation)
@@ -114,7 +118,7 @@ describe('a change of the cluster', () => {
     cluster.startNode(node)
     await cluster.waitFor(() => stateOf(cluster, node.nodeId) === 'active', 3000)
     await cluster.waitFor(
-      () => agreed(cluster)?.partitions.some((partition) => partition.inSync.includes(3)) === true,
+      () => agreedTopology(cluster)?.partitions.some((partition) => partition.inSync.includes(3)) === true,
       20_000,
     )
     expect(node.core?.status().state).toBe('serving')
@@ -126,14 +130,15 @@ describe('a change of the cluster', () => {
       const cluster = await createTestCluster({ nodes: 5, seed })
       const [driver, second] = cluster.nodes
       if (driver === undefined || second === undefined) throw new Error('five nodes')
-      const before = agreed(cluster)?.regions.length ?? 0
-      const region = { ...(agreed(cluster)?.regions[0] as object), name: 'late' } as never
+      const before = agreedTopology(cluster)?.regions.length ?? 0
+      const region = { ...(agreedTopology(cluster)?.regions[0] as object), name: 'late' } as never
       second.core?.control.propose({ kind: 'RegionCreated', region })
       // Each seed kills the coordinator at a different moment of the proposal.
       await cluster.time.advance((seed - 50) * 0.7)
       cluster.killNode(driver)
       await cluster.waitFor(
-        () => agreed(cluster)?.regions.length === before + 1 && stateOf(cluster, 'node-1') === 'failed',
+        () =>
+          agreedTopology(cluster)?.regions.length === before + 1 && stateOf(cluster, 'node-1') === 'failed',
         5000,
       )
       cluster.close()
@@ -156,23 +161,23 @@ describe('a change of the cluster', () => {
     expect(cluster.time.monotonicMs() - (first.core?.control.voterContactMs() ?? 0)).toBeGreaterThan(5000)
     cluster.network.healAll()
     await cluster.waitFor(() => stateOf(cluster, first.nodeId) === 'active', 10_000)
-    expect(agreed(cluster)?.nodes.filter((node) => node.state === 'failed')).toEqual([])
+    expect(agreedTopology(cluster)?.nodes.filter((node) => node.state === 'failed')).toEqual([])
     cluster.close()
   })
 
   it('keeps the cluster id and raises the epoch when all nodes restart at once', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 80 })
-    const before = agreed(cluster)
+    const before = agreedTopology(cluster)
     for (const node of cluster.nodes) cluster.killNode(node)
     await cluster.time.advance(500)
     for (const node of cluster.nodes) cluster.startNode(node)
     await cluster.waitFor(
       () =>
         cluster.nodes.every((node) => node.core?.status().state === 'serving') &&
-        agreed(cluster)?.partitions.every((partition) => partition.recoveredAt > 0) === true,
+        agreedTopology(cluster)?.partitions.every((partition) => partition.recoveredAt > 0) === true,
       10_000,
     )
-    const after = agreed(cluster)
+    const after = agreedTopology(cluster)
     expect(after?.clusterId).toBe(before?.clusterId)
     expect(after?.epoch).toBeGreaterThan(before?.epoch ?? 0)
     const cache = await cluster.connect({ timeout: 5000 })
@@ -185,12 +190,12 @@ describe('a change of the cluster', () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 90 })
     const [, node] = cluster.nodes
     if (node === undefined) throw new Error('no node')
-    const before = agreed(cluster)?.voters.find((voter) => voter.nodeId === node.nodeId)
+    const before = agreedTopology(cluster)?.voters.find((voter) => voter.nodeId === node.nodeId)
     cluster.killNode(node)
     await cluster.waitFor(() => stateOf(cluster, node.nodeId) === 'failed', 2000)
     cluster.startNode(node, { disk: 'empty' })
     await cluster.waitFor(() => {
-      const voters = agreed(cluster)?.voters
+      const voters = agreedTopology(cluster)?.voters
       const own = voters?.find((voter) => voter.nodeId === node.nodeId)
       return voters?.length === 3 && own !== undefined && own.diskId !== before?.diskId
     }, 5000)

@@ -28,7 +28,7 @@ interface Figures {
 /**
  * Starts a cluster and counts the timers and messages of its nodes. Returns a function that gives the totals so far.
  */
-async function counted(): Promise<() => Figures> {
+async function startCountingCluster(): Promise<() => Figures> {
   cluster = new TestCluster({ nodes: 3, node: { partitionCount: 1024 } })
   let timers = 0
   let messages = 0
@@ -65,13 +65,13 @@ async function perSecond(counts: () => Figures): Promise<Figures> {
 }
 
 test('a node that has nothing to do runs few timers and sends few messages', async () => {
-  const { timers, messages } = await perSecond(await counted())
+  const { timers, messages } = await perSecond(await startCountingCluster())
   expect.soft(timers).toBeLessThan(12)
   expect.soft(messages).toBeLessThan(MESSAGES_MAX)
 })
 
 test('an idle client causes no extra timers or messages on a node', async () => {
-  const counts = await counted()
+  const counts = await startCountingCluster()
   const cache = await cluster.connect()
   await cluster.run(cache.set('a key', 'a value'))
   const { timers, messages } = await perSecond(counts)

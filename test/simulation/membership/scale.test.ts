@@ -4,14 +4,14 @@
 
 import { expect, test } from 'vitest'
 import { TestCluster } from '../../../src/testing/test-cluster.ts'
-import { measureTraffic, type Occasion } from '../../harness/cluster-traffic.ts'
+import { measureTraffic, type TrafficScenario } from '../../harness/cluster-traffic.ts'
 import { isFull } from '../../support/runner/test-size.ts'
 
 /**
  * The upper bounds for each situation: messages per node, bytes per node, messages of the busiest node, and duration in
  * virtual milliseconds.
  */
-const BOUNDS: Readonly<Record<Occasion, readonly [number, number, number, number]>> = {
+const BOUNDS: Readonly<Record<TrafficScenario, readonly [number, number, number, number]>> = {
   idle: [150, 3500, 190, 0],
   tag: [150, 2200, 160, 150],
   kill: [45, 2500, 150, 150],
@@ -22,7 +22,7 @@ const BOUNDS: Readonly<Record<Occasion, readonly [number, number, number, number
 test.runIf(isFull)(
   '30 nodes send a bounded number of messages when idle and after an invalidation, crash, join or hang',
   async () => {
-    const seen: Occasion[] = []
+    const seen: TrafficScenario[] = []
     for await (const [occasion, { messages, bytes, busiest, ms }] of measureTraffic(30)) {
       seen.push(occasion)
       for (const [at, figure] of [messages, bytes, busiest, ms].entries())

@@ -29,7 +29,7 @@ const memoryOf = (node: TestNode) => (node.core as NodeCore).memory
  * Simulates heap growth on the node until only 200 KB of its memory are free.
  * @returns a function that frees the memory again
  */
-function squeeze(node: TestNode): () => void {
+function useUpMemory(node: TestNode): () => void {
   const memory = memoryOf(node)
   const bytes = memory.limitBytes - memory.totalBytes - 200_000
   memory.add('rest', bytes)
@@ -57,7 +57,7 @@ async function exhaust(cluster: TestCluster, write: (i: number) => Promise<unkno
   const applied = (node: TestNode) => node.core?.dataPlane?.replicator.replica(0)?.lastSequence
   await cluster.run(write(0))
   await cluster.time.advance(300)
-  squeeze(backup)
+  useUpMemory(backup)
   for (let i = 1; applied(backup) === applied(withRole(cluster, 'primary')); i++) {
     expect(i).toBeLessThan(200)
     await cluster.run(succeeds(write(i)))
@@ -135,7 +135,7 @@ describe('a node without free memory', () => {
     })
     const [primary, full] = cluster.replicas()
     await cluster.fill(['first'], 1, { durability: 'all' })
-    const relieve = squeeze(full)
+    const relieve = useUpMemory(full)
     const value = new Uint8Array(bytes)
     const written = Promise.all(keysOf(count).map((key) => cluster.cache.set(key, value)))
     const sent = meter(cluster, full)
@@ -164,7 +164,7 @@ describe('a node without free memory', () => {
     }
     const keys = { refused: await keyOf(refused), taken: await keyOf(taken) }
     const release = cluster.network.hold(({ type, to }) => type === FrameType.stage && to === full.nodeId)
-    squeeze(full)
+    useUpMemory(full)
     memoryOf(full).add('rest', -4 * MIB)
     await cluster.fill([keys.refused], new Uint8Array(8 * MIB))
     await cluster.fill([keys.taken], new Uint8Array(2 * MIB))
@@ -189,7 +189,7 @@ describe('a node without free memory', () => {
     await cluster.fill(keysOf(1000), PAGE)
     cluster.killNode(full)
     cluster.startNode(full)
-    const relieve = squeeze(full)
+    const relieve = useUpMemory(full)
     await cluster.time.advance(1000)
     const sent = meter(cluster, full)
     await cluster.time.advance(6000)
@@ -211,7 +211,7 @@ describe('a node without free memory', () => {
         ({ type, from, to }) => ofLog.includes(type) && from === primary.nodeId && to === full.nodeId,
       )
       await cluster.fill(['key'], new Uint8Array(bytes))
-      squeeze(full)
+      useUpMemory(full)
       cluster.killNode(primary)
       await cluster.waitFor(() => cluster.replicas()[0] === full)
       await cluster.waitFor(() => cluster.plane(holder).replicator.replica(0)?.role === 'primary')
@@ -222,7 +222,7 @@ describe('a node without free memory', () => {
   it('leaves no staged large value on the primary when it refuses a write', async () => {
     const cluster = await ScriptedCluster.start({ node: PAIR })
     const [primary, full] = cluster.replicas()
-    squeeze(full)
+    useUpMemory(full)
     const written = cluster.cache.set('key', new Uint8Array(2 * MIB), { timeout: 300 })
     expect(await cluster.run(succeeds(written))).toBe(false)
     await cluster.time.advance(1000)

@@ -73,7 +73,7 @@ class Entries {
   }
 
   /** Advances time past the expiry of the entries, and checks them shortly before and after it. */
-  async checkEnd(): Promise<void> {
+  async checkExpiry(): Promise<void> {
     await cluster.time.advance(Math.max(0, this.leftMs - 2 * SLACK_MS))
     await this.check()
     await cluster.time.advance(Math.max(0, this.leftMs) + 1.5 * SLACK_MS)
@@ -82,7 +82,7 @@ class Entries {
 }
 
 /** Waits until every partition has all its copies in sync on running nodes. */
-async function whole(): Promise<void> {
+async function waitForAllCopies(): Promise<void> {
   await cluster.waitFor(
     () =>
       cluster.nodes.every(({ core }) => {
@@ -99,7 +99,7 @@ async function whole(): Promise<void> {
   )
 }
 
-const ledBy = ({ core }: TestNode): number => core?.dataPlane?.replicator.primaries.length ?? 0
+const primaryCountOf = ({ core }: TestNode): number => core?.dataPlane?.replicator.primaries.length ?? 0
 
 describe('a wall clock that jumps', () => {
   it.each([-HOUR_MS, HOUR_MS])('by %i ms makes no entry expire late or early', async (jumpMs) => {
@@ -108,8 +108,8 @@ describe('a wall clock that jumps', () => {
     for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
     const after = await Entries.write('after', 5000)
     await before.check()
-    await after.checkEnd()
-    await before.checkEnd()
+    await after.checkExpiry()
+    await before.checkExpiry()
   })
 
   it.each([-HOUR_MS, HOUR_MS])(
@@ -135,7 +135,7 @@ describe('a wall clock that jumps', () => {
     for (const [i, jumpMs] of [HOUR_MS, -HOUR_MS, 2 * HOUR_MS].entries()) {
       const entries = await Entries.write(`jump-${i}`, 6000)
       node(i).host.jumpWallClock(jumpMs)
-      await entries.checkEnd()
+      await entries.checkExpiry()
     }
   })
 })
@@ -150,11 +150,11 @@ describe('nodes whose wall clocks are hours apart', () => {
       cluster.killNode(node(dead))
       const after = await Entries.write('after', 10_000)
       await long.check()
-      await after.checkEnd()
-      await short.checkEnd()
+      await after.checkExpiry()
+      await short.checkExpiry()
       cluster.startNode(node(dead))
-      await whole()
-      await long.checkEnd()
+      await waitForAllCopies()
+      await long.checkExpiry()
     },
   )
 
@@ -164,11 +164,11 @@ describe('nodes whose wall clocks are hours apart', () => {
     const joining = cluster.addNode()
     joining.host.jumpWallClock(HOUR_MS)
     cluster.startNode(joining)
-    await cluster.waitFor(() => ledBy(joining) > 0, 60_000)
+    await cluster.waitFor(() => primaryCountOf(joining) > 0, 60_000)
     const after = await Entries.write('after', 5000)
     await entries.check()
-    await after.checkEnd()
-    await entries.checkEnd()
+    await after.checkExpiry()
+    await entries.checkExpiry()
   })
 })
 
@@ -186,7 +186,7 @@ describe('a follower that takes over', () => {
     await cluster.run(writes)
     await cluster.time.advance(5000)
     await entries.check()
-    await entries.checkEnd()
+    await entries.checkExpiry()
   })
 })
 
@@ -201,7 +201,7 @@ describe('snapshots', () => {
     for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
     await cluster.time.advance(awayMs)
     for (const one of cluster.nodes) cluster.startNode(one)
-    await whole()
+    await waitForAllCopies()
     // Wait for the client, which may take this long to try to reconnect.
     await cluster.time.advance(2000)
   }
@@ -213,7 +213,7 @@ describe('snapshots', () => {
     await restart(30_000, 0)
     await short.check()
     await long.check()
-    await long.checkEnd()
+    await long.checkExpiry()
   })
 
   it.each([-HOUR_MS, HOUR_MS])(
@@ -226,7 +226,7 @@ describe('snapshots', () => {
       await restart(30_000, 0)
       await short.check()
       await long.check()
-      await long.checkEnd()
+      await long.checkExpiry()
     },
   )
 })
@@ -248,11 +248,11 @@ describe.runIf(isFull)('a random run', () => {
         for (const entries of written) await entries.check()
         if (uniform(random) < 0.5) victim.host.jumpWallClock(between(-1, 2) * HOUR_MS)
         cluster.startNode(victim)
-        await whole()
+        await waitForAllCopies()
         for (const entries of written) await entries.check()
         await cluster.time.advance(between(0, 5000))
       }
-      for (const entries of written) await entries.checkEnd()
+      for (const entries of written) await entries.checkExpiry()
     },
   )
 })

@@ -43,7 +43,7 @@ async function fill(cache: Cache, count: number, prefix = '{a}', ttl?: number): 
  * @returns a function that gives the most entries that any of the nodes has read from its index in one event-loop turn
  * since this call
  */
-function meter(nodes: readonly TestNode[] = running()): () => number {
+function trackEntriesPerTurn(nodes: readonly TestNode[] = running()): () => number {
   let most = 0
   for (const node of nodes) {
     const { index } = engineOf(node)
@@ -75,7 +75,7 @@ describe('a clear', () => {
     const cache = await start()
     await fill(cache, COUNT, 'x:{a}')
     await fill(cache, COUNT, 'y:{a}')
-    const most = meter()
+    const most = trackEntriesPerTurn()
     const prefixed = await cluster.connect({ keyPrefix: 'x:', timeout: 20_000 })
     expect(await run(prefixed.clear())).toBe(COUNT)
     expect(await run(cache.get('y:{a}7'))).toBe(7)
@@ -166,7 +166,7 @@ describe('a clear', () => {
   it('is applied in a single step while the cluster may have nodes of an earlier release', async () => {
     const cache = await start({ node: { featureLevels: { min: 1, max: 7 } } })
     await fill(cache, 600)
-    const most = meter()
+    const most = trackEntriesPerTurn()
     expect(await run(cache.clear())).toBe(600)
     expect(most()).toBe(600)
   })
@@ -177,7 +177,7 @@ it('a dropped region is removed from all partitions, a limited number of entries
   const cache = await start({ ...options, regions: [{}, { name: 'short' }] })
   await fill(cache.region('short'), 1000)
   await fill(cache.region('short'), 1000, 'anywhere')
-  const most = meter()
+  const most = trackEntriesPerTurn()
   cluster.nodes[0]?.core?.control.propose({ kind: 'RegionDropped', regionId: 1 })
   await cluster.waitFor(() => stored()[0] === 0)
   expect(most()).toBeLessThan(600)
@@ -210,7 +210,7 @@ it('a node that returns with many outdated entries removes only a few thousand p
   await run(cache.clear())
   cluster.startNode(node)
   await cluster.waitFor(() => node.core?.dataPlane !== undefined)
-  const most = meter([node])
+  const most = trackEntriesPerTurn([node])
   await cluster.waitFor(() => most() > 0 && engineOf(node).stats.entries === 0, 60_000)
   expect(most()).toBeGreaterThan(2000)
   expect(most()).toBeLessThan(sized(9000, 20_000))
@@ -241,7 +241,7 @@ it.runIf(isFull)(
       listed = Math.max(listed, entries.length)
       return entries
     }
-    const most = meter()
+    const most = trackEntriesPerTurn()
     await run(rows.flush())
     expect(written.size).toBe(5000)
     expect(Math.max(listed, most())).toBeLessThan(4200)

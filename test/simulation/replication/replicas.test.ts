@@ -15,7 +15,11 @@ const SEEDS = Array.from({ length: 16 }, (_, i) => i + 1)
  * The rules whose absence shows within a few random runs. broken-rules.test.ts has scripted schedules for the other
  * rules.
  */
-const SHOWN: readonly Rule[] = ['takeover-longest-log', 'takeover-waits-for-leases', 'set-majority']
+const QUICKLY_DETECTED_RULES: readonly Rule[] = [
+  'takeover-longest-log',
+  'takeover-waits-for-leases',
+  'set-majority',
+]
 const TRIES = 40
 
 describe.runIf(isFull)('replicas under faults', () => {
@@ -33,7 +37,7 @@ describe.runIf(isFull)('replicas under faults', () => {
     expect(synced).toBeGreaterThan(SEEDS.length)
   })
 
-  it.each(SHOWN)('violate an invariant when the rule %s is disabled', async (rule) => {
+  it.each(QUICKLY_DETECTED_RULES)('violate an invariant when the rule %s is disabled', async (rule) => {
     const brokenRules = new Set<Rule>([rule])
     for (let seed = 1; seed <= TRIES; seed++) {
       const { violations } = await runReplicas(seed, { brokenRules })

@@ -20,7 +20,7 @@ async function start(seed: number, withSnapshots = false): Promise<Cache> {
 const KEYS = Array.from({ length: 30 }, (_, i) => `session-${i}`)
 
 /** Stores entries and then changes their time to live. Returns the versions of the original writes. */
-async function touched(cache: Cache): Promise<Map<string, Version>> {
+async function storeAndTouch(cache: Cache): Promise<Map<string, Version>> {
   const versions = new Map<string, Version>()
   for (const key of KEYS)
     versions.set(key, await run(cache.set(key, { of: key }, { ttl: '1h', tags: ['s'] })))
@@ -88,7 +88,7 @@ describe('the valueVersion of an entry', () => {
 
   it('is copied to a node that lost its memory', async () => {
     const cache = await start(3)
-    const versions = await touched(cache)
+    const versions = await storeAndTouch(cache)
     await cluster.time.advance(500)
     await expectOnAll(cache, versions)
     const last = cluster.nodes[2] as TestNode
@@ -101,7 +101,7 @@ describe('the valueVersion of an entry', () => {
 
   it('is restored when the cluster restarts from its snapshots', async () => {
     const cache = await start(4, true)
-    const versions = await touched(cache)
+    const versions = await storeAndTouch(cache)
     const sinceMs = cluster.time.wallMs()
     await cluster.waitFor(
       () => cluster.nodes.every(({ core }) => (core?.status().snapshots?.lastMs ?? 0) > sinceMs),

@@ -20,7 +20,7 @@ import { simulate } from '../harness/simulation.ts'
 
 type OpenStore = (disk: SimulatedDisk) => DurableStore
 
-const bare: OpenStore = (disk) => disk.open()
+const storeWithoutReopening: OpenStore = (disk) => disk.open()
 const SEEDS_MAX = 30
 
 /** Returns a voter's answer to a proposal that is older than its promise, after a failed write and a restart. */
@@ -67,12 +67,12 @@ async function decidesAfterFailedSyncs(openStore: OpenStore): Promise<boolean> {
 describe('a voter whose disk failed', () => {
   it('remembers across a restart the promises that it made after the failure', async () => {
     expect(await voteAfterRestart(simulatedStore)).toBe('refused')
-    expect(await voteAfterRestart(bare)).toBe('accepted')
+    expect(await voteAfterRestart(storeWithoutReopening)).toBe('accepted')
   })
 
   it('votes again without a restart', async () => {
     expect(await decidesAfterFailedSyncs(simulatedStore)).toBe(true)
-    expect(await decidesAfterFailedSyncs(bare)).toBe(false)
+    expect(await decidesAfterFailedSyncs(storeWithoutReopening)).toBe(false)
   })
 })
 

@@ -60,7 +60,7 @@ async function soon(condition: () => boolean): Promise<void> {
 }
 
 const diskOf = ({ snapshotDisk }: TestNode): SimulatedDisk => snapshotDisk as SimulatedDisk
-const said = (message: string): Line[] => lines.filter((line) => line.message === message)
+const logLinesWith = (message: string): Line[] => lines.filter((line) => line.message === message)
 const at = (index: number): TestNode => cluster.nodes[index] as TestNode
 const statusOf = ({ core }: TestNode) => core?.status().snapshots
 
@@ -72,7 +72,7 @@ async function snapshot(node: TestNode): Promise<void> {
 const eventsOf = ({ core }: TestNode, ...kinds: string[]) => core?.observer.events.list({ kinds }) ?? []
 
 /** Returns the value of a metric of the node, or undefined if there is no such series. */
-function figure(node: TestNode, name: string, labels: Readonly<Record<string, string>> = {}) {
+function metricValue(node: TestNode, name: string, labels: Readonly<Record<string, string>> = {}) {
   const family = node.core?.metrics().find((one) => one.name === name)
   return family?.samples.find((one) =>
     Object.entries(labels).every(([key, value]) => one.labels[key] === value),
@@ -91,7 +91,7 @@ async function writing(node: TestNode): Promise<void> {
   await cluster.waitFor(() => statusOf(node)?.isWriting === true, 10_000)
 }
 
-async function heldAll(value: string, keys = 200): Promise<void> {
+async function expectAllValues(value: string, keys = 200): Promise<void> {
   for (let i = 0; i < keys; i++) expect(await cluster.run(cache.get(`key-${i}`))).toBe(text(value, i))
 }
 
@@ -104,11 +104,11 @@ describe('a disk that hangs', () => {
     await writing(at(0))
     diskOf(at(0)).hangs = true
     await fill('c')
-    await heldAll('c')
+    await expectAllValues('c')
     const begunMs = cluster.time.monotonicMs()
     await cluster.run(cluster.stopNode(at(0)), 30_000)
     expect(cluster.time.monotonicMs() - begunMs).toBeLessThan(8000)
-    await heldAll('c')
+    await expectAllValues('c')
   })
 
   it('at startup does not keep the node from rejoining, empty, before the cluster replaces it', async () => {
@@ -119,19 +119,21 @@ describe('a disk that hangs', () => {
     diskOf(at(2)).hangs = true
     cluster.startNode(at(2))
     await cluster.waitFor(() => isServing(at(2)), 20_000)
-    expect(said('no snapshot can be made; the node serves on').map(({ node }) => node)).toEqual(['node-3'])
+    expect(logLinesWith('no snapshot can be made; the node serves on').map(({ node }) => node)).toEqual([
+      'node-3',
+    ])
     expect(eventsOf(at(2), 'snapshot')).toMatchObject([
       { kind: 'snapshot.failed', message: expect.stringContaining('timed out: check its disk') },
     ])
-    expect(figure(at(2), 'ringcache_snapshot_last_failed')).toBe(1)
-    await heldAll('a')
+    expect(metricValue(at(2), 'ringcache_snapshot_last_failed')).toBe(1)
+    await expectAllValues('a')
     diskOf(at(2)).hangs = false
     await snapshot(at(2))
     expect(eventsOf(at(2), 'snapshot').map(({ kind }) => kind)).toEqual([
       'snapshot.failed',
       'snapshot.recovered',
     ])
-    expect(figure(at(2), 'ringcache_snapshot_last_failed')).toBe(0)
+    expect(metricValue(at(2), 'ringcache_snapshot_last_failed')).toBe(0)
   })
 
   it('while snapshots are loaded aborts the loading, and data that it delivers later is ignored', async () => {
@@ -157,7 +159,7 @@ describe('a disk that hangs', () => {
     )
     expect(digests[2]).toEqual(digests[0])
     cluster.killNode(at(0))
-    await heldAll('new')
+    await expectAllValues('new')
   })
 })
 
@@ -172,36 +174,36 @@ describe('a disk that is full', () => {
     await soon(() => idsOn(disk).all.size > idsOn(disk).valid.size)
     disk.full = true
     const failed = 'no snapshot can be made; the node serves on'
-    await cluster.waitFor(() => said(failed).length > 0, 10_000)
-    expect(said(failed)[0]?.fields['reason']).toMatch(/full/)
+    await cluster.waitFor(() => logLinesWith(failed).length > 0, 10_000)
+    expect(logLinesWith(failed)[0]?.fields['reason']).toMatch(/full/)
     expect(statusOf(at(0))?.failure).toMatch(/full/)
     expect(idsOn(disk).all.size).toBeGreaterThan(idsOn(disk).valid.size)
     await cluster.time.advance(10_000)
-    expect(said(failed).length).toBe(1)
+    expect(logLinesWith(failed).length).toBe(1)
     // The metric counts every failed attempt, but all attempts are merged into one event.
     const [event, ...others] = eventsOf(at(0), 'snapshot')
     expect(others).toEqual([])
     expect(event).toMatchObject({ kind: 'snapshot.failed', severity: 'error', nodeId: 'node-1' })
     expect(event?.message).toMatch(/full/)
-    const attempts = figure(at(0), 'ringcache_snapshots_total', { result: 'failed' }) ?? 0
+    const attempts = metricValue(at(0), 'ringcache_snapshots_total', { result: 'failed' }) ?? 0
     expect(attempts).toBeGreaterThan(2)
     expect(event?.count).toBe(attempts)
     expect(event?.lastMs).toBeGreaterThan(event?.timeMs ?? 0)
-    expect(figure(at(0), 'ringcache_snapshot_last_failed')).toBe(1)
+    expect(metricValue(at(0), 'ringcache_snapshot_last_failed')).toBe(1)
     expect(eventsOf(at(1), 'snapshot')).toEqual([])
-    await heldAll('b', 400)
+    await expectAllValues('b', 400)
     disk.full = false
     await snapshot(at(0))
     expect(eventsOf(at(0), 'snapshot').map(({ kind }) => kind)).toEqual([
       'snapshot.failed',
       'snapshot.recovered',
     ])
-    expect(figure(at(0), 'ringcache_snapshot_last_failed')).toBe(0)
-    expect(figure(at(0), 'ringcache_snapshot_last_timestamp_seconds')).toBe(
+    expect(metricValue(at(0), 'ringcache_snapshot_last_failed')).toBe(0)
+    expect(metricValue(at(0), 'ringcache_snapshot_last_timestamp_seconds')).toBe(
       (statusOf(at(0))?.lastMs ?? 0) / 1000,
     )
-    expect(figure(at(0), 'ringcache_snapshot_last_entries')).toBe(400)
-    expect(figure(at(0), 'ringcache_snapshot_last_bytes')).toBeGreaterThan(0)
+    expect(metricValue(at(0), 'ringcache_snapshot_last_entries')).toBe(400)
+    expect(metricValue(at(0), 'ringcache_snapshot_last_bytes')).toBeGreaterThan(0)
     // The partial data is removed by the next snapshot interval at the latest. The attempt above may have begun before
     // there was space.
     await cluster.waitFor(() => idsOn(disk).all.size === idsOn(disk).valid.size)
@@ -224,17 +226,17 @@ describe('snapshot corruption', () => {
     })
     cluster.startNode(at(1))
     await cluster.waitFor(() => isServing(at(1)), 30_000)
-    expect(said('loaded from snapshots')[0]?.fields['failed']).toBe(1)
+    expect(logLinesWith('loaded from snapshots')[0]?.fields['failed']).toBe(1)
     expect(eventsOf(at(1))).toMatchObject([
       { id: 1, kind: 'node.started' },
       { id: 2, kind: 'snapshot.unusable', details: { partitions: 1, code: 'DATA_LOSS' } },
     ])
-    expect(figure(at(1), 'ringcache_snapshot_partitions_unusable_total')).toBe(1)
-    await heldAll('a')
-    const before = said('snapshot').filter(({ node }) => node === 'node-2').length
+    expect(metricValue(at(1), 'ringcache_snapshot_partitions_unusable_total')).toBe(1)
+    await expectAllValues('a')
+    const before = logLinesWith('snapshot').filter(({ node }) => node === 'node-2').length
     await fill('b')
     await snapshot(at(1))
-    const next = said('snapshot').filter(({ node }) => node === 'node-2')[before]
+    const next = logLinesWith('snapshot').filter(({ node }) => node === 'node-2')[before]
     expect(next?.fields['kind']).toBe('full')
   })
 
@@ -254,8 +256,8 @@ describe('snapshot corruption', () => {
     expect(eventsOf(at(1), 'snapshot')).toMatchObject([
       { kind: 'snapshot.unusable', severity: 'error', details: { snapshot: id, code: 'DATA_LOSS' } },
     ])
-    expect(figure(at(1), 'ringcache_snapshots_unusable_total')).toBe(1)
-    await heldAll('a')
+    expect(metricValue(at(1), 'ringcache_snapshots_unusable_total')).toBe(1)
+    await expectAllValues('a')
   })
 })
 

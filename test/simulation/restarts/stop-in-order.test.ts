@@ -126,7 +126,7 @@ describe('an orderly stop of a node', () => {
       for (const node of cluster.nodes) {
         await cluster.run(cluster.stopNode(node))
         // The node must have exited only after other nodes had become the primaries of all its partitions.
-        expect(cluster.nodes.flatMap((other) => led(other, node.nodeId))).toEqual([])
+        expect(cluster.nodes.flatMap((other) => partitionsLedBy(other, node.nodeId))).toEqual([])
         await cluster.time.advance(300)
         cluster.startNode(node)
         await cluster.waitFor(() => cluster.isServing(), 20_000)
@@ -174,7 +174,7 @@ describe('an orderly stop of a node', () => {
 })
 
 /** Returns the partitions whose primary is `nodeId`, according to the topology that `node` has. */
-function led(node: TestNode, nodeId: string): number[] {
+function partitionsLedBy(node: TestNode, nodeId: string): number[] {
   const topology = node.core?.control.topology
   return (topology?.partitions ?? []).flatMap(({ primary }, partition) =>
     topology?.nodes[primary]?.nodeId === nodeId ? [partition] : [],

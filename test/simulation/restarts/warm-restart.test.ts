@@ -49,7 +49,7 @@ async function snapshots(sinceMs: number = cluster.time.wallMs()): Promise<void>
 }
 
 /** Returns whether every partition has all its copies in sync on running nodes. */
-function isWhole(): boolean {
+function hasAllCopies(): boolean {
   return cluster.nodes.every(({ core }) => {
     const topology = core?.control.topology
     return (
@@ -83,7 +83,7 @@ function killAll(): void {
 
 async function startAll(): Promise<void> {
   for (const node of cluster.nodes) cluster.startNode(node)
-  await cluster.waitFor(isWhole, 120_000)
+  await cluster.waitFor(hasAllCopies, 120_000)
 }
 
 async function expectAll(cache: Cache, keys = KEYS): Promise<void> {
@@ -99,7 +99,7 @@ describe('a node that restarts', () => {
     await cluster.run(cache.delete('key-8'))
     const before = sentBytes()
     cluster.startNode(last, { disk })
-    await cluster.waitFor(isWhole, 60_000)
+    await cluster.waitFor(hasAllCopies, 60_000)
     return sentBytes() - before
   }
 
@@ -138,7 +138,7 @@ describe('a node that restarts', () => {
         expect(await cluster.run(cache.get(`key-${i}`, { read: 'replica' }))).toBe('new')
       }
     }
-    expect(isWhole()).toBe(true)
+    expect(hasAllCopies()).toBe(true)
     expect(logged('loaded from snapshots')).toEqual(['node-3'])
   })
 
@@ -169,7 +169,7 @@ describe('a node that restarts', () => {
     for (const other of cluster.nodes.slice(1)) cluster.network.heal(first.nodeId, other.nodeId)
     await cluster.waitFor(() => cluster.nodes[1]?.core?.status().backups === 0, 20_000).catch(() => {})
     cluster.startNode(first)
-    await cluster.waitFor(isWhole, 60_000)
+    await cluster.waitFor(hasAllCopies, 60_000)
     expect(logged('loaded from snapshots')).toEqual(['node-1'])
     cluster.killNode(cluster.nodes[1] as TestNode)
     await expectAll(cache, 100)

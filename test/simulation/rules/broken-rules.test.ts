@@ -5,7 +5,7 @@
 
 import { describe, expect, it } from 'vitest'
 import { isFull } from '../../support/runner/test-size.ts'
-import { SCHEDULES, unshown } from './schedules.ts'
+import { rulesWithoutSchedule, SCHEDULES } from './schedules.ts'
 
 describe.each(SCHEDULES)('$what', (schedule) => {
   it('holds when all rules are enabled', async () => {
@@ -19,6 +19,6 @@ describe.each(SCHEDULES)('$what', (schedule) => {
 
 describe('the rules of the protocol', () => {
   it('are each covered by a schedule that fails without the rule', () => {
-    expect(unshown()).toEqual([])
+    expect(rulesWithoutSchedule()).toEqual([])
   })
 })

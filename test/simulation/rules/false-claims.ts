@@ -47,7 +47,7 @@ function ask(cluster: RuleCluster, whose: 'own' | 'others', ahead: number): void
  * @returns a description of the failure if the cluster has stopped working, believes the faulty node, or has not
  * reported that node to operators
  */
-async function goesOn(cluster: RuleCluster, limitMs?: number): Promise<string | undefined> {
+async function checkClusterStillWorks(cluster: RuleCluster, limitMs?: number): Promise<string | undefined> {
   await cluster.time.advance(1000)
   if (cluster.record.epoch >= FAR) return 'a topology that nobody decided on is in force'
   const [event] = cluster.node(0).core?.observer.events.list({ kinds: ['node.disbelieved'] }) ?? []
@@ -67,7 +67,7 @@ async function leaveBehind(cluster: RuleCluster): Promise<number> {
   return epoch
 }
 
-async function returns(
+async function checkNodeRejoins(
   cluster: RuleCluster,
   started: readonly number[],
   limitMs: number,
@@ -92,7 +92,7 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
       cluster.node(FAULTY).host.pause()
       await cluster.time.advance(2500)
       for (const { host } of cluster.nodes) host.resume()
-      return goesOn(cluster)
+      return checkClusterStillWorks(cluster)
     },
   ),
   clusterSchedule(
@@ -105,17 +105,17 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule('a node that returns believes two others at once', [], {}, (cluster) =>
-    returns(cluster, [0, 1, 2], 600),
+    checkNodeRejoins(cluster, [0, 1, 2], 600),
   ),
   clusterSchedule(
     'a node that returns believes the only other one',
     ['unrefuted-record-believed'],
     {},
-    (cluster) => returns(cluster, [0, 2], 3000),
+    (cluster) => checkNodeRejoins(cluster, [0, 2], 3000),
   ),
   clusterSchedule('the highest ballot blocks nothing', ['ballot-can-be-outbid'], {}, async (cluster) => {
     send(cluster, { kind: 'prepare', ...bid(cluster, Number.MAX_SAFE_INTEGER) })
-    return goesOn(cluster)
+    return checkClusterStillWorks(cluster)
   }),
   clusterSchedule(
     'a node that keeps outbidding blocks nothing',
@@ -129,12 +129,12 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
   ),
   clusterSchedule('a malformed value blocks nothing', ['value-yields-record'], {}, async (cluster) => {
     send(cluster, { kind: 'accept', ...bid(cluster, 7), value: Uint8Array.of(1, 0, 0) })
-    return goesOn(cluster)
+    return checkClusterStillWorks(cluster)
   }),
   clusterSchedule('no node takes a partition by asking', ['asked-epoch-confirmed'], {}, async (cluster) => {
     ask(cluster, 'others', 1)
     ask(cluster, 'own', FAR)
-    return goesOn(cluster)
+    return checkClusterStillWorks(cluster)
   }),
   clusterSchedule(
     'a primary that claimed the next epoch can be replaced',
@@ -162,7 +162,10 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
         }
       })
       await cluster.time.advance(300)
-      return (await cluster.serves(() => cluster.killNode(cluster.node(1)))) ?? goesOn(cluster, 2000)
+      return (
+        (await cluster.serves(() => cluster.killNode(cluster.node(1)))) ??
+        checkClusterStillWorks(cluster, 2000)
+      )
     },
   ),
 ]

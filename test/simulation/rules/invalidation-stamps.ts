@@ -100,7 +100,7 @@ function guarded(what: string, rule: Rule, act: (shop: Cache, admin: Cache) => P
   }
 }
 
-export const MARK_SCHEDULES: readonly Schedule[] = [
+export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
   schedule('a late invalidation leaves newer entries alone', ['search-names-epoch'], LEVEL, async (bench) => {
     const client = await bench.client(0)
     const { epoch } = bench

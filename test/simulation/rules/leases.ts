@@ -24,7 +24,7 @@ async function startsOver(bench: RuleBench): Promise<string | undefined> {
  * but by its own clocks no time has passed. Two simultaneous leases are not a violation here, because a lease is only
  * as reliable as the clocks.
  */
-async function isSuspended(
+async function runWithSuspendedPrimary(
   broken: Parameters<Schedule['run']>[0],
   pauseMs: number,
   wallGoesOn: boolean,
@@ -127,11 +127,11 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
   {
     what: 'a machine that was suspended returns no stale value',
     rules: ['confirm-despite-lease'],
-    run: (broken) => isSuspended(broken, 5000, false),
+    run: (broken) => runWithSuspendedPrimary(broken, 5000, false),
   },
   {
     what: 'a machine whose monotonic clock stood still too briefly to be noticed returns no stale value',
     rules: ['confirm-despite-lease'],
-    run: (broken) => isSuspended(broken, 450, true),
+    run: (broken) => runWithSuspendedPrimary(broken, 450, true),
   },
 ]

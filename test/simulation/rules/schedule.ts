@@ -11,7 +11,7 @@ import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { BrokenRules, Rule } from '../../../src/kernel/rule-switch.ts'
 import { foldDigest } from '../../../src/replication/state/replicas/digests.ts'
 import { ReadCode } from '../../../src/wire/operations.ts'
-import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import type { RawClient, RawResult, WriteFields } from '../../support/protocol/raw-client.ts'
 import { ReplicaInvariants } from '../../support/replicas/invariants.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
@@ -171,7 +171,7 @@ export class RuleBench extends ReplicaCluster {
   }
 
   noted(result: RawResult): boolean {
-    if (typeof written(result) !== 'number') return false
+    if (typeof setResultOf(result) !== 'number') return false
     const { reader } = result
     this.invariants.acknowledged({
       partition: 0,

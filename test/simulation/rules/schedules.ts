@@ -3,7 +3,7 @@
 import { RULES, type Rule } from '../../../src/kernel/rule-switch.ts'
 import { FALSE_CLAIM_SCHEDULES } from './false-claims.ts'
 import { HUNG_NODE_SCHEDULES } from './hung-nodes.ts'
-import { MARK_SCHEDULES } from './invalidation-stamps.ts'
+import { INVALIDATION_STAMP_SCHEDULES } from './invalidation-stamps.ts'
 import { LEARNER_SCHEDULES } from './learners.ts'
 import { LEASE_SCHEDULES } from './leases.ts'
 import { LOADING_SCHEDULES } from './loading.ts'
@@ -31,7 +31,7 @@ export const SCHEDULES: readonly Schedule[] = [
   ...OPERATION_SCHEDULES,
   ...LOADING_SCHEDULES,
   ...TAG_SCHEDULES,
-  ...MARK_SCHEDULES,
+  ...INVALIDATION_STAMP_SCHEDULES,
   ...SILENCE_SCHEDULES,
   ...MESSAGE_SCHEDULES,
   ...NEAR_SCHEDULES,
@@ -50,6 +50,6 @@ export function schedulesOf(rule: Rule): readonly Schedule[] {
 }
 
 /** Returns the rules that no schedule tests. */
-export function unshown(): Rule[] {
+export function rulesWithoutSchedule(): Rule[] {
   return RULES.filter((rule) => schedulesOf(rule).length === 0)
 }

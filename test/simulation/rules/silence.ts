@@ -3,7 +3,7 @@
  * healthy processes must not be replaced.
  */
 
-import { shown, text, written } from '../../support/clusters/cluster-bench.ts'
+import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import type { ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
@@ -25,7 +25,7 @@ async function isReplaced(bench: RuleBench, limitMs: number = REPLACED_MS): Prom
   if (next <= 0 || !bench.serves(next)) return `nobody has replaced the primary within ${limitMs} ms`
   const client = await bench.client(next)
   const result = await bench.run(client.set('k', text('w'), { timeoutMs: 200 }))
-  return typeof written(result) === 'number' ? undefined : 'the new primary has no majority'
+  return typeof setResultOf(result) === 'number' ? undefined : 'the new primary has no majority'
 }
 
 function staysPrimary(bench: RuleBench): string | undefined {
@@ -100,7 +100,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
       if (shown(read) === 'v')
         return 'a client reads what was overwritten, long after its primary was replaced'
       const write = await bench.run(client.set('k', text('x'), { durability: 1 }))
-      return typeof written(write) === 'number' ? 'a write was acknowledged, and is lost' : undefined
+      return typeof setResultOf(write) === 'number' ? 'a write was acknowledged, and is lost' : undefined
     },
   ),
   schedule(

@@ -34,7 +34,7 @@ function siteSchedule(
  * Waits until all changes have been delivered. Returns a description of the failure unless `k` has `value` in each of
  * the sites.
  */
-async function hold(
+async function checkSitesHold(
   { run, settle }: Linked,
   value: unknown,
   ...sites: LinkedSite[]
@@ -48,7 +48,10 @@ async function hold(
 }
 
 /** Runs the steps one after the other while the links are cut. */
-async function apart({ cut, run, settle }: Linked, ...steps: (() => Promise<unknown>)[]): Promise<void> {
+async function whileLinksAreCut(
+  { cut, run, settle }: Linked,
+  ...steps: (() => Promise<unknown>)[]
+): Promise<void> {
   cut(true)
   for (const step of steps) {
     await run(step())
@@ -68,7 +71,8 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       await run(us.cache.getOrSet('k', () => 1))
       await run(eu.cache.delete('k'))
       return (
-        (await hold(bench, undefined, us)) ?? ((await run(us.cache.has('j'))) ? undefined : 'a load was lost')
+        (await checkSitesHold(bench, undefined, us)) ??
+        ((await run(us.cache.has('j'))) ? undefined : 'a load was lost')
       )
     },
   ),
@@ -87,7 +91,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       await time.advance(100)
       eu.cluster.killNode(primary)
       await time.advance(5000)
-      return hold(bench, undefined, eu, us)
+      return checkSitesHold(bench, undefined, eu, us)
     },
   ),
   siteSchedule('a message that arrives again has no effect', ['site-skips-repeats'], {}, async (bench) => {
@@ -98,7 +102,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     await run(eu.cache.delete('k'))
     await settle()
     for (const send of earlier) await run(send())
-    return hold(bench, undefined, eu, us)
+    return checkSitesHold(bench, undefined, eu, us)
   }),
   siteSchedule("another site's delete ends a load", ['site-import-ends-loads'], {}, async (bench) => {
     const { eu, us, run, settle } = bench
@@ -110,7 +114,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       }),
     )
     await settle()
-    return hold(bench, undefined, eu, us)
+    return checkSitesHold(bench, undefined, eu, us)
   }),
   siteSchedule(
     'a set does not replace the load that followed it by way of a third site',
@@ -124,7 +128,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       await run(us.cache.getOrSet('k', () => 'new', { fresh: true }))
       await settle()
       eu.cut.clear()
-      return hold(bench, 'new', eu, us, ap)
+      return checkSitesHold(bench, 'new', eu, us, ap)
     },
   ),
   siteSchedule(
@@ -133,12 +137,12 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     {},
     async (bench) => {
       const { eu, us } = bench
-      await apart(
+      await whileLinksAreCut(
         bench,
         () => eu.cache.delete('k'),
         () => us.cache.set('k', 1),
       )
-      return hold(bench, undefined, eu, us)
+      return checkSitesHold(bench, undefined, eu, us)
     },
   ),
   siteSchedule(
@@ -149,13 +153,13 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       const { eu, us } = bench
       const flood = (): Promise<unknown> => eu.cache.region('other').set('x', 'x'.repeat(5000), { ttl: '1h' })
       const more = (): Promise<unknown> => Promise.all(Array.from({ length: 100 }, flood))
-      await apart(
+      await whileLinksAreCut(
         bench,
         () => eu.cache.delete('k'),
         more,
         () => us.cache.set('k', 1),
       )
-      return hold(bench, undefined, eu, us)
+      return checkSitesHold(bench, undefined, eu, us)
     },
   ),
   siteSchedule(
@@ -166,7 +170,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       const { eu, us, run, settle } = bench
       await run(eu.cache.set('k', 1, { ttl: '1m' }))
       await settle()
-      await apart(
+      await whileLinksAreCut(
         bench,
         () => eu.cache.set('k', 2, { ttl: '1m' }),
         () => us.cache.expire('k', '1h'),
@@ -183,12 +187,12 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       const { eu, us, run, settle } = bench
       await run(eu.cache.set('k', 'old'))
       await settle()
-      await apart(
+      await whileLinksAreCut(
         bench,
         () => eu.cache.set('j', 1),
         () => eu.cache.set('k', Buffer.from(Array.from({ length: 9000 }, () => eu.cluster.random.uint32()))),
       )
-      return hold(bench, undefined, us)
+      return checkSitesHold(bench, undefined, us)
     },
   ),
   siteSchedule(
@@ -199,12 +203,12 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       const { eu, us, run, settle } = bench
       for (const remove of [() => eu.cache.delete('k'), () => eu.cache.invalidateTags('t')]) {
         await run(eu.cache.set('k', 'old', { tags: ['t'] }))
-        const harm = await hold(bench, 'old', us)
+        const harm = await checkSitesHold(bench, 'old', us)
         eu.losing.add('us')
         await run<unknown>(remove())
         await settle()
         eu.losing.clear()
-        const later = harm ?? (await hold(bench, undefined, us))
+        const later = harm ?? (await checkSitesHold(bench, undefined, us))
         if (later !== undefined) return later
       }
       return (await us.from(eu))?.gaps === 2 ? undefined : 'a gap was not counted'
@@ -231,18 +235,18 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       for (const node of cluster.nodes) cluster.startNode(node)
       await cluster.waitFor(() => cluster.isServing(), 60_000)
       await cluster.time.advance(5000)
-      const harm = await hold(bench, undefined, eu, us)
+      const harm = await checkSitesHold(bench, undefined, eu, us)
       bench.cut(false)
       await cluster.time.advance(3000)
       await run(us.cache.set('k', 'new'))
-      return harm ?? hold(bench, 'new', eu, us)
+      return harm ?? checkSitesHold(bench, 'new', eu, us)
     },
   ),
   siteSchedule('one site raises a conflict', ['site-one-resolver'], {}, async (bench) => {
     const { eu, us, settle } = bench
     let raised = 0
     for (const { sync } of [eu, us]) sync.on('conflict', () => raised++)
-    await apart(
+    await whileLinksAreCut(
       bench,
       () => eu.cache.set('k', 1),
       () => us.cache.set('k', 2),
@@ -256,12 +260,12 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     {},
     async (bench) => {
       const { eu, us } = bench
-      await apart(
+      await whileLinksAreCut(
         bench,
         () => eu.cache.invalidateTags('t'),
         () => us.cache.set('k', 1, { tags: ['t'] }),
       )
-      return hold(bench, undefined, eu, us)
+      return checkSitesHold(bench, undefined, eu, us)
     },
   ),
 ]

@@ -20,7 +20,7 @@ async function store(bench: RuleBench, client: RawClient, tag: string): Promise<
 }
 
 /** @returns a description of the failure if any of the entries can be read */
-async function seen(
+async function checkAllHidden(
   bench: RuleBench,
   client: RawClient,
   keys: readonly string[],
@@ -42,7 +42,7 @@ export const TAG_SCHEDULES: readonly Schedule[] = [
       bench.die(0)
       const next = bench.primaryOf()
       await bench.waitFor(() => bench.serves(next))
-      return seen(bench, await bench.client(next), keys)
+      return checkAllHidden(bench, await bench.client(next), keys)
     },
   ),
   schedule('entries stay hidden until they are removed', ['hidden-until-removed'], LEVEL, async (bench) => {
@@ -50,7 +50,7 @@ export const TAG_SCHEDULES: readonly Schedule[] = [
     const keys = await store(bench, client, 't')
     const first = invalidate(client, ['t'])
     const second = invalidate(client, ['u'])
-    const harm = await seen(bench, client, keys)
+    const harm = await checkAllHidden(bench, client, keys)
     await bench.run(Promise.all([first, second]))
     return harm
   }),

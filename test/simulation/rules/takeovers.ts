@@ -3,7 +3,7 @@
  * acknowledge any further write.
  */
 
-import { text, written } from '../../support/clusters/cluster-bench.ts'
+import { setResultOf, text } from '../../support/clusters/cluster-bench.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
 /**
@@ -82,7 +82,7 @@ export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
     bench.moveTo(1)
     await bench.time.advance(100)
     bench.network.healAll()
-    const outcome = written(await bench.run(waiting))
+    const outcome = setResultOf(await bench.run(waiting))
     await bench.waitFor(() => bench.serves(1))
     // The old primary had the longest log, so the write survives the takeover even if it was reported as refused.
     const found = await bench.read(1, 'k')

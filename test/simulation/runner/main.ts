@@ -18,7 +18,7 @@ import { type RunKind, SIMULATIONS } from './kinds.ts'
 import { WorkerPool } from './pool.ts'
 
 /** The number of seeds that a worker receives in one task. */
-const SLICE = 5
+const SEEDS_PER_TASK = 5
 /** The number of seeds from which a batch must reach every required situation. Smaller batches are exempt. */
 const BATCH_MIN = 100
 const PROGRESS_MS = 10_000
@@ -139,7 +139,7 @@ async function one(seed: number): Promise<boolean> {
   return report.violations.length === 0
 }
 
-async function many(first: number, count: number): Promise<boolean> {
+async function runSeeds(first: number, count: number): Promise<boolean> {
   const pool = new WorkerPool(Number(values.workers))
   const sum = noCoverage()
   const errors = new Map<string, number>()
@@ -148,8 +148,8 @@ async function many(first: number, count: number): Promise<boolean> {
   let failed = 0
   const progress = setInterval(() => console.error(speed(done, startedMs)), PROGRESS_MS)
   const slices: Promise<void>[] = []
-  for (let seed = first; seed < first + count; seed += SLICE) {
-    const seeds = Array.from({ length: Math.min(SLICE, first + count - seed) }, (_, i) => seed + i)
+  for (let seed = first; seed < first + count; seed += SEEDS_PER_TASK) {
+    const seeds = Array.from({ length: Math.min(SEEDS_PER_TASK, first + count - seed) }, (_, i) => seed + i)
     slices.push(
       pool.run({ seeds, limits: limitsOf(values.nodes), kind }).then((answer) => {
         done += seeds.length
@@ -196,7 +196,10 @@ async function mutations(first: number, count: number): Promise<boolean> {
     let next = first
     const lane = async (): Promise<void> => {
       while (found.length === 0 && next < first + count) {
-        const seeds = Array.from({ length: Math.min(SLICE, first + count - next) }, (_, i) => next + i)
+        const seeds = Array.from(
+          { length: Math.min(SEEDS_PER_TASK, first + count - next) },
+          (_, i) => next + i,
+        )
         next += seeds.length
         const { failures } = await pool.run({ seeds, limits: limitsOf(values.nodes), broken, kind })
         found.push(...failures)
@@ -205,7 +208,7 @@ async function mutations(first: number, count: number): Promise<boolean> {
     await Promise.all(Array.from({ length: pool.size }, lane))
     const caught = found.sort((a, b) => a.seed - b.seed)[0]
     const tookS = ((performance.now() - startedMs) / 1000).toFixed(1)
-    const harmed = await harmWithout(broken)
+    const harmed = await violationsWithoutRule(broken)
     if (caught === undefined) {
       if (harmed.length === 0) missed++
       console.log(`${broken.padEnd(28)} NOT CAUGHT in ${count} seeds (${tookS} s)`)
@@ -223,7 +226,7 @@ async function mutations(first: number, count: number): Promise<boolean> {
 }
 
 /** Runs the scripted fault schedules for a safety rule with that rule broken, and returns the violations. */
-async function harmWithout(broken: Rule): Promise<string[]> {
+async function violationsWithoutRule(broken: Rule): Promise<string[]> {
   const lines: string[] = []
   for (const schedule of schedulesOf(broken)) {
     const harm = await schedule.run(new Set([broken]))
@@ -253,7 +256,7 @@ const first = Number(values.from ?? Math.floor(Date.now() / 1000) % 1_000_000_00
 function run(): Promise<boolean> {
   if (values.mutations) return mutations(Number(values.from ?? 1), Number(values.seeds))
   if (values.traces !== undefined) return traces(values.traces)
-  return values.seed === undefined ? many(first, Number(values.seeds)) : one(Number(values.seed))
+  return values.seed === undefined ? runSeeds(first, Number(values.seeds)) : one(Number(values.seed))
 }
 
 process.exitCode = (await run()) ? 0 : 1

@@ -107,18 +107,18 @@ describe('with rules', () => {
       for await (const change of watch) seen.push('key' in change ? change.key : change.type)
     })().catch((error: CacheError) => error.code)
     await guarded.cluster.time.advance(500)
-    const tell = async (): Promise<void> => {
+    const publishAndWrite = async (): Promise<void> => {
       await run(admin.publish('news:1', 1))
       await run(admin.publish('secret', 1))
       await run(admin.set('user:2', 1))
       await run(admin.set('order:2', 1))
       await guarded.cluster.time.advance(1500)
     }
-    await tell()
+    await publishAndWrite()
     expect([received, seen]).toEqual([['news:1'], ['user:2']])
     await guarded.allow({ pattern: 'order:*', channels: ['secret'], permissions: read, roles: ['web'] })
     expect(await codeOf(web.get('user:1'))).toBe(DENIED)
-    await tell()
+    await publishAndWrite()
     expect([received, seen]).toEqual([
       ['news:1', 'secret'],
       ['user:2', 'order:2'],

@@ -20,7 +20,7 @@ const codeOf = (call: Promise<unknown>): Promise<string> => guarded.codeOf(call)
 /**
  * Asserts that every operation of `cache`, whose caller lacks the role, either sees no entry for the key or is denied.
  */
-async function isHiddenFrom(cache: Cache, key: string): Promise<void> {
+async function expectHiddenFrom(cache: Cache, key: string): Promise<void> {
   expect(await run(cache.get(key))).toBeUndefined()
   expect(await run(cache.getEntry(key))).toBeUndefined()
   expect(await run(cache.has(key))).toBe(false)
@@ -56,7 +56,7 @@ it('a caller without the role can neither find nor change a reserved entry', asy
     await guarded.connect('admin'),
   ]
   await run(web.set('salary', 1, ONLY_STAFF))
-  await isHiddenFrom(web, 'salary')
+  await expectHiddenFrom(web, 'salary')
   for (const cache of [staff, admin]) {
     const entry = await run(cache.getEntry('salary'))
     expect(entry).toMatchObject({ value: 1, tags: ['shared'], accessControl: { roles: ['staff'] } })
@@ -81,15 +81,15 @@ it('entries stay reserved after a takeover and after a restart from snapshots', 
   const [first] = cluster.nodes
   if (first !== undefined) cluster.killNode(first)
   await cluster.time.advance(5000)
-  await isHiddenFrom(web, 'a')
-  await isHiddenFrom(web, 'b')
+  await expectHiddenFrom(web, 'a')
+  await expectHiddenFrom(web, 'b')
   if (first !== undefined) cluster.startNode(first)
   await cluster.time.advance(20_000)
   for (const node of cluster.nodes) cluster.killNode(node)
   for (const node of cluster.nodes) cluster.startNode(node)
   await cluster.waitFor(() => cluster.isServing(), 60_000)
-  await isHiddenFrom(web, 'a')
-  await isHiddenFrom(web, 'b')
+  await expectHiddenFrom(web, 'a')
+  await expectHiddenFrom(web, 'b')
   expect(await run(staff.get('b'))).toBe(large)
 })
 

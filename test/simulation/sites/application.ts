@@ -71,7 +71,8 @@ export class Application {
     const { witness, nowMs, log } = this.#world
     const sinceMs = nowMs()
     const values = await this.cache.mget(keys, { read: 'linearizable' })
-    if (log.isRead) log.say(`${this.#site.name} reads ${values.map((value) => value?.id ?? '-').join(' ')}`)
+    if (log.isTracing)
+      log.say(`${this.#site.name} reads ${values.map((value) => value?.id ?? '-').join(' ')}`)
     for (const [i, key] of keys.entries()) witness.read(this.#site.name, key, values[i], sinceMs)
     return values
   }

@@ -35,7 +35,7 @@ export class Operator {
       await this.#add(site)
   }
 
-  async upheave(): Promise<void> {
+  async applySiteChange(): Promise<void> {
     const world = this.#world
     const site = world.pick(this.#sites)
     const other = world.pick(this.#sites.filter((one) => one !== this.#source))
@@ -82,7 +82,7 @@ export class Operator {
   async #lose(site: Site, disk: 'kept' | 'empty'): Promise<void> {
     while (site.isTroubled) await this.#sleep(50)
     this.#world.count(disk === 'kept' ? 'sites lost' : 'sites rebuilt', site.name)
-    if (disk === 'empty') this.#expel(site)
+    if (disk === 'empty') this.#markAsRemoved(site)
     await site.lose(disk)
   }
 
@@ -110,7 +110,7 @@ export class Operator {
   async #remove(site: Site): Promise<void> {
     const isTold = this.#world.chance(0.5)
     this.#world.count('sites removed', `${site.name}, told: ${isTold}`)
-    this.#expel(site)
+    this.#markAsRemoved(site)
     const reached = isTold ? this.#sites : this.#members
     await this.#attempt(`removes ${site.name}`, (given) => removeSite(site.name, reached.map(given), OPTIONS))
   }
@@ -137,7 +137,7 @@ export class Operator {
     if (this.#source === undefined || this.#source === site) site.sendsSinceMs = this.#world.nowMs()
   }
 
-  #expel(site: Site): void {
+  #markAsRemoved(site: Site): void {
     site.isMember = false
     site.sendsSinceMs = undefined
     site.aloneSinceMs = this.#world.nowMs()

@@ -30,7 +30,7 @@ const QUIET_MS = 1500
 const QUIET_MESSAGES_MAX = 8
 const ARRIVAL_MS_MAX = 3000
 
-export class Rest {
+export class FinalChecks {
   readonly #world: World
   readonly #members: readonly Member[]
   readonly #senders: readonly Member[]
@@ -133,7 +133,7 @@ export class Rest {
   }
 
   /** Checks that new changes reach all sites. Without this check, sites that simply drop every entry would pass. */
-  async checkUse(): Promise<void> {
+  async checkReplicationWorks(): Promise<void> {
     const sender = this.#world.pick(this.#senders)
     for (const { synchronizers } of this.#members) synchronizers.resolves = false
     if (this.#world.mode === 'invalidate') return this.#useInvalidations(sender)

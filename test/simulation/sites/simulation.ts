@@ -14,7 +14,7 @@ import { LastingEntries } from './lasting-entries.ts'
 import { Links } from './links.ts'
 import { LogBroker } from './log-bus.ts'
 import { Operator } from './operator.ts'
-import { type Member, Rest } from './rest.ts'
+import { FinalChecks, type Member } from './rest.ts'
 import { Site } from './site.ts'
 import { Synchronizers } from './synchronizers.ts'
 import { EVENTS, World } from './world.ts'
@@ -92,14 +92,14 @@ class SitesRun {
       await this.#all.find(({ site }) => site.mayHealPartly)?.site.healPartly()
     const [first, ...others] = this.#all.filter(({ site }) => site.isMember)
     if (first === undefined) throw new Error('no site is left')
-    const rest = new Rest(this.#world, [first, ...others])
+    const rest = new FinalChecks(this.#world, [first, ...others])
     await rest.settle()
     await lasting.check()
     for (const { site } of this.#all) await site.checkData()
     await rest.checkAgreement()
     for (const { site } of [first, ...others]) await site.whenBalanced()
     await rest.checkQuiet()
-    await rest.checkUse()
+    await rest.checkReplicationWorks()
   }
 
   /** Resolves once the applications have stopped and all faults have ended. */
@@ -114,7 +114,7 @@ class SitesRun {
       if (task !== undefined)
         underWay.push(task.catch((error: unknown) => world.log.violation(String(error))))
     }
-    start(this.#sleep(world.between(500, spanMs)).then(() => this.#operator.upheave()))
+    start(this.#sleep(world.between(500, spanMs)).then(() => this.#operator.applySiteChange()))
     if (this.#broker !== undefined) this.#broker.isMoody = world.hasFaults
     for (const everyMs = world.pick([400, 1200]); isBusy(); await this.#sleep(world.between(50, everyMs))) {
       const member = world.pick(this.#all)
@@ -139,7 +139,7 @@ class SitesRun {
     if (dice < 40) return synchronizers.kill()
     if (dice < 50) return synchronizers.pause()
     if (dice < 60) this.#broker?.expire(site.name)
-    else if (!site.isSpared && !site.isTroubled) return site.trouble()
+    else if (!site.isSpared && !site.isTroubled) return site.injectNodeFault()
     return undefined
   }
 }

@@ -128,12 +128,12 @@ export class Site {
   }
 
   /** Kills, pauses, cuts off, adds or removes a node. Resolves once the cluster has healed. */
-  async trouble(): Promise<void> {
+  async injectNodeFault(): Promise<void> {
     const world = this.#world
     const { cluster } = this
     const node = world.pick(this.#nodes)
     const joined = this.#nodes.find((one) => cluster.nodes.indexOf(one) >= (this.#hasFollowers ? 3 : 1))
-    await this.#inTrouble(async () => {
+    await this.#runFaultAndHeal(async () => {
       if (this.#hasFollowers && world.chance(0.3)) await this.#cutOff(node)
       else if (this.#hasFollowers && world.chance(0.5)) {
         world.count('nodes killed', node.nodeId)
@@ -180,7 +180,7 @@ export class Site {
       slowness,
       log: world.log,
     })
-    return this.#inTrouble(async () => {
+    return this.#runFaultAndHeal(async () => {
       slowness.end()
       slowness.begin(this.#speeds)
       await partly.run()
@@ -195,7 +195,7 @@ export class Site {
     const { cluster } = this
     this.isSpared = false
     if (disk === 'empty') this.#data = undefined
-    return this.#inTrouble(async () => {
+    return this.#runFaultAndHeal(async () => {
       for (const node of this.#nodes) cluster.killNode(node)
       await sleep(cluster.time, this.#world.between(50, 800))
       for (const node of this.#nodes) cluster.startNode(node, { disk })
@@ -222,7 +222,7 @@ export class Site {
       await sleep(cluster.time, world.between(50, 1500))
       await each((node) => cluster.startNode(node))
     }
-    return this.#inTrouble(fault, crashing !== undefined)
+    return this.#runFaultAndHeal(fault, crashing !== undefined)
   }
 
   get #isResuming(): boolean {
@@ -260,7 +260,7 @@ export class Site {
     })
   }
 
-  async #inTrouble(fault: () => Promise<void>, mayLose = true): Promise<void> {
+  async #runFaultAndHeal(fault: () => Promise<void>, mayLose = true): Promise<void> {
     this.isTroubled = true
     this.#world.witness.troubled(this.name, false)
     await fault()

@@ -203,7 +203,7 @@ export class Synchronizers {
           isBroadcast,
           send: (message, site) => {
             this.sent++
-            if (this.#world.log.isRead)
+            if (this.#world.log.isTracing)
               this.#world.log.say(`${process.host.name} > ${site ?? '*'} ${textOf(message)}`)
             return connection.send(message, site)
           },

@@ -89,7 +89,7 @@ export function slowDownDisks({ disk, snapshotDisk }: TestNode, plan: Plan): voi
 
 export async function startClient(parts: CallerParts, host: string): Promise<Caller> {
   const { cluster, workload, database, value } = parts
-  placeHost(parts, host)
+  addClientLatency(parts, host)
   const client = await cluster.connect(connectOptions(workload), host)
   const version = uses(workload, 'removeOldVersions') ? ({ version: 'v1' } as const) : {}
   const stored = workload.store && { store: database.store, ttl: '1h', flushInterval: FLUSH_INTERVAL_MS }
@@ -119,7 +119,7 @@ export async function startClient(parts: CallerParts, host: string): Promise<Cal
 
 export async function startProxy(parts: CallerParts, host: string): Promise<Caller> {
   const { cluster, random, value } = parts
-  placeHost(parts, host)
+  addClientLatency(parts, host)
   const proxy = await simulatedProxy(cluster, host)
   const connections = Array.from({ length: CONNECTIONS_PER_PROXY }, () => proxy.connect())
   await cluster.run(Promise.all(connections.map((connection) => connection.send('MGET', ...OTHER_KEYS))))
@@ -142,7 +142,7 @@ export async function startProxy(parts: CallerParts, host: string): Promise<Call
  * Adds delay between a client's host and the nodes, because clients may be farther from the nodes than the nodes are
  * from each other.
  */
-export function placeHost(
+export function addClientLatency(
   { cluster, workload }: Pick<CallerParts, 'cluster' | 'workload'>,
   host: string,
 ): void {

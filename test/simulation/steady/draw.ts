@@ -38,18 +38,19 @@ const PLANNED_WORK_PER_MS = 0.15
 const LONG_KEYS_MAX = { mset: 24_000, mget: 100_000, mdelete: 70_000, batch: 10_000 } as const
 
 type Candidate = Omit<WeightedCall, 'share'>
-type Wish = (candidate: Candidate) => boolean
+type CallPredicate = (candidate: Candidate) => boolean
 
-const isRead: Wish = ({ call }) => call.effect === 'none' && ['read', 'key', 'proxy'].includes(call.steps)
-const isWrite: Wish = ({ call }) => call.effect !== 'none' && call.steps !== 'load'
-const isLoad: Wish = ({ call }) => call.steps === 'load'
-const removes: Wish = ({ call }) => call.effect === 'invalidate' || call.effect === 'delete'
-const stores: Wish = ({ call }) => call.effect === 'store'
-const invalidates: Wish = ({ method }) => method === 'invalidate' || method === 'invalidateTags'
-const isAny: Wish = () => true
+const isRead: CallPredicate = ({ call }) =>
+  call.effect === 'none' && ['read', 'key', 'proxy'].includes(call.steps)
+const isWrite: CallPredicate = ({ call }) => call.effect !== 'none' && call.steps !== 'load'
+const isLoad: CallPredicate = ({ call }) => call.steps === 'load'
+const removes: CallPredicate = ({ call }) => call.effect === 'invalidate' || call.effect === 'delete'
+const stores: CallPredicate = ({ call }) => call.effect === 'store'
+const invalidates: CallPredicate = ({ method }) => method === 'invalidate' || method === 'invalidateTags'
+const isAny: CallPredicate = () => true
 
 /** Selects, for each bottleneck, the kind of call that overloads it. */
-const OVERLOADS: Readonly<Record<BottleneckName, Wish>> = {
+const OVERLOADS: Readonly<Record<BottleneckName, CallPredicate>> = {
   lock: ({ call }) => call.locks === true,
   'write-through': stores,
   'large values': stores,
@@ -77,7 +78,7 @@ export function drawWorkload(seed: number): Workload {
   const hasLongCall = !hasProxy && overload === undefined && chance(random, 0.15)
   const isLarge = overload === 'large values' || (overload === undefined && chance(random, 0.07))
   const wishes = [
-    ...drawWishes(random, overload),
+    ...drawCallPredicates(random, overload),
     ...(hasLongCall && chance(random, 0.5) ? [invalidates] : []),
   ]
   const workload: Workload = {
@@ -237,7 +238,7 @@ function proxyCandidates(): Candidate[][] {
  * Returns one predicate for each kind of call that the workload should contain. It favours the pairs that most often
  * delay each other: a read and a write, or a load and a change that outdates the load.
  */
-function drawWishes(random: Random, overload: BottleneckName | undefined): Wish[] {
+function drawCallPredicates(random: Random, overload: BottleneckName | undefined): CallPredicate[] {
   if (overload !== undefined) return [OVERLOADS[overload], isRead]
   const pair = pick(random, [
     [isRead, isWrite],
@@ -254,7 +255,7 @@ function drawWishes(random: Random, overload: BottleneckName | undefined): Wish[
 function drawCalls(
   random: Random,
   methods: Candidate[][],
-  wishes: readonly Wish[],
+  wishes: readonly CallPredicate[],
   isOverloaded: boolean,
 ): WeightedCall[] {
   const drawn = new Map<string, Candidate>()

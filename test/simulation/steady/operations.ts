@@ -12,7 +12,7 @@ import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts
 import { adminOf } from '../../support/clients/admin-on-cluster.ts'
 import { rule } from '../../support/clusters/guarded-cluster.ts'
 import { backUp, coreOf } from './backup.ts'
-import { placeHost, REGION, slowDownDisks } from './deployment.ts'
+import { addClientLatency, REGION, slowDownDisks } from './deployment.ts'
 import { pick } from './draw.ts'
 import type { OperationName, Plan, Workload } from './workload.ts'
 
@@ -49,7 +49,7 @@ export class Operator implements Record<OperationName, () => Promise<unknown>> {
     const node = cluster.addNode()
     slowDownDisks(node, this.#plan)
     for (let i = 0; i < this.#workload.clients; i++)
-      placeHost({ cluster, workload: this.#workload }, `app-${i}`)
+      addClientLatency({ cluster, workload: this.#workload }, `app-${i}`)
     await this.#start(node)
     await this.#admin.rebalance(WAIT)
   }

@@ -9,7 +9,10 @@ import { quietWorkload } from './draw.ts'
 import { runWorkload, simulatePlanned } from './simulation.ts'
 import { OPERATIONS, type OperationName } from './workload.ts'
 
-async function expectUnnoticed(operation: OperationName, methods: readonly DrawnMethod[]): Promise<void> {
+async function expectCallsWithinBounds(
+  operation: OperationName,
+  methods: readonly DrawnMethod[],
+): Promise<void> {
   const { violations, errors } = await runWorkload(1, {
     ...quietWorkload(methods),
     keysPerType: 16,
@@ -24,11 +27,11 @@ async function expectUnnoticed(operation: OperationName, methods: readonly Drawn
 describe('a cluster with slow disks', () => {
   it.each(OPERATIONS)(
     'completes reads and writes within their latency bound during the operation %s',
-    (operation) => expectUnnoticed(operation, ['get', 'set']),
+    (operation) => expectCallsWithinBounds(operation, ['get', 'set']),
   )
 
   it('returns statistics without waiting for a node that has left', () =>
-    expectUnnoticed('rollingRestart', ['set', 'stats']))
+    expectCallsWithinBounds('rollingRestart', ['set', 'stats']))
 
   it.each(Array.from({ length: sized(2, 30) }, (_, i) => i + 1))(
     'completes every call within its latency bound during planned operations, with seed %i',

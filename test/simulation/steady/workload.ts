@@ -13,7 +13,7 @@ export type NearCacheMode = 'invalidate' | 'update' | 'hot'
  * The category that selects a call's latency bound (bounds.ts). A `read` counts as a `load` in a region with a store. A
  * `request` touches no entry, and has the same bound as a call on a key.
  */
-export type Steps =
+export type BoundCategory =
   | 'key'
   | 'request'
   | 'read'
@@ -54,7 +54,7 @@ interface Traits {
   /** The name of the call in reports, such as `set(when absent)`. */
   readonly name: string
   readonly keyType: KeyType | 'any'
-  readonly steps: Steps
+  readonly steps: BoundCategory
   readonly effect: Effect
   /**
    * Whether the call requires a region with a store (`needed`), or is rejected by a region that writes to its store

@@ -10,7 +10,7 @@ import { lookup } from 'node:dns/promises'
 import { join } from 'node:path'
 import { DirectoryStore } from '../../../src/adapters/backup/directory-store.ts'
 import { LevelStore } from '../../../src/adapters/level/level-store.ts'
-import { makeStepsPatient } from './patient-steps.ts'
+import { useLongStepTimeouts } from './patient-steps.ts'
 
 export interface HungFolderReport {
   /** The error codes of the calls that hung until their timeout. */
@@ -39,7 +39,7 @@ const hangingCalls = (store: DirectoryStore): Promise<string>[] =>
     }
   })
 
-const endPatience = makeStepsPatient()
+const endPatience = useLongStepTimeouts()
 const hasty = await DirectoryStore.open({ path, timeoutMs: 1500 })
 endPatience()
 const patient = await DirectoryStore.open({ path })

@@ -5,7 +5,7 @@ import { PATIENT } from '../runner/patience.ts'
  * Gives every step of a `DirectoryStore` a long timeout until the returned function is called. A store has a single
  * timeout for all its steps, so this lets a test apply a short timeout only to the step that must exceed it.
  */
-export function makeStepsPatient(): () => void {
+export function useLongStepTimeouts(): () => void {
   const { prototype } = FolderProcess
   const { call } = prototype
   prototype.call = function (this: FolderProcess, name, args, _timeoutMs, what) {

@@ -121,7 +121,7 @@ export function shown(result: RawResult): string {
 }
 
 /** Returns the result of a set: the sequence number of the new version, an error code, or 'condition failed'. */
-export function written(result: RawResult): number | string {
+export function setResultOf(result: RawResult): number | string {
   if (result.error !== undefined) return result.error.code
   if (result.status === 2) return 'condition failed'
   if (result.status !== 0) return `status ${result.status}`

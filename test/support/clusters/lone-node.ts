@@ -105,7 +105,7 @@ export class LoneNode {
   fromA(lane: Lane = 'operations'): DirectStream {
     const stream = new DirectStream()
     stream.handler = this.core.accept('cluster', stream, { address: 'a' })
-    stream.handler.frame(this.#helloAgain(lane))
+    stream.handler.frame(this.#cachedHello(lane))
     return stream
   }
 
@@ -118,7 +118,7 @@ export class LoneNode {
     stream.handler = this.core.accept('cluster', stream, remote)
     const proof = access.opening(this.#random)
     const hello = encodePeerHello({ ...this.#helloFields(lane, ''), nonce: proof?.nonce })
-    proof?.greets(hello)
+    proof?.recordHello(hello)
     stream.handler.frame(hello.slice(FRAME_HEADROOM))
     const [challenge] = stream.sent
     if (challenge?.[0] === FrameType.peerChallenge && proof !== undefined) {
@@ -132,7 +132,7 @@ export class LoneNode {
    * Returns the standard handshake frame of node `a`. The frame is encoded only once per lane, because tests open
    * hundreds of thousands of streams.
    */
-  #helloAgain(lane: Lane): Uint8Array {
+  #cachedHello(lane: Lane): Uint8Array {
     let hello = this.#hellos.get(lane)
     if (hello === undefined) {
       hello = this.helloOfA(lane)

@@ -34,7 +34,7 @@ export function callMethod(target: object, method: string, args: readonly unknow
  */
 export function* wrongArguments(args: readonly unknown[]): Generator<Mistake> {
   for (const [position, right] of args.entries())
-    for (const [form, wrong] of formsOf(right))
+    for (const [form, wrong] of wrongFormsOf(right))
       yield {
         title: `argument ${position + 1} is ${form}`,
         args: args.with(position, wrong),
@@ -49,7 +49,7 @@ export function* wrongOptions(args: readonly unknown[], options: object): Genera
   for (const [option, right] of Object.entries(options)) {
     const argsWith = (value: unknown): unknown[] => args.with(-1, { ...Object(args.at(-1)), [option]: value })
     const [given, omitted] = [argsWith(right), argsWith(undefined)]
-    for (const [form, wrong] of formsOf(right))
+    for (const [form, wrong] of wrongFormsOf(right))
       if (wrong !== undefined)
         yield {
           title: `${option} is ${form}`,
@@ -61,7 +61,7 @@ export function* wrongOptions(args: readonly unknown[], options: object): Genera
   }
 }
 
-function* formsOf(right: unknown): Generator<[string, unknown]> {
+function* wrongFormsOf(right: unknown): Generator<[string, unknown]> {
   yield ['a promise', Promise.resolve(right)]
   yield ['in an array', [right]]
   yield ['in a set', new Set([right])]

@@ -9,7 +9,7 @@ import { format } from 'node:util'
 import { vi } from 'vitest'
 import { fromDist } from '../../harness/dist.ts'
 import { type Printed, THIS_BUILD } from '../../harness/launch.ts'
-import { asking, outputOf } from '../../harness/run-command.ts'
+import { outputOf, withConnectionOptions } from '../../harness/run-command.ts'
 
 const { createProgram, run } = await fromDist<typeof import('../../../src/cli/program.ts')>(
   THIS_BUILD,
@@ -55,7 +55,7 @@ export function runInTerminal(words: readonly string[], typed: string): Promise<
 
 /** @param addresses nodes to ask, in this order */
 export function ask(addresses: readonly string[], ...words: readonly string[]): Promise<Printed> {
-  return runCommand(asking(addresses, words))
+  return runCommand(withConnectionOptions(addresses, words))
 }
 
 /** @throws if the command does not exit with code 0 */

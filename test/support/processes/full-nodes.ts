@@ -4,7 +4,7 @@
  */
 
 /** The methods of a cache that `fillNodes` uses. */
-export interface Filled {
+export interface FillableCache {
   set(key: string, value: Uint8Array): Promise<unknown>
   get(key: string): Promise<unknown>
   stats(): Promise<{ readonly evictions: number }>
@@ -19,7 +19,7 @@ const ROUND_BYTES = 512 * 1024
 const READ_EVERY = 7
 
 /** Writes entries until a third of them has been evicted. The client must not compress them. */
-export async function fillNodes(cache: Filled, valueBytes: number): Promise<void> {
+export async function fillNodes(cache: FillableCache, valueBytes: number): Promise<void> {
   const value = new Uint8Array(valueBytes)
   const perRound = Math.ceil(ROUND_BYTES / valueBytes)
   const before = (await cache.stats()).evictions

@@ -349,11 +349,11 @@ class FakeSession {
       return
     }
     out.uint32(requestId)
-    this.#one(r, op, partition, requestId, out, after)
+    this.#executeKeyed(r, op, partition, requestId, out, after)
   }
 
   /** Executes one operation on a key, and writes its status and payload to `out`. */
-  #one(
+  #executeKeyed(
     r: ByteReader,
     op: Operation,
     partition: number,
@@ -469,7 +469,7 @@ class FakeSession {
       readAtomicMember(r, this.#member)
       if (isCheck(this.#member)) continue
       writes++
-      this.#one(r, this.#member, partition, requestId, results, [])
+      this.#executeKeyed(r, this.#member, partition, requestId, results, [])
     }
     writeResult(out, requestId, Status.ok)
     out.varint(writes)

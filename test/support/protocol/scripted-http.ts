@@ -3,7 +3,7 @@
 import { createServer, type IncomingHttpHeaders } from 'node:http'
 import type { AddressInfo } from 'node:net'
 
-export interface Asked {
+export interface RecordedRequest {
   readonly method: string
   /** The path, including the query string. */
   readonly path: string
@@ -11,7 +11,7 @@ export interface Asked {
   readonly body: string
 }
 
-export interface Scripted {
+export interface ScriptedResponse {
   readonly status?: number
   readonly headers?: Readonly<Record<string, string>>
   /** The response body. A string is sent unchanged, and any other value is sent as JSON. */
@@ -19,10 +19,10 @@ export interface Scripted {
 }
 
 export class ScriptedHttp {
-  readonly asked: Asked[] = []
+  readonly asked: RecordedRequest[] = []
   readonly #server: ReturnType<typeof createServer>
 
-  constructor(answer: (asked: Asked) => Scripted) {
+  constructor(answer: (asked: RecordedRequest) => ScriptedResponse) {
     this.#server = createServer((incoming, outgoing) => {
       const pieces: Buffer[] = []
       incoming.on('data', (piece: Buffer) => pieces.push(piece))

@@ -49,11 +49,11 @@ export class Driver {
     const alive = nodes.filter((node) => node !== undefined && !node.host.paused)
     const by = alive[integerBetween(this.#random, 0, Math.max(0, alive.length - 1))]
     if (by === undefined || !register.reaches(by.host)) return
-    const transforms = [...this.#ofNodes(), ...this.#ofPartitions()]
+    const transforms = [...this.#nodeChanges(), ...this.#partitionChanges()]
     for (const transform of transforms) register.propose(by.host, [transform])
   }
 
-  #ofNodes(): TopologyChange[] {
+  #nodeChanges(): TopologyChange[] {
     const { register, nodes, time } = this.#cluster
     const transforms: TopologyChange[] = []
     const nowMs = time.monotonicMs()
@@ -88,7 +88,7 @@ export class Driver {
     return transforms
   }
 
-  #ofPartitions(): TopologyChange[] {
+  #partitionChanges(): TopologyChange[] {
     const { topology } = this.#cluster.register
     const transforms: TopologyChange[] = []
     topology.partitions.forEach((record, partition) => {

@@ -50,11 +50,11 @@ export class ReplicaInvariants {
         leases.set(replica.partition, node)
       }
     }
-    if (++this.#events % LOOK_EVERY === 0) this.#look()
+    if (++this.#events % LOOK_EVERY === 0) this.#checkStoredEntries()
   }
 
   /** Checks that all replicas, including learners, hold the same content for the same version of an entry. */
-  #look(): void {
+  #checkStoredEntries(): void {
     for (const node of this.#cluster.nodes) {
       const { replicator, engine } = node?.plane ?? {}
       if (node === undefined || replicator === undefined || engine === undefined) continue
@@ -68,7 +68,7 @@ export class ReplicaInvariants {
    * have ended and the cluster has settled.
    */
   settled(replicas: number): void {
-    this.#look()
+    this.#checkStoredEntries()
     const { register, nodes, dead } = this.#cluster
     register.topology.partitions.forEach((record, partition) => {
       const what = `partition ${partition} at epoch ${record.partitionEpoch}`

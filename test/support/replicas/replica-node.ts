@@ -60,7 +60,7 @@ export class ReplicaNode {
   readonly memory: MemoryAccount
   readonly #ports: ReplicaNodePorts
   readonly #dialed = new Map<string, FrameStream>()
-  readonly #accepted = new Set<Accepted>()
+  readonly #accepted = new Set<IncomingPeerStream>()
   plane: DataPlane | undefined
   topology: Topology | undefined
   contactMs: number = Number.NEGATIVE_INFINITY
@@ -216,14 +216,14 @@ export class ReplicaNode {
   }
 
   #accept(stream: FrameStream): FrameHandler {
-    const accepted = new Accepted(this, stream, () => this.#accepted.delete(accepted))
+    const accepted = new IncomingPeerStream(this, stream, () => this.#accepted.delete(accepted))
     this.#accepted.add(accepted)
     return accepted
   }
 }
 
 /** Handles an incoming stream from a peer. */
-class Accepted implements FrameHandler {
+class IncomingPeerStream implements FrameHandler {
   readonly #node: ReplicaNode
   readonly #stream: FrameStream
   readonly #ended: () => void

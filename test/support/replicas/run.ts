@@ -142,7 +142,7 @@ class Faults {
     const next = (): void => {
       this.#cluster.time.after(everyMs * (0.3 + 1.4 * uniform(this.#random)), () => {
         if (this.#over) return
-        this.#strike(mix[integerBetween(this.#random, 0, mix.length - 1)] as string)
+        this.#injectFault(mix[integerBetween(this.#random, 0, mix.length - 1)] as string)
         next()
       })
     }
@@ -160,7 +160,7 @@ class Faults {
     })
   }
 
-  #strike(kind: string): void {
+  #injectFault(kind: string): void {
     const { nodes, network, time } = this.#cluster
     const random = this.#random
     const primary = this.#cluster.primaryOf(integerBetween(random, 0, 1))

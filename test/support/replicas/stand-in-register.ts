@@ -83,11 +83,11 @@ export class StandInRegister {
     this.topology = topology
     this.history.push(topology)
     this.onCommit?.(topology, transforms, by)
-    for (const learner of this.#learners) this.#tell(learner, this.#delayMs())
+    for (const learner of this.#learners) this.#deliverTopology(learner, this.#delayMs())
     return true
   }
 
-  #tell(learner: Learner, delayMs: number): void {
+  #deliverTopology(learner: Learner, delayMs: number): void {
     const { life } = learner.host
     const { topology } = this
     const sentMs = learner.host.monotonicMs()
@@ -103,7 +103,7 @@ export class StandInRegister {
    */
   #poll(learner: Learner): void {
     this.#time.after(POLL_MS * (0.5 + uniform(this.#random)), () => {
-      if (learner.isUp() && !learner.host.paused) this.#tell(learner, this.#delayMs())
+      if (learner.isUp() && !learner.host.paused) this.#deliverTopology(learner, this.#delayMs())
       this.#poll(learner)
     })
   }

@@ -66,7 +66,7 @@ export class WorkloadClient {
         this.#host,
         uniform(this.#random) < 0.2 ? 30 * uniform(this.#random) : 6 * uniform(this.#random),
       )
-      await this.#one()
+      await this.#runRandomOperation()
       this.operations++
     }
   }
@@ -76,7 +76,7 @@ export class WorkloadClient {
     for (const key of this.#keys) await this.#read(key)
   }
 
-  async #one(): Promise<void> {
+  async #runRandomOperation(): Promise<void> {
     const key = this.#keys[integerBetween(this.#random, 0, this.#keys.length - 1)] as string
     const dice = uniform(this.#random)
     if (dice < 0.4) await this.#read(key)
@@ -94,7 +94,7 @@ export class WorkloadClient {
     const deadlineMs = this.#host.monotonicMs() + GIVE_UP_MS
     while (this.#host.monotonicMs() < deadlineMs) {
       const client = await this.#client(partitionOfKey(key, this.#partitions))
-      const result = client && (await this.#within(client.get(key, ReadCode.linearizable << 2)))
+      const result = client && (await this.#withTimeout(client.get(key, ReadCode.linearizable << 2)))
       if (result?.status === Status.ok || result?.status === Status.absent) {
         open.ok({ value: shownValue(result) })
         this.#ok()
@@ -139,7 +139,7 @@ export class WorkloadClient {
   async #expire(key: string): Promise<void> {
     const client = await this.#client(partitionOfKey(key, this.#partitions))
     if (client !== undefined)
-      await this.#within(
+      await this.#withTimeout(
         client.expire(key, integerBetween(this.#random, 1e6, 9e6), { timeoutMs: ATTEMPT_MS }),
       )
   }
@@ -162,7 +162,7 @@ export class WorkloadClient {
       const client = await this.#client(partitionOfKey(key, this.#partitions))
       if (client !== undefined) {
         client.firstIncomplete = counter
-        const result = await this.#within(send(client, { counter, timeoutMs: ATTEMPT_MS }))
+        const result = await this.#withTimeout(send(client, { counter, timeoutMs: ATTEMPT_MS }))
         if (result !== undefined && result.status >= 0 && result.error === undefined) {
           this.#ok()
           return result
@@ -212,7 +212,7 @@ export class WorkloadClient {
     return ok && !opened.ended ? opened : undefined
   }
 
-  async #within(call: Promise<RawResult>): Promise<RawResult | undefined> {
+  async #withTimeout(call: Promise<RawResult>): Promise<RawResult | undefined> {
     return Promise.race([call, sleep(this.#host, ATTEMPT_MS + 200).then(() => undefined)])
   }
 }

@@ -3,7 +3,7 @@
 import type { Log } from '../../../src/kernel/log.ts'
 
 /** Matches the logged errors that are expected when disks and networks fail. */
-const EXPLAINED =
+const EXPECTED_ERRORS =
   /cannot be written|could not be stored|cannot continue.*(disk|failed|code":"(?!INTERNAL))|process dead|was removed|not saved|no (HELLO|handshake) within/
 
 /**
@@ -14,7 +14,8 @@ export function isInternalError(level: string, message: string, fields: object |
   if (level === 'debug' || level === 'info') return false
   const line = message + JSON.stringify(fields)
   return (
-    (level === 'error' || /please report|"(INTERNAL|PROTOCOL_ERROR)"/.test(line)) && !EXPLAINED.test(line)
+    (level === 'error' || /please report|"(INTERNAL|PROTOCOL_ERROR)"/.test(line)) &&
+    !EXPECTED_ERRORS.test(line)
   )
 }
 

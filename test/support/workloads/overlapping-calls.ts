@@ -17,7 +17,7 @@ export interface OverlappingCallsPorts {
   violation(key: string, what: string): void
 }
 
-interface Made {
+interface IssuedCall {
   readonly key: string
   readonly text: string
   readonly kind: Change | 'linearizable' | 'primary'
@@ -41,7 +41,7 @@ export class OverlappingCalls {
   readonly #models = new Map<string, { readonly exact: OrderModel; readonly loose: OrderModel }>()
   /** Bytes that do not compress. */
   readonly #noise: Buffer
-  #made: Made[] = []
+  #made: IssuedCall[] = []
   #lastValue = 0
   #generation = 0
 
@@ -96,7 +96,7 @@ export class OverlappingCalls {
     if ((await removal?.end)?.outcome !== undefined || this.#chance(0.05)) this.#generation++
   }
 
-  #fits({ key, kind }: Made, { result, outcome }: Awaited<Made['end']>): boolean {
+  #fits({ key, kind }: IssuedCall, { result, outcome }: Awaited<IssuedCall['end']>): boolean {
     const models = this.#models.get(key) ?? { exact: new OrderModel(), loose: new OrderModel() }
     const { exact, loose } = models
     this.#models.set(key, models)
@@ -115,7 +115,8 @@ export class OverlappingCalls {
   #onCounter(key: string): void {
     const { cache } = this.#ports
     const dice = uniform(this.#ports.random)
-    if (dice < 0.6) this.#note(key, 'increment', INCREMENT, cache.increment(key, 1, this.#patience()))
+    if (dice < 0.6)
+      this.#note(key, 'increment', INCREMENT, cache.increment(key, 1, this.#randomInterruption()))
     else if (dice < 0.9) this.#read(key)
     else this.#note(key, 'delete', DELETE, cache.delete(key))
   }
@@ -123,12 +124,12 @@ export class OverlappingCalls {
   #onValue(key: string, counter: string): void {
     const { cache } = this.#ports
     const dice = uniform(this.#ports.random)
-    const options = { tags: this.#tag, ...this.#patience() }
+    const options = { tags: this.#tag, ...this.#randomInterruption() }
     const [id, value] = this.#fresh()
     const text = `${id} (${value.length} bytes)`
     if (dice < 0.3) this.#note(key, `set ${text}`, { after: () => id }, cache.set(key, value, options))
     else if (dice < 0.55) this.#read(key)
-    else if (dice < 0.7) this.#note(key, 'delete', DELETE, cache.delete(key, this.#patience()))
+    else if (dice < 0.7) this.#note(key, 'delete', DELETE, cache.delete(key, this.#randomInterruption()))
     else if (dice < 0.8) {
       const change = { after: (held: Held) => held ?? id, result: (held: Held) => held === undefined }
       const call = cache.set(key, value, { ...options, when: 'absent' })
@@ -187,7 +188,7 @@ export class OverlappingCalls {
   }
 
   /** Returns random call options that occasionally make a write time out or be aborted while it is in flight. */
-  #patience(): { timeout?: number; signal?: AbortSignal } {
+  #randomInterruption(): { timeout?: number; signal?: AbortSignal } {
     if (this.#chance(0.08)) return { timeout: this.#between(1, 10) }
     if (!this.#chance(0.05)) return {}
     const controller = new AbortController()
@@ -195,7 +196,7 @@ export class OverlappingCalls {
     return { signal: controller.signal }
   }
 
-  #note(key: string, text: string, kind: Made['kind'], call: Promise<unknown>): Made {
+  #note(key: string, text: string, kind: IssuedCall['kind'], call: Promise<unknown>): IssuedCall {
     const end = call.then(
       (result) => ({ result }),
       ({ outcome = 'unknown', code, message }) => {

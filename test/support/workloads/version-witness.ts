@@ -27,7 +27,7 @@ export class VersionWitness {
     const contradictions: string[] = []
     for (const e of entriesOf(engine, partition)) {
       const version = `${partition}/${nameOf(engine, e, this.#key)}`
-      const held = heldBy(engine, e, this.#value)
+      const held = readValueAndExpiry(engine, e, this.#value)
       const known = this.#seen.get(version)
       if (known === undefined) this.#seen.set(version, { ...held, who, value: held.value.slice() })
       else if (!isSame(known, held))
@@ -65,7 +65,7 @@ function nameOf(engine: Engine, e: EntryIndex, key: ByteWriter): string {
 }
 
 /** Reads an entry's value and expiry. The returned `value` is a view of the buffer of `into`. */
-function heldBy(engine: Engine, e: EntryIndex, into: ByteWriter): Held {
+function readValueAndExpiry(engine: Engine, e: EntryIndex, into: ByteWriter): Held {
   const valueBytes = engine.valueBytes(e)
   into.clear()
   if (valueBytes <= VALUE_BYTES_MAX) engine.copyValue(e, into)

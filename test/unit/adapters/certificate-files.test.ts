@@ -18,7 +18,7 @@ describe('certificate files', () => {
   afterEach(() => folder.remove())
 
   /** Backdates the files, so that they do not look as if they were being replaced right now. */
-  function settle(): void {
+  function backdateFiles(): void {
     for (const file of Object.values(folder.sources)) utimesSync(file, 1, 1)
   }
 
@@ -61,7 +61,7 @@ describe('certificate files', () => {
     for (const key of [own.key.slice(0, 100), own.key.replace('PRIVATE', 'ENCRYPTED PRIVATE'), secret]) {
       for (const isPath of [true, false]) {
         folder.write({ key })
-        settle()
+        backdateFiles()
         // A string that is not in PEM counts as a path.
         if (!isPath && !key.includes('-----BEGIN')) continue
         const sources = isPath ? folder.sources : { ...folder.sources, key }
@@ -83,7 +83,7 @@ describe('certificate files', () => {
 
   it("must name the node's host and be valid for servers if a node uses them", async () => {
     const open = (host: string): Promise<CertificateFiles> => {
-      settle()
+      backdateFiles()
       return CertificateFiles.open({ ...folder.sources, host })
     }
     await expect(open('127.0.0.1')).rejects.toThrow(/own\.crt is not valid for servers/)

@@ -35,7 +35,7 @@ const base64 = (text: string): string => Buffer.from(text).toString('base64')
  * Creates a certificate for the node's key as other issuers do, without a subject and with the given extended key
  * usages.
  */
-async function foreign(usages: readonly string[]): Promise<string> {
+async function thirdPartyCertificate(usages: readonly string[]): Promise<string> {
   const x509 = await import('@peculiar/x509')
   const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
   const der = createPrivateKey(authority.pair.key).export({ type: 'pkcs8', format: 'der' })
@@ -77,7 +77,7 @@ it('accepts the certificates of a chain in any order', async () => {
 })
 
 it('a node can use a certificate without a subject and without extended key usage', async () => {
-  const cert = await foreign([])
+  const cert = await thirdPartyCertificate([])
   const { current } = await CertificateFiles.open({
     ca: authority.ca,
     cert,
@@ -90,7 +90,7 @@ it('a node can use a certificate without a subject and without extended key usag
 })
 
 it.each<[string, () => Promise<Partial<KeyPair> & { ca?: string }>]>([
-  ['clientAuth', async () => ({ cert: await foreign(['1.3.6.1.5.5.7.3.1']) })],
+  ['clientAuth', async () => ({ cert: await thirdPartyCertificate(['1.3.6.1.5.5.7.3.1']) })],
   ['expired on', () => authority.node(validity(-3, -1))],
   ['valid from', () => authority.node(validity(1, 3))],
   ['not chain to a root authority', () => other.node()],

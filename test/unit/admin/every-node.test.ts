@@ -6,7 +6,7 @@ import { EveryNode } from '../../../src/admin/every-node.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 
 /** A fake cluster that opens admin channels to its nodes by address. */
-class Places {
+class FakeCluster {
   readonly open = new Set<string>()
   readonly down = new Set<string>()
   nodes: { nodeId: string; address: string }[] = []
@@ -39,13 +39,13 @@ const three = [
   { nodeId: 'n3', address: 'c' },
 ]
 
-function every(places: Places, ...addresses: string[]): EveryNode {
+function every(places: FakeCluster, ...addresses: string[]): EveryNode {
   return new EveryNode(places.channelTo, addresses, 1000)
 }
 
 describe('EveryNode', () => {
   it('discovers all nodes through one address, and asks each node', async () => {
-    const places = new Places()
+    const places = new FakeCluster()
     places.nodes = three
     const nodes = every(places, 'b')
     expect(await nodes.find()).toEqual(three)
@@ -57,7 +57,7 @@ describe('EveryNode', () => {
   })
 
   it('lists the nodes that do not answer, and returns the answers of the other nodes', async () => {
-    const places = new Places()
+    const places = new FakeCluster()
     places.nodes = three
     places.down.add('a').add('c')
     const nodes = every(places, 'a', 'b')
@@ -71,7 +71,7 @@ describe('EveryNode', () => {
   })
 
   it('asks a node at an address from the user only if the node does not answer at its advertised address', async () => {
-    const places = new Places()
+    const places = new FakeCluster()
     places.nodes = three
     places.down.add('b').add('c')
     places.forwarded.set('x', 'n1').set('y', 'n2')
@@ -81,7 +81,7 @@ describe('EveryNode', () => {
   })
 
   it('skips the nodes for which the caller supplies no request', async () => {
-    const places = new Places()
+    const places = new FakeCluster()
     places.nodes = three
     places.down.add('c')
     const nodes = every(places, 'a')
@@ -92,7 +92,7 @@ describe('EveryNode', () => {
   })
 
   it('uses the given addresses as the node list while the cluster is starting', async () => {
-    const places = new Places()
+    const places = new FakeCluster()
     places.isStarting = true
     places.down.add('b')
     const nodes = every(places, 'a', 'b')
@@ -106,7 +106,7 @@ describe('EveryNode', () => {
   })
 
   it('keeps the node list while no node answers, and closes the channel to a node that has left', async () => {
-    const places = new Places()
+    const places = new FakeCluster()
     places.nodes = three
     const nodes = every(places, 'a')
     await nodes.find()

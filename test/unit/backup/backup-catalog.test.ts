@@ -14,7 +14,7 @@ async function names(world: BackupWorld): Promise<string[]> {
 }
 
 /** Creates one backup per day for `count` days. The first backup is left incomplete. */
-async function days(count: number): Promise<BackupWorld> {
+async function createDailyBackups(count: number): Promise<BackupWorld> {
   const world = new BackupWorld(1, { keys: 5, largePerMille: 0 })
   for (let day = 0; day < count; day++) {
     await world.create({ name: `day-${day}` })
@@ -26,14 +26,14 @@ async function days(count: number): Promise<BackupWorld> {
 
 describe('the backups in a location', () => {
   it('are listed from newest to oldest', async () => {
-    const world = await days(3)
+    const world = await createDailyBackups(3)
     await world.store.put('readme', (async function* () {})())
     await world.store.put('other/file.txt', (async function* () {})())
     expect(await names(world)).toEqual(['day-2', 'day-1', 'day-0'])
   })
 
   it('are pruned when no retention rule keeps them, except for the newest backup', async () => {
-    const world = await days(6)
+    const world = await createDailyBackups(6)
     const { host } = world.snapshots
     const prune = (retention: object): Promise<string[]> =>
       world.time.until(pruneBackups(world.store, CLUSTER_ID, retention, host))
@@ -47,7 +47,7 @@ describe('the backups in a location', () => {
   })
 
   it('are deleted starting with the manifest, and unrelated files are left in place', async () => {
-    const world = await days(2)
+    const world = await createDailyBackups(2)
     const order: string[] = []
     world.store.failing = (what, name) => {
       if (what === 'delete') order.push(name)

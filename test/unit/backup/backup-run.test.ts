@@ -226,7 +226,7 @@ describe('damage to a backup', () => {
         const { isGood, problems } = await world.verify()
         // A data file ends with the writer's summary of the part, after the last partition. The summary is never read,
         // so damage there is not detected.
-        const isRead = name.endsWith('.json') || at < lastByte(world, name)
+        const isRead = name.endsWith('.json') || at < endOfLastPartition(world, name)
         expect([isGood, name, at]).toEqual([!isRead, name, at])
         if (isRead) expect(problems[0]).toContain(name.replace(/\.(data|json)$/, ''))
       }
@@ -248,7 +248,7 @@ describe('damage to a backup', () => {
 })
 
 /** Returns the offset at which the last partition ends in the data file `name`. */
-function lastByte(world: BackupWorld, name: string): number {
+function endOfLastPartition(world: BackupWorld, name: string): number {
   const json = Buffer.from(world.store.objects.get(name.replace('.data', '.json')) as Uint8Array).toString()
   const { partitions } = JSON.parse(json.slice(9)) as { partitions: { offsets: number[] }[] }
   return partitions.at(-1)?.offsets[3] as number

@@ -17,7 +17,7 @@ import { BackupWorld } from '../../support/backup/backup-world.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
 /** A fake cluster that records the regions and entries that a restore creates. */
-class Notes implements RestoreTarget {
+class RecordingTarget implements RestoreTarget {
   readonly security = {} as never
   readonly records: RegionRecord[]
   readonly created: string[] = []
@@ -53,7 +53,7 @@ class Notes implements RestoreTarget {
 
 async function restore(
   world: BackupWorld,
-  target: Notes,
+  target: RecordingTarget,
   spec: Partial<RestoreSpec> = {},
   signal?: AbortSignal,
 ): Promise<RestoreReport> {
@@ -98,7 +98,7 @@ describe('a restore', () => {
     const regions = [...world.snapshots.source.regions()]
     const first = regions[0] as RegionRecord
     // The first region already exists in the target, with a different id.
-    const target = new Notes([{ ...first, regionId: 99 as RegionRecord['regionId'], ttlMs: 5 }])
+    const target = new RecordingTarget([{ ...first, regionId: 99 as RegionRecord['regionId'], ttlMs: 5 }])
     const report = await restore(world, target)
     expect(target.created).toEqual(['region-7'])
     expect(report.differences).toEqual(['region region-1: ttlMs is 5 here, 0 in the backup'])
@@ -117,7 +117,7 @@ describe('a restore', () => {
 
   it('fails if a partition loses its data during the restore', async () => {
     const world = await backedUp(2)
-    const target = new Notes([...world.snapshots.source.regions()])
+    const target = new RecordingTarget([...world.snapshots.source.regions()])
     target.losses = () => Number(target.written.length > 10)
     await expect(restore(world, target)).rejects.toMatchObject({ code: 'DATA_LOSS' })
   })
@@ -125,7 +125,7 @@ describe('a restore', () => {
   it('skips entries that have expired since the backup', async () => {
     const world = await backedUp(2)
     await world.time.advance(200_000)
-    const target = new Notes([...world.snapshots.source.regions()])
+    const target = new RecordingTarget([...world.snapshots.source.regions()])
     const report = await restore(world, target)
     expect(report.expired).toBeGreaterThan(20)
     for (const { entry } of target.written) expect(entry.expiresAtMs).toBe(0)
@@ -139,7 +139,7 @@ describe('a restore', () => {
     snapshots.set(1, 2, endMs, 60_000)
     snapshots.invalidate(0, 'one')
     expect((await world.create({ name: 'two' })).format).toBe(2)
-    const target = new Notes([...snapshots.source.regions()])
+    const target = new RecordingTarget([...snapshots.source.regions()])
     await restore(world, target, { name: 'two' })
     const graceful = target.written.filter(({ entry }) => entry.graceMs > 0)
     expect(graceful.map(({ entry }) => [keyOf(entry), entry.expiresAtMs, entry.graceMs])).toEqual([
@@ -154,7 +154,7 @@ describe('a restore', () => {
 
   it('writes only the selected regions and key prefix', async () => {
     const world = await backedUp(3)
-    const target = new Notes([...world.snapshots.source.regions()])
+    const target = new RecordingTarget([...world.snapshots.source.regions()])
     const report = await restore(world, target, { regions: ['region-7'], prefix: 'key-1' })
     expect(report.passedOver).toBeGreaterThan(0)
     expect(report.written).toBe(target.written.length)
@@ -169,7 +169,7 @@ describe('a restore', () => {
 
   it('counts existing entries that are kept and entries that are refused, and continues', async () => {
     const world = await backedUp(4)
-    const target = new Notes([...world.snapshots.source.regions()])
+    const target = new RecordingTarget([...world.snapshots.source.regions()])
     target.answer = async (n) => {
       if (n % 3 === 0) return 'kept'
       if (n % 3 === 1) throw new CacheError('VALUE_TOO_LARGE', 'at most so many bytes')
@@ -187,7 +187,7 @@ describe('a restore', () => {
 
   it("fails with the cluster's error when the cluster cannot accept any more entries", async () => {
     const world = await backedUp(5)
-    const target = new Notes([...world.snapshots.source.regions()])
+    const target = new RecordingTarget([...world.snapshots.source.regions()])
     target.answer = async (n) => {
       if (n > 40) throw new CacheError('OVERLOADED', 'the memory is full')
       return 'written'
@@ -200,7 +200,7 @@ describe('a restore', () => {
     const keys = sized(900, 2000)
     const world = new BackupWorld(6, { keys, valueBytesMax: 100, largePerMille: 0 })
     await world.create()
-    const target = new Notes([...world.snapshots.source.regions()])
+    const target = new RecordingTarget([...world.snapshots.source.regions()])
     const { host } = world.snapshots
     target.answer = () => new Promise((resolve) => host.after(50, () => resolve('written')))
     const report = await restore(world, target)
@@ -212,12 +212,12 @@ describe('a restore', () => {
     const world = await backedUp(7)
     const name = [...world.store.objects.keys()].find((one) => one.endsWith('.data')) as string
     world.store.damage(name, 200)
-    const target = new Notes([...world.snapshots.source.regions()])
+    const target = new RecordingTarget([...world.snapshots.source.regions()])
     await expect(restore(world, target)).rejects.toMatchObject({
       code: 'DATA_LOSS',
       message: expect.stringContaining(name),
     })
-    const rest = new Notes([...world.snapshots.source.regions()])
+    const rest = new RecordingTarget([...world.snapshots.source.regions()])
     const report = await restore(world, rest, { skipDamaged: true })
     expect(report.damaged).toHaveLength(1)
     expect(report.partitionsDone).toBe(6)
@@ -225,7 +225,7 @@ describe('a restore', () => {
 
   it('creates nothing in a dry run', async () => {
     const world = await backedUp(8)
-    const target = new Notes([])
+    const target = new RecordingTarget([])
     const report = await restore(world, target, { dryRun: true })
     expect(target.created).toEqual([])
     expect(target.written).toEqual([])
@@ -236,7 +236,7 @@ describe('a restore', () => {
   it('respects its rate limit', async () => {
     const world = await backedUp(9)
     const { host } = world.snapshots
-    const target = new Notes([...world.snapshots.source.regions()])
+    const target = new RecordingTarget([...world.snapshots.source.regions()])
     const begunMs = host.monotonicMs()
     const report = await restore(world, target, { bytesPerSecond: 100_000 })
     expect((host.monotonicMs() - begunMs) / 1000).toBeGreaterThan((0.8 * report.rawBytes) / 100_000)

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import { AGAIN_AFTER_MS, NodeRun, type RunningNode } from '../../../src/cli/node-run.ts'
+import { NodeRun, RESTART_DELAY_MS, type RunningNode } from '../../../src/cli/node-run.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
@@ -71,17 +71,17 @@ describe('NodeRun, which keeps a node running,', () => {
     started()
     nodes[0]?.fail('CLOSED')
     nodes[0]?.closed()
-    await time.advance(AGAIN_AFTER_MS - 1)
+    await time.advance(RESTART_DELAY_MS - 1)
     expect(nodes).toHaveLength(1)
     await time.advance(2)
     expect(nodes).toHaveLength(2)
     started()
     nodes[1]?.fail('CLOSED')
     nodes[1]?.closed()
-    await time.advance(AGAIN_AFTER_MS / 2)
+    await time.advance(RESTART_DELAY_MS / 2)
     run.stop()
     expect(exits).toEqual([0])
-    await time.advance(2 * AGAIN_AFTER_MS)
+    await time.advance(2 * RESTART_DELAY_MS)
     expect(nodes).toHaveLength(2)
     expect(nodes.map(({ closes }) => closes)).toEqual([1, 1])
   })
@@ -93,7 +93,7 @@ describe('NodeRun, which keeps a node running,', () => {
     run.stop()
     expect(exits).toEqual([])
     nodes[0]?.closed()
-    await time.advance(2 * AGAIN_AFTER_MS)
+    await time.advance(2 * RESTART_DELAY_MS)
     expect(exits).toEqual([0])
     expect(nodes).toHaveLength(1)
   })
@@ -104,7 +104,7 @@ describe('NodeRun, which keeps a node running,', () => {
   ] as const)('does not restart the node after %s', async (code, exit) => {
     started()
     nodes[0]?.fail(code)
-    await time.advance(2 * AGAIN_AFTER_MS)
+    await time.advance(2 * RESTART_DELAY_MS)
     expect(exits).toEqual([exit])
     expect(nodes).toHaveLength(1)
   })

@@ -6,7 +6,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { shownJson, shownText, widthOf, withoutHidden } from '../../../src/cli/terminal/shown-text.ts'
-import { onItsLines, onOneLine } from '../../../src/kernel/one-line.ts'
+import { escapeControlCharacters, escapeExceptNewlines } from '../../../src/kernel/one-line.ts'
 
 const ACTIVE = /(?!\n)[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/u
 
@@ -54,8 +54,8 @@ it('displayed JSON parses to the same value, and has no control characters excep
 })
 
 it('escaping keeps the line breaks of a multi-line message, but not of a single-line message', () => {
-  expect(onItsLines('no key a\u001b[0m\u0007\nask b')).toBe('no key a\\u001b[0m\\u0007\nask b')
-  expect(onOneLine('a\nb\tc')).toBe('a\\nb\\tc')
+  expect(escapeExceptNewlines('no key a\u001b[0m\u0007\nask b')).toBe('no key a\\u001b[0m\\u0007\nask b')
+  expect(escapeControlCharacters('a\nb\tc')).toBe('a\\nb\\tc')
 })
 
 it('wide characters take two columns, and combining characters take none', () => {

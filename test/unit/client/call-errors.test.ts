@@ -8,7 +8,7 @@ import { openBench } from '../../support/clients/client-on-loopback.ts'
  */
 type Calls = Readonly<Record<string, (cache: CacheClient) => Promise<unknown>>>
 
-const ofOneKey: Calls = {
+const singleKeyCalls: Calls = {
   get: async (cache) => await cache.get('k'),
   getEntry: async (cache) => await cache.getEntry('k'),
   has: async (cache) => await cache.has('k'),
@@ -27,7 +27,7 @@ const ofOneKey: Calls = {
   mdelete: async (cache) => await cache.mdelete(['k']),
 }
 
-const ofMany: Calls = {
+const multiKeyCalls: Calls = {
   keys: async (cache) => await cache.keys(),
   clear: async (cache) => await cache.clear(),
   stats: async (cache) => await cache.stats(),
@@ -44,10 +44,10 @@ function leadsToCaller(error: unknown, name: string): boolean {
 }
 
 describe('an error names its method, and its stack includes the awaiting caller', () => {
-  for (const [name, call] of Object.entries({ ...ofOneKey, ...ofMany })) {
+  for (const [name, call] of Object.entries({ ...singleKeyCalls, ...multiKeyCalls })) {
     it(`when ${name} is refused, times out, or is called on a closed client`, async () => {
       const { cache, failure, cluster } = await openBench()
-      const expected = { operation: name, key: Object.hasOwn(ofOneKey, name) ? 'k' : undefined }
+      const expected = { operation: name, key: Object.hasOwn(singleKeyCalls, name) ? 'k' : undefined }
       for (const behaviour of ['PERMISSION_DENIED', 'hold'] as const) {
         for (const node of cluster.nodes) node.behave = () => behaviour
         const error = await failure(call(cache))

@@ -12,7 +12,7 @@ async function oneNode(): Promise<Bench & { node: FakeNode }> {
 }
 
 /** Drops the response to one frame, so that the client holds back all later frames. */
-async function closeGate({ cache, node, time }: Bench & { node: FakeNode }): Promise<void> {
+async function stallSending({ cache, node, time }: Bench & { node: FakeNode }): Promise<void> {
   node.tamper = () => undefined
   void cache.get('gate').catch(() => {})
   await time.advance(60)
@@ -39,7 +39,7 @@ describe('the timeout handling of the client', () => {
   it('fails an unsent write with TIMEOUT, and never sends it', async () => {
     const bench = await oneNode()
     const { cache, node, time } = bench
-    await closeGate(bench)
+    await stallSending(bench)
     const write = failureOf(cache.set('never', 1, { timeout: 100 }))
     const kept = cache.set('kept', 1, { timeout: 20_000 }).catch((error: unknown) => error)
     await time.advance(200)
@@ -59,7 +59,7 @@ describe('the timeout handling of the client', () => {
   it('times out a call in an unsent frame whose earlier calls were aborted', async () => {
     const bench = await oneNode()
     const { cache, failure, time } = bench
-    await closeGate(bench)
+    await stallSending(bench)
     const controller = new AbortController()
     const aborted = failureOf(cache.get('aborted', { timeout: 50, signal: controller.signal }))
     controller.abort()
@@ -132,7 +132,7 @@ describe('every call', () => {
     mget: (cache, options) => cache.mget(['a', 'b', 'c'], options),
     keys: (cache, options) => cache.keys('*', options),
     stats: (cache, options) => cache.stats(options),
-    'get in a batch': (cache, options) => ofBatch(cache.batch().get('k').execute(options)),
+    'get in a batch': (cache, options) => throwFirstBatchError(cache.batch().get('k').execute(options)),
     'get of another region': (cache, options) => cache.region('sessions').get('k', options),
     'replica read': (cache, options) => cache.get('k', { ...options, read: 'replica' }),
   }
@@ -151,7 +151,7 @@ describe('every call', () => {
     mdelete: (cache, options) => cache.mdelete(['k', 'l'], options),
     atomic: (cache, options) => cache.atomic().set('k', 1).execute(options),
     clear: (cache, options) => cache.clear(options),
-    'set in a batch': (cache, options) => ofBatch(cache.batch().set('k', 1).execute(options)),
+    'set in a batch': (cache, options) => throwFirstBatchError(cache.batch().set('k', 1).execute(options)),
   }
   const all = [
     ...Object.entries(reads).map(([name, make]) => ({ name, make, isWrite: false })),
@@ -191,7 +191,7 @@ describe('every call', () => {
     expect(await failure(make(cache, {}))).toMatchObject({ code: 'CLOSED', outcome: 'none' })
   })
 
-  async function ofBatch(results: Promise<readonly BatchResult<unknown>[]>): Promise<never> {
+  async function throwFirstBatchError(results: Promise<readonly BatchResult<unknown>[]>): Promise<never> {
     const [first] = await results
     throw first?.ok === false ? first.error : new Error('no error')
   }
@@ -208,7 +208,7 @@ describe('abort signals', () => {
   it('withdraw an operation that has not been sent yet', async () => {
     const bench = await oneNode()
     const { cache, node, time } = bench
-    await closeGate(bench)
+    await stallSending(bench)
     const controller = new AbortController()
     const write = failureOf(cache.set('gone', 'x'.repeat(500), { signal: controller.signal }))
     const next = cache.get('next', { timeout: 20_000 })

@@ -33,13 +33,13 @@ function openLazyBench(options: ConnectOptions = {}, nodes = 3): LazyBench {
 }
 
 /** Throws `result` if it is an error. Calls such as `mset` and batches return their errors instead of throwing them. */
-function unlessError(result: unknown): unknown {
+function throwIfError(result: unknown): unknown {
   if (result instanceof Error) throw result
   return result
 }
 
-function unlessFailed(result: BatchResult<unknown> | undefined): unknown {
-  return result?.ok === true ? result.value : unlessError(result?.error)
+function unwrapBatchResult(result: BatchResult<unknown> | undefined): unknown {
+  return result?.ok === true ? result.value : throwIfError(result?.error)
 }
 
 const CALLS: readonly [string, (cache: Cache) => Promise<unknown>, unknown][] = [
@@ -49,8 +49,8 @@ const CALLS: readonly [string, (cache: Cache) => Promise<unknown>, unknown][] = 
   ['set of a large value', (cache) => cache.set('k', Buffer.alloc(200_000)), expect.anything()],
   ['increment', (cache) => cache.increment('k'), 1],
   ['mget', (cache) => cache.mget(['a', 'b']), [undefined, undefined]],
-  ['mset', async (cache) => unlessError([...(await cache.mset({ a: 1 })).values()][0]), expect.anything()],
-  ['batch', async (cache) => unlessFailed((await cache.batch().has('k').execute())[0]), false],
+  ['mset', async (cache) => throwIfError([...(await cache.mset({ a: 1 })).values()][0]), expect.anything()],
+  ['batch', async (cache) => unwrapBatchResult((await cache.batch().has('k').execute())[0]), false],
   ['atomic', (cache) => cache.atomic().set('k', 1).execute(), expect.objectContaining({ ok: true })],
   ['keys', (cache) => cache.keys(), []],
   ['scan', async (cache) => (await cache.scan()[Symbol.asyncIterator]().next()).done, true],

@@ -6,7 +6,7 @@ import { Opcode } from '../../../src/wire/operations.ts'
 import { type Bench, makeBench, openBench } from '../../support/clients/client-on-loopback.ts'
 import type { FakeNode } from '../../support/protocol/fake-node.ts'
 
-function only(nodes: readonly FakeNode[]): FakeNode {
+function singleNodeOf(nodes: readonly FakeNode[]): FakeNode {
   const [node] = nodes
   if (node === undefined || nodes.length > 1) throw new Error('expected one node')
   return node
@@ -43,7 +43,7 @@ describe('the retry logic of the client', () => {
   ] as const) {
     it(`retries a write that was refused with ${code}, with the same operation id`, async () => {
       const { cache, run, cluster } = await openBench({}, { nodes: 1 })
-      const node = only(cluster.nodes)
+      const node = singleNodeOf(cluster.nodes)
       let refusals = 2
       node.behave = () => (refusals-- > 0 ? code : undefined)
       await run(cache.set('k', 1))
@@ -55,7 +55,7 @@ describe('the retry logic of the client', () => {
   for (const code of ['INVALID_ARGUMENT', 'VALUE_TOO_LARGE', 'WRONG_TYPE'] as const) {
     it(`does not retry a write that was refused with ${code}`, async () => {
       const { cache, failure, cluster } = await openBench({}, { nodes: 1 })
-      const node = only(cluster.nodes)
+      const node = singleNodeOf(cluster.nodes)
       node.behave = () => code
       expect(await failure(cache.set('k', 1))).toMatchObject({ code })
       expect(node.received).toHaveLength(1)
@@ -64,7 +64,7 @@ describe('the retry logic of the client', () => {
 
   it('retries a write after OUTCOME_UNKNOWN, and reports OUTCOME_UNKNOWN if no retry succeeds', async () => {
     const { cache, run, failure, cluster } = await openBench({}, { nodes: 1 })
-    const node = only(cluster.nodes)
+    const node = singleNodeOf(cluster.nodes)
     let unknown = 1
     node.behave = () => (unknown-- > 0 ? 'OUTCOME_UNKNOWN' : undefined)
     await run(cache.set('k', 1))
@@ -76,7 +76,7 @@ describe('the retry logic of the client', () => {
 
   it('retries reads and writes after a lost connection, and keeps the operation id of a write', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
-    const node = only(cluster.nodes)
+    const node = singleNodeOf(cluster.nodes)
     node.behave = () => 'hold'
     const write = cache.increment('n', 5)
     const read = cache.get('other')
@@ -94,7 +94,7 @@ describe('the retry logic of the client', () => {
 
   it('reports a write that was sent and never confirmed as OUTCOME_UNKNOWN', async () => {
     const { cache, cluster, time } = await openBench({}, { nodes: 1 })
-    const node = only(cluster.nodes)
+    const node = singleNodeOf(cluster.nodes)
     node.behave = () => 'hold'
     const write = cache.set('k', 1).catch((error: unknown) => error)
     const read = cache.get('k').catch((error: unknown) => error)
@@ -128,7 +128,7 @@ describe('the retry logic of the client', () => {
 
   it('keeps retrying after NO_ROLE until the node serves the key or the call times out', async () => {
     const { cache, run, failure, cluster, time } = await openBench({}, { nodes: 1 })
-    const node = only(cluster.nodes)
+    const node = singleNodeOf(cluster.nodes)
     node.behave = () => 'NO_ROLE'
     const read = cache.get('k')
     await time.advance(1_000)
@@ -198,7 +198,7 @@ describe('the retry logic of the client', () => {
       },
       { nodes: 1 },
     )
-    only(cluster.nodes).behave = () => 'OVERLOADED'
+    singleNodeOf(cluster.nodes).behave = () => 'OVERLOADED'
     expect(await failure(cache.get('k'))).toMatchObject({ code: 'OVERLOADED' })
     expect(asked).toEqual([
       [1, 'OVERLOADED'],
@@ -212,7 +212,7 @@ describe('the retry logic of the client', () => {
       throw new Error('mine')
     }
     const { cache, run, failure, cluster } = await openBench({ retry }, { nodes: 1 })
-    const node = only(cluster.nodes)
+    const node = singleNodeOf(cluster.nodes)
     node.behave = () => 'OVERLOADED'
     expect(await failure(cache.get('k'))).toMatchObject({ code: 'OVERLOADED' })
     node.behave = undefined
@@ -222,7 +222,7 @@ describe('the retry logic of the client', () => {
 
   it('advances `firstIncomplete`, the id of the oldest unfinished write, as writes finish', async () => {
     const { cache, run, cluster } = await openBench({}, { nodes: 1 })
-    const node = only(cluster.nodes)
+    const node = singleNodeOf(cluster.nodes)
     for (let i = 0; i < 5; i++) await run(cache.set('k', i))
     await run(cache.get('k'))
     expect(node.received.map((op) => op.counter)).toEqual([1, 2, 3, 4, 5, 0])
@@ -336,7 +336,7 @@ describe('a restarted node', () => {
 
   it('that has no topology yet makes calls wait until it is ready', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
-    const node = only(cluster.nodes)
+    const node = singleNodeOf(cluster.nodes)
     node.notReady = true
     node.incarnation = 'feedfeedfeedfeed'
     node.behave = () => 'NOT_READY'
@@ -420,7 +420,7 @@ describe('connecting', () => {
       ...cluster.topology,
       clusterId: 'ffeeddccbbaa99887766554433221100' as typeof cluster.topology.clusterId,
     }
-    for (const stream of only(cluster.nodes).streams) stream.close(true)
+    for (const stream of singleNodeOf(cluster.nodes).streams) stream.close(true)
     await time.advance(100)
     const error = (await failure(cache.get('k'))) as CacheError
     expect(error.code).toBe('WRONG_CLUSTER')
@@ -430,7 +430,7 @@ describe('connecting', () => {
   for (const epoch of [1, 2]) {
     it(`refuses a recreated cluster whose id arrives only after WELCOME, in a topology of epoch ${epoch}`, async () => {
       const { cache, run, failure, cluster, time } = await openBench({ newCluster: 'refuse' }, { nodes: 1 })
-      const node = only(cluster.nodes)
+      const node = singleNodeOf(cluster.nodes)
       await run(cache.set('k', 1))
       node.notReady = true
       for (const stream of node.streams) stream.close(true)
@@ -451,7 +451,7 @@ describe('connecting', () => {
 
   it('gives the streams of one session increasing numbers', async () => {
     const { cluster, time } = await openBench({}, { nodes: 1 })
-    const node = only(cluster.nodes)
+    const node = singleNodeOf(cluster.nodes)
     for (let i = 0; i < 3; i++) {
       await time.advance(3_000)
       for (const stream of node.streams) stream.close(true)
@@ -480,7 +480,7 @@ describe('connecting', () => {
 
   it("stops using a stream after the node's GOAWAY, and opens a new stream", async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
-    const node = only(cluster.nodes)
+    const node = singleNodeOf(cluster.nodes)
     node.goAway()
     await time.advance(1)
     expect(await run(cache.get('k'))).toBeUndefined()

@@ -40,7 +40,7 @@ class Loop {
     if (isStalled && this.#dueMs <= endMs) this.#check(endMs)
   }
 
-  turnedSince(sinceMs: number): number {
+  runningMsSince(sinceMs: number): number {
     return this.turned.reduce((sum, { toMs, countedMs }) => sum + (toMs > sinceMs ? countedMs : 0), 0)
   }
 
@@ -95,7 +95,7 @@ describe('SilenceMeter', () => {
             if (!loop.meter.isSilent(node)) continue
             silences++
             expect(loop.nowMs - node.unansweredSinceMs).toBeGreaterThanOrEqual(TIMEOUT_MS)
-            expect(loop.turnedSince(node.unansweredSinceMs)).toBeGreaterThanOrEqual(TIMEOUT_MS)
+            expect(loop.runningMsSince(node.unansweredSinceMs)).toBeGreaterThanOrEqual(TIMEOUT_MS)
           }
         }
         for (const step of all) run(loop, step)

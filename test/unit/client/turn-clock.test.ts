@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { TurnClock } from '../../../src/client/connection/turn-clock.ts'
 import type { Scheduler } from '../../../src/kernel/scheduler.ts'
 
-function turning() {
+function createTurnClock() {
   const time = { nowMs: 0, readings: 0 }
   const tasks: (() => void)[] = []
   const monotonicMs = () => {
@@ -17,7 +17,7 @@ function turning() {
 }
 
 it('a call that follows a long computation in the same event-loop turn gets its full timeout', () => {
-  const { time, clock, endTurn } = turning()
+  const { time, clock, endTurn } = createTurnClock()
   for (let call = 0; call < 1000; call++) clock.nowMs()
   endTurn()
   clock.nowMs()
@@ -27,7 +27,7 @@ it('a call that follows a long computation in the same event-loop turn gets its 
 
 it('the first 16 clock readings of an event-loop turn are exact, however many the previous turn had', () => {
   for (let earlier = 0; earlier < 200; earlier++) {
-    const { time, clock, endTurn } = turning()
+    const { time, clock, endTurn } = createTurnClock()
     for (let call = 0; call < earlier; call++) clock.nowMs()
     endTurn()
     for (time.nowMs = 1; time.nowMs <= 16; time.nowMs++) expect(clock.nowMs()).toBe(time.nowMs)
@@ -35,7 +35,7 @@ it('the first 16 clock readings of an event-loop turn are exact, however many th
 })
 
 it('a burst of calls shares a cached clock reading, which is refreshed regularly', () => {
-  const { time, clock } = turning()
+  const { time, clock } = createTurnClock()
   for (; time.nowMs < 10_000; time.nowMs++) expect(time.nowMs - clock.nowMs()).toBeLessThanOrEqual(64)
   expect(time.readings).toBeLessThan(200)
 })

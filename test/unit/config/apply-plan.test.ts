@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { type Applied, planOf, type Used } from '../../../src/config/apply-plan.ts'
+import { type Applied, type LiveSettings, planOf } from '../../../src/config/apply-plan.ts'
 import { resolveClusterConfig } from '../../../src/config/load.ts'
 import { withoutRule, withRule } from '../../../src/security/access-rules.ts'
 import type { AccessRule } from '../../../src/topology/security-record.ts'
@@ -8,7 +8,7 @@ import type { AccessRule } from '../../../src/topology/security-record.ts'
 const nodes = [1, 2, 3].map((n) => ({ id: `node${n}`, address: `127.0.0.1:${n}` }))
 const fileWith = (more: object): Applied => resolveClusterConfig({ nodes, ...more })
 
-function clusterOf({ access, regions, groups }: Applied): Used {
+function clusterOf({ access, regions, groups }: Applied): LiveSettings {
   return {
     rules: access,
     regions: regions.map(({ sites: _, ...region }, regionId) => ({ group: 'default', ...region, regionId })),

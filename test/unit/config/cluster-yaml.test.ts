@@ -17,7 +17,7 @@ const NODES = `nodes:
 `
 
 /** Parses `text`, which must be invalid, and returns the lines of the error message. */
-function mistakes(text: string): string[] {
+function errorLinesOf(text: string): string[] {
   return messageOf('CONFIGURATION', () => parseClusterConfig(text, 'c.yaml')).split('\n')
 }
 
@@ -207,7 +207,7 @@ regions:
   it('lets nodes without TLS listen on non-loopback addresses only with `insecure: true`', () => {
     const nodes = 'nodes: [{ id: a, address: "10.0.0.1:7401" }]\n'
     expect(parseClusterConfig(`${nodes}insecure: true`, 'c.yaml').nodes[0]?.host).toBe('10.0.0.1')
-    expect(mistakes(nodes)).toEqual([
+    expect(errorLinesOf(nodes)).toEqual([
       expect.stringMatching(/^c\.yaml:1:27: nodes\[0\]\.address is "10\.0\.0\.1:7401", but .*insecure: true/),
     ])
   })
@@ -215,7 +215,7 @@ regions:
   it("allows a time to live up to the protocol's maximum, and no longer", () => {
     const ttlMs = accepted('regions: { default: { ttl: 36525d } }').regions[0]?.ttlMs
     expect(ttlMs).toBe(TTL_MS_MAX)
-    expect(mistakes(`${NODES}regions: { default: { ttl: 36526d } }`)).toHaveLength(1)
+    expect(errorLinesOf(`${NODES}regions: { default: { ttl: 36526d } }`)).toHaveLength(1)
   })
 
   it('may be JSON', () => {
@@ -418,7 +418,7 @@ describe('a mistake', () => {
   ]
 
   it.each(cases)('is reported with its line and column: %s', (_, text, where, said) => {
-    const lines = mistakes(NODES + text)
+    const lines = errorLinesOf(NODES + text)
     expect(lines).toHaveLength(1)
     expect(lines[0]).toContain(said)
     expect(lines[0]).toMatch(new RegExp(`^c\\.yaml:${where}: `))
@@ -426,7 +426,7 @@ describe('a mistake', () => {
 
   it("in the list of nodes is reported with the node's index", () => {
     expect(
-      mistakes('nodes:\n  - id: a\n    address: 127.0.0.1\n  - id: a b\n    address: 127.0.0.1:0'),
+      errorLinesOf('nodes:\n  - id: a\n    address: 127.0.0.1\n  - id: a b\n    address: 127.0.0.1:0'),
     ).toEqual([
       expect.stringMatching(/^c\.yaml:3:14: nodes\[0\]\.address is "127\.0\.0\.1"; allowed: host:port/),
       expect.stringMatching(/^c\.yaml:4:9: nodes\[1\]\.id is "a b"; allowed/),
@@ -435,17 +435,17 @@ describe('a mistake', () => {
   })
 
   it('is reported at the enclosing map if it is a missing option', () => {
-    expect(mistakes('nodes:\n  - id: a')).toEqual([
+    expect(errorLinesOf('nodes:\n  - id: a')).toEqual([
       expect.stringMatching(/^c\.yaml:2:5: nodes\[0\]\.address is missing; allowed: host:port/),
     ])
-    expect(mistakes('name: x')).toEqual([
+    expect(errorLinesOf('name: x')).toEqual([
       expect.stringMatching(/^c\.yaml:1:1: nodes is missing; allowed: a list/),
     ])
   })
 
   it('is reported with the conflicting node if it is a duplicate id or address', () => {
     const text = NODES.replace('id: c', 'id: a').replace(':7403', ':7402')
-    expect(mistakes(text)).toEqual([
+    expect(errorLinesOf(text)).toEqual([
       expect.stringMatching(/^c\.yaml:4:11: nodes\[2\]\.id is "a", but nodes\[0\] already has this id/),
       expect.stringMatching(
         /^c\.yaml:4:23: nodes\[2\]\.address is "127\.0\.0\.1:7402", but nodes\[1\] already has/,
@@ -469,7 +469,7 @@ describe('a mistake', () => {
     ['an unknown tag', 'name: !!js/function a\n', 'c.yaml:1:7: Unresolved tag'],
     ['an unknown anchor', 'name: *nothing\n', 'c.yaml:1:7: '],
   ])('in the syntax or structure of the YAML is reported: %s', (_, text, said) => {
-    expect(mistakes(text).join('\n')).toContain(said)
+    expect(errorLinesOf(text).join('\n')).toContain(said)
   })
 
   it('is reported if YAML aliases expand exponentially', () => {
@@ -477,13 +477,13 @@ describe('a mistake', () => {
     for (const [previous, next] of ['ab', 'bc', 'cd', 'de', 'ef'].map((pair) => [pair[0], pair[1]])) {
       bomb.push(`${next}: &${next} [${Array(10).fill(`*${previous}`).join(', ')}]`)
     }
-    expect(mistakes(bomb.join('\n'))[0]).toMatch(/alias/i)
+    expect(errorLinesOf(bomb.join('\n'))[0]).toMatch(/alias/i)
   })
 
   it('is reported together with all other mistakes, up to 20', () => {
-    expect(mistakes(`${NODES}name: 1\nlog: { level: x }\nlimits: { key: 2kb }`)).toHaveLength(3)
+    expect(errorLinesOf(`${NODES}name: 1\nlog: { level: x }\nlimits: { key: 2kb }`)).toHaveLength(3)
     const many = Array.from({ length: 30 }, (_, i) => `  r${i}: { size: x }`).join('\n')
-    const lines = mistakes(`${NODES}regions:\n${many}`)
+    const lines = errorLinesOf(`${NODES}regions:\n${many}`)
     expect(lines).toHaveLength(21)
     expect(lines[20]).toBe('… and 10 more')
   })
@@ -519,7 +519,9 @@ it('lets nodes share an HTTP address only if they run on different machines', ()
     `insecure: true\nnodes:\n${hosts.map((host, i) => `  - { id: n${i}, address: '${host}:740${i}', http: '127.0.0.1:7501' }\n`).join('')}`
   expect(parseClusterConfig(file('10.0.0.1', '10.0.0.2'), 'c.yaml').nodes).toHaveLength(2)
   for (const host of ['10.0.0.1', '127.0.0.1'])
-    expect(mistakes(file(host, host)).join()).toContain('another `address`, `listen` or `http` has this port')
+    expect(errorLinesOf(file(host, host)).join()).toContain(
+      'another `address`, `listen` or `http` has this port',
+    )
 })
 
 describe('the address that a node listens on', () => {
@@ -538,7 +540,7 @@ describe('the address that a node listens on', () => {
 
   it('needs TLS or `insecure: true` if it is not loopback, whatever address the node advertises', () => {
     const open = file("address: '127.0.0.1:7401', listen: '0.0.0.0:7401'")
-    expect(mistakes(open).join()).toMatch(/listen.*not a loopback address/)
+    expect(errorLinesOf(open).join()).toMatch(/listen.*not a loopback address/)
     expect(parseClusterConfig(`insecure: true\n${open}`, 'c.yaml').warnings.join()).toContain('non-loopback')
   })
 
@@ -547,6 +549,6 @@ describe('the address that a node listens on', () => {
       ["address: '127.0.0.1:1', listen: '127.0.0.1:2'", "address: '127.0.0.1:2'"],
       ["address: '127.0.0.1:1', listen: '127.0.0.1:2', http: '127.0.0.1:2'"],
     ])
-      expect(mistakes(file(...nodes)).join()).toContain('has this port')
+      expect(errorLinesOf(file(...nodes)).join()).toContain('has this port')
   })
 })

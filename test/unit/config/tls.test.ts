@@ -3,7 +3,7 @@ import { parseClusterConfig } from '../../../src/config/load.ts'
 import { certificatesOf, type TlsConfig } from '../../../src/config/tls.ts'
 
 const LOCAL = "nodes: [{ id: a, address: '127.0.0.1:7401' }]\n"
-const FAR = "nodes: [{ id: a, address: '10.0.0.1:7401' }]\n"
+const NON_LOOPBACK_NODES = "nodes: [{ id: a, address: '10.0.0.1:7401' }]\n"
 
 const parse = (text: string): ReturnType<typeof parseClusterConfig> => parseClusterConfig(text, 'c.yaml')
 
@@ -27,16 +27,16 @@ describe('the section tls', () => {
   })
 
   it('lets nodes listen on non-loopback addresses only if clients also need credentials', () => {
-    expect(parse(`${FAR}tls: { clients: required }`).warnings).toEqual([])
+    expect(parse(`${NON_LOOPBACK_NODES}tls: { clients: required }`).warnings).toEqual([])
     const refused: [string, RegExp][] = [
       ['', /neither encrypted nor authenticated\. Run `ringcache cert init`/],
       ['tls: {}', /clients need no credentials\. Set `clients: certificate-or-token`/],
       ['tls: { mode: optional }', /neither encrypted nor authenticated\. Set `mode: required`/],
     ]
     for (const [section, message] of refused) {
-      expect(() => parse(FAR + section)).toThrow(message)
+      expect(() => parse(NON_LOOPBACK_NODES + section)).toThrow(message)
       // With `insecure: true`, the same configuration is accepted with a warning.
-      const { warnings } = parse(`${FAR}insecure: true\n${section}`)
+      const { warnings } = parse(`${NON_LOOPBACK_NODES}insecure: true\n${section}`)
       expect(warnings).toEqual([
         expect.stringMatching(/^c\.yaml:2:11: insecure is true, and nodes listen on non-loopback/),
       ])

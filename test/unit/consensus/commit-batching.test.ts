@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { canSpread, pauseMs } from '../../../src/consensus/commit-batching.ts'
+import { canApplyGradually, pauseMs } from '../../../src/consensus/commit-batching.ts'
 import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
 import { makeTopology, withPartition } from '../../support/clusters/topologies.ts'
@@ -23,7 +23,7 @@ describe('the delay for batching topology changes', () => {
     ]
     for (const change of urgent) {
       expect(pauseMs(topology, change)).toBe(0)
-      expect(canSpread(change)).toBe(false)
+      expect(canApplyGradually(change)).toBe(false)
     }
   })
 
@@ -31,7 +31,7 @@ describe('the delay for batching topology changes', () => {
     const settled = makeTopology({ nodes: 4, partitions: 1024 })
     expect(pauseMs(settled, HANDOVER)).toBeGreaterThan(0)
     expect(pauseMs(settled, HANDOVER)).toBeLessThan(100)
-    expect(canSpread(HANDOVER)).toBe(false)
+    expect(canApplyGradually(HANDOVER)).toBe(false)
     const unsettled = withPartition(settled, 5, { unsettled: [{ primary: 0, members: [0, 1] }] })
     expect(pauseMs(unsettled, HANDOVER)).toBe(0)
   })

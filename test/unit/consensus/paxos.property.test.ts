@@ -25,7 +25,7 @@ interface Voter {
   writing: { state: AcceptorState; synced: () => void }[]
 }
 
-interface Desk {
+interface ProposerProcess {
   proposer: Proposer
   life: number
 }
@@ -35,7 +35,7 @@ class Run {
   readonly decided: string[] = []
   readonly #random: SeededRandom
   readonly #voters: Voter[] = []
-  readonly #desks: Desk[] = []
+  readonly #desks: ProposerProcess[] = []
   readonly #names: string[]
   #messages: Message[] = []
 
@@ -48,23 +48,23 @@ class Run {
   }
 
   go(steps: number): void {
-    for (let i = 0; i < this.#desks.length; i++) this.#perform(i, this.#desk(i).proposer.current())
+    for (let i = 0; i < this.#desks.length; i++) this.#perform(i, this.#proposerProcess(i).proposer.current())
     for (let i = 0; i < steps; i++) this.#step()
   }
 
   /** Continues the run without faults and with one proposer at a time, which must lead to a decision. */
-  calm(): void {
+  runWithoutFaults(): void {
     for (let round = 0; round < 50; round++) {
       for (const [i, desk] of this.#desks.entries()) {
         for (let attempt = 0; attempt < 3; attempt++) {
           this.#perform(i, desk.proposer.retry())
-          this.#quiet()
+          this.#deliverAll()
         }
       }
     }
   }
 
-  #quiet(): void {
+  #deliverAll(): void {
     for (let i = 0; i < 10_000; i++) {
       for (const voter of this.#voters) while (voter.writing.length > 0) this.#sync(voter)
       const message = this.#messages.shift()
@@ -90,11 +90,11 @@ class Run {
       this.#crashVoter(integerBetween(random, 0, this.#voters.length - 1))
     } else if (roll < 0.97) {
       const i = integerBetween(random, 0, this.#desks.length - 1)
-      this.#perform(i, this.#desk(i).proposer.retry())
+      this.#perform(i, this.#proposerProcess(i).proposer.retry())
     } else {
       // Restarts a proposer, which gets a new name and begins at round 1 again.
       const i = integerBetween(random, 0, this.#desks.length - 1)
-      const desk = this.#desk(i)
+      const desk = this.#proposerProcess(i)
       desk.life++
       desk.proposer = this.#propose(i, desk.life)
       this.#perform(i, desk.proposer.current())
@@ -119,7 +119,7 @@ class Run {
 
   #deliver(message: Message): void {
     if (message.to === 'proposer') {
-      const desk = this.#desk(message.at)
+      const desk = this.#proposerProcess(message.at)
       if (desk.life === message.life) this.#perform(message.at, desk.proposer.vote(message.vote))
       return
     }
@@ -130,7 +130,7 @@ class Run {
       step.kind === 'prepare'
         ? voter.acceptor.prepare(step.slot, step.ballot)
         : voter.acceptor.accept(step.slot, step.ballot, step.value)
-    const { life } = this.#desk(from)
+    const { life } = this.#proposerProcess(from)
     const reply = (): void => {
       this.#messages.push({ to: 'proposer', at: from, life, vote: answer.vote })
     }
@@ -153,8 +153,8 @@ class Run {
     return new Proposer(`p${i}/${life}`, SLOT, this.#names, value, 1)
   }
 
-  #desk(i: number): Desk {
-    return this.#desks[i] as Desk
+  #proposerProcess(i: number): ProposerProcess {
+    return this.#desks[i] as ProposerProcess
   }
 }
 
@@ -169,7 +169,7 @@ describe('single-decree Paxos', () => {
         (seed, voters, proposers) => {
           const run = new Run(seed, voters, proposers)
           run.go(400)
-          run.calm()
+          run.runWithoutFaults()
           decisions += run.decided.length
           expect(new Set(run.decided).size).toBeLessThanOrEqual(1)
         },
@@ -184,7 +184,7 @@ describe('single-decree Paxos', () => {
       fc.property(fc.integer({ min: 0, max: 2 ** 31 }), fc.integer({ min: 1, max: 5 }), (seed, voters) => {
         const run = new Run(seed, voters, 3)
         run.go(200)
-        run.calm()
+        run.runWithoutFaults()
         expect(new Set(run.decided).size).toBe(1)
       }),
       { numRuns: sized(50, 300) },

@@ -6,7 +6,7 @@ import type { Topology } from '../../../src/topology/topology.ts'
 import { makeTopology } from '../../support/clusters/topologies.ts'
 
 /** Returns a consensus value that pauses or resumes the ring, based on the newest topology in `chain`. */
-function following(chain: TopologyLog, paused: boolean): Uint8Array {
+function draftNextValue(chain: TopologyLog, paused: boolean): Uint8Array {
   const { value } = draftValue(chain.topology as Topology, [{ kind: 'RingPaused', paused }])
   if (value === undefined) throw new Error('nothing applies')
   return value
@@ -22,7 +22,7 @@ describe('TopologyLog', () => {
   it('reaches the same topology on all nodes, by applying decided values or by copying the whole topology', () => {
     const [proposer, learner, late] = [started(), started(), started()]
     for (let epoch = 2; epoch < 10; epoch++) {
-      const value = following(proposer, epoch % 2 === 0)
+      const value = draftNextValue(proposer, epoch % 2 === 0)
       expect(proposer.learn(epoch, value)).toBe('learned')
       expect(learner.learn(epoch, value)).toBe('learned')
       expect(learner.learn(epoch, value)).toBe('known')
@@ -43,7 +43,7 @@ describe('TopologyLog', () => {
     const other = new TopologyLog()
     const topology = makeTopology({ nodes: 3 })
     other.replace({ ...topology, clusterName: 'another' })
-    expect(chain.learn(2, following(other, true))).toBe('contradiction')
+    expect(chain.learn(2, draftNextValue(other, true))).toBe('contradiction')
     expect(chain.epoch).toBe(1)
     expect(chain.encoded).toEqual(encodeTopology(topology, 'node'))
   })

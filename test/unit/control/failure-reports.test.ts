@@ -96,7 +96,7 @@ describe('FailureReports', () => {
      * Sets up a node n1 that was declared dead, marked as failed, and readmitted 2 s later. Its liveness verdict is
      * still `dead`.
      */
-    function takenBack(): { watch: FailureReports; liveness: Verdicts; nowMs: number } {
+    function afterReadmission(): { watch: FailureReports; liveness: Verdicts; nowMs: number } {
       const { watch, liveness, nowMs } = watching(5000)
       liveness.verdicts.set('n1', 'dead')
       watch.reports(topology, 0, nowMs)
@@ -107,7 +107,7 @@ describe('FailureReports', () => {
     }
 
     it('ignores the "dead" verdict from before the readmission, however long the verdict lasts', () => {
-      const { watch, nowMs } = takenBack()
+      const { watch, nowMs } = afterReadmission()
       for (let ms = 0; ms <= 5000; ms += 100) {
         watch.observe(nowMs + ms, nowMs + ms)
         expect(watch.reports(topology, 0, nowMs + ms)).toEqual([])
@@ -118,7 +118,7 @@ describe('FailureReports', () => {
     it.each<LivenessVerdict>(['alive', 'suspect'])(
       'reports a new "dead" verdict after the process was %s in between',
       (between) => {
-        const { watch, liveness, nowMs } = takenBack()
+        const { watch, liveness, nowMs } = afterReadmission()
         watch.reports(topology, 0, nowMs)
         liveness.verdicts.set('n1', between)
         watch.reports(topology, 0, nowMs + 100)
@@ -131,7 +131,7 @@ describe('FailureReports', () => {
     )
 
     it('reports a proven death at once', () => {
-      const { watch, liveness, nowMs } = takenBack()
+      const { watch, liveness, nowMs } = afterReadmission()
       watch.reports(topology, 0, nowMs)
       liveness.proven.add('n1')
       expect(failed(watch.reports(topology, 0, nowMs))).toEqual(['n1'])

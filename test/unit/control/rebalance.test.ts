@@ -26,7 +26,7 @@ function setRing(cluster: RebalanceCluster, nodes: readonly RingNode[]): void {
  * Asserts after every step that each partition has at least `copies` in-sync replicas, and that no node receives more
  * than `movesMax` partitions at once.
  */
-function watch(cluster: RebalanceCluster, copies: number, movesMax: number): void {
+function checkEveryStep(cluster: RebalanceCluster, copies: number, movesMax: number): void {
   const step = cluster.step.bind(cluster)
   cluster.step = () => {
     step()
@@ -52,7 +52,7 @@ describe('a new cluster', () => {
 describe('nodes that join', () => {
   it('get their share of partitions a few at a time, while every partition keeps all its replicas', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 120 })
-    watch(cluster, 3, 2)
+    checkEveryStep(cluster, 3, 2)
     cluster.join('n3')
     cluster.step()
     cluster.join('n4')
@@ -69,7 +69,7 @@ describe('nodes that join', () => {
 
   it('get their share even if the rebalance driver is replaced at every step', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 40 }, { joinSettleMs: 0 })
-    watch(cluster, 3, 2)
+    checkEveryStep(cluster, 3, 2)
     cluster.join('n3')
     for (let i = 0; i < 300; i++) {
       cluster.replaceDriver()
@@ -93,7 +93,7 @@ describe('nodes that join', () => {
     expect(progressOf(cluster.topology).state).toBe('paused')
     cluster.commit({ kind: 'RingPaused', paused: false })
     setRing(cluster, cancelledRing(cluster.topology))
-    watch(cluster, 3, 2)
+    checkEveryStep(cluster, 3, 2)
     cluster.run()
     expect(cluster.held('n3')).toBe(0)
     expect(cluster.isDone).toBe(true)
@@ -108,7 +108,7 @@ describe('nodes that join', () => {
 describe('a node that leaves', () => {
   it('hands over its data first, and is then removed from the cluster', () => {
     const cluster = new RebalanceCluster({ nodes: 5, partitions: 60 })
-    watch(cluster, 3, 2)
+    checkEveryStep(cluster, 3, 2)
     cluster.commit({ kind: 'NodeLeaving', process: cluster.process('n4'), leaving: true })
     cluster.run()
     expect(cluster.topology.nodes[4]?.state).toBe('gone')

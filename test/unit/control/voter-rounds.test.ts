@@ -17,7 +17,7 @@ function setUp() {
     clock: time,
     scheduler: time,
     topologyLog: { topology },
-    consensus: () => ({ isSound: true, voter: names[0] ?? '', highestAccepted: topology.epoch }),
+    consensus: () => ({ canPersistVotes: true, voter: names[0] ?? '', highestAccepted: topology.epoch }),
     isMember: () => true,
     send: (message) => {
       if (message.kind === 'contact') sent.push(message.round)

@@ -355,7 +355,7 @@ class Run {
     const gone = this.model
       .ofPartition(partition)
       .filter((entry) => entry.regionId === regionId && entry.key.toString('latin1').startsWith(prefix))
-    assert.equal(this.engine.clears.atOnce(partition, regionId, Buffer.from(prefix)), gone.length)
+    assert.equal(this.engine.clears.removeImmediately(partition, regionId, Buffer.from(prefix)), gone.length)
     for (const entry of gone) this.model.remove(entry)
   }
 

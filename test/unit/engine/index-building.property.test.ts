@@ -48,7 +48,7 @@ class World {
   }
 
   /** Returns the entries of the partitions for which this node is the primary. */
-  led(regionId?: number): number[] {
+  primaryEntries(regionId?: number): number[] {
     return [...this.held]
       .filter(
         ([, { key }]) =>
@@ -93,7 +93,7 @@ describe.each(EVICTION_POLICIES)('with the policy %s, while partitions change th
           // A partition's clock may have a different offset each time this node becomes its primary.
           if (!engine.isPrimary(partition)) engine.clock(partition).guess(below(200), 0)
           engine.setPrimary(partition, !engine.isPrimary(partition))
-          assert.equal(engine.regionStats(REGION).entries, world.led(REGION).length)
+          assert.equal(engine.regionStats(REGION).entries, world.primaryEntries(REGION).length)
         } else if (draw < 20) engine.buildIndexes()
         else if (draw < 30) engine.maintain(1000)
         else if (draw < 32) engine.setPolicy(REGION, EVICTION_POLICIES[below(4)] ?? policy)
@@ -129,13 +129,16 @@ describe.each(EVICTION_POLICIES)('with the policy %s, while partitions change th
       const linked = [...engine.linkedEntries(REGION)].sort((a, b) => a - b)
       assert.deepEqual(
         linked,
-        world.led(REGION).sort((a, b) => a - b),
+        world.primaryEntries(REGION).sort((a, b) => a - b),
       )
       assert.equal(
         engine.regionStats(REGION).bytes,
         linked.reduce((sum, e) => sum + engine.entryBytes(e), 0),
       )
-      assert.equal(engine.stats.scheduled, world.led().filter((e) => held.get(e)?.expiresAtMs !== 0).length)
+      assert.equal(
+        engine.stats.scheduled,
+        world.primaryEntries().filter((e) => held.get(e)?.expiresAtMs !== 0).length,
+      )
     },
   )
 })

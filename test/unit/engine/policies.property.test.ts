@@ -22,7 +22,7 @@ const SEGMENT_BYTES = 2 ** 17
 const ZEROS = new Uint8Array(20_000)
 
 /** An engine with one region, whose keys are numbers. */
-class Keys {
+class NumericKeyEngine {
   readonly memory = new MemoryAccount(2 ** 30)
   readonly engine = new Engine({
     hashKey: { low: 3, high: 4 },
@@ -93,7 +93,7 @@ function skewed(random: SeededRandom, keys: number): number {
   return Math.floor(keys * uniform(random) ** 3)
 }
 
-function compare(keys: Keys, naive: NaivePolicy, next: () => number): void {
+function compare(keys: NumericKeyEngine, naive: NaivePolicy, next: () => number): void {
   for (let step = 0; step < 6000; step++) {
     const key = next()
     assert.equal(keys.request(key), naive.request(key), `request ${step}`)
@@ -105,14 +105,14 @@ describe.each(SEEDS)('seed %i', (seed) => {
   it('s3-fifo has the same hits and evictions as the reference implementation', () => {
     const random = new SeededRandom(seed)
     const capacity = integerBetween(random, 20, 300)
-    const keys = new Keys('s3-fifo', 0, capacity)
+    const keys = new NumericKeyEngine('s3-fifo', 0, capacity)
     compare(keys, naiveS3Fifo(capacity), () => skewed(random, 10 * capacity))
   })
 
   it('w-tinylfu has the same hits and evictions as the reference implementation', () => {
     const random = new SeededRandom(seed)
     const capacity = integerBetween(random, 70, 400)
-    const keys = new Keys('w-tinylfu', 0, capacity)
+    const keys = new NumericKeyEngine('w-tinylfu', 0, capacity)
     const sketch = new FrequencySketch(new MemoryAccount(2 ** 30))
     const count = (key: number): number => {
       if (keys.find(key) === NO_ENTRY) sketch.fit(keys.held.size)
@@ -131,7 +131,7 @@ describe.each(SEEDS)('seed %i', (seed) => {
 
   it('no entry is lost or counted twice through changes of policy, takeovers and new values', () => {
     const random = new SeededRandom(seed)
-    const keys = new Keys('lru', 0, 0)
+    const keys = new NumericKeyEngine('lru', 0, 0)
     const { engine } = keys
     const linked = (): number[] => [...keys.held.keys()].filter((e) => engine.isPrimary(engine.partition(e)))
     const audit = (): void =>
@@ -231,12 +231,12 @@ describe('the frequency sketch', () => {
 
 describe.each(ADMITTING)('%s', (policy) => {
   const hot = range(0, 300)
-  const warmed = (first: EvictionPolicyName): Keys => {
-    const keys = new Keys(first, 200_000, 0)
+  const warmed = (first: EvictionPolicyName): NumericKeyEngine => {
+    const keys = new NumericKeyEngine(first, 200_000, 0)
     for (let round = 0; round < 4; round++) for (const key of hot) keys.request(key, 200)
     return keys
   }
-  const scan = (keys: Keys): void => {
+  const scan = (keys: NumericKeyEngine): void => {
     for (const key of range(10_000, 500)) keys.request(key, 2000)
   }
 
@@ -262,7 +262,7 @@ describe.each(ADMITTING)('%s', (policy) => {
   })
 
   it('never evicts the entry that was just written, and counts overwrites as uses', () => {
-    const keys = new Keys(policy, 0, 50)
+    const keys = new NumericKeyEngine(policy, 0, 50)
     for (let round = 0; round < 4; round++) for (const key of range(0, 40)) keys.put(key)
     for (const key of range(100, 200)) {
       keys.put(key)
@@ -273,7 +273,7 @@ describe.each(ADMITTING)('%s', (policy) => {
 
   it('uses at most 18 extra bytes per entry, while LRU and FIFO use none', () => {
     const [own, lru, fifo] = [policy, 'lru' as const, 'fifo' as const].map((name) => {
-      const keys = new Keys(name, 0, 3000)
+      const keys = new NumericKeyEngine(name, 0, 3000)
       for (const key of range(0, 6000)) keys.put(key)
       expect(keys.engine.stats.columnBytes).toBe(16 * 2 ** 14)
       return keys.policyBytes
@@ -284,7 +284,7 @@ describe.each(ADMITTING)('%s', (policy) => {
   })
 
   it('migrates a region from another policy in small steps', () => {
-    const keys = new Keys('lru', 0, 0)
+    const keys = new NumericKeyEngine('lru', 0, 0)
     for (const key of range(0, 7000)) keys.put(key)
     keys.engine.setPolicy(REGION, policy)
     let slices = 1

@@ -136,18 +136,18 @@ class Peer {
 
   constructor(node: LoneNode) {
     this.#node = node
-    this.#meet()
+    this.#listenOnNewStreams()
   }
 
   /** Starts listening on the streams that the node has opened since the last call. */
-  #meet(): void {
+  #listenOnNewStreams(): void {
     for (const { address, lane, stream } of this.#node.dialed) {
       if (address !== ADDRESS_C || (lane !== 'operations' && lane !== 'bulk') || this.#met.has(stream))
         continue
       this.#met.add(stream)
       const listen = (): void => {
         for (const body of stream.take()) this.#answer(stream, lane, body)
-        this.#meet()
+        this.#listenOnNewStreams()
       }
       const { send } = stream
       stream.send = (message) => {
@@ -215,7 +215,7 @@ class Peer {
 }
 
 /** Wraps the client's dialer, and records the frames in both directions of its streams. */
-export class Ear {
+export class FrameRecorder {
   readonly dialer: Dialer
   received: Uint8Array[] = []
   /** A one-time hook that runs after the client has sent a frame of this type, and before the node receives it. */
@@ -281,18 +281,18 @@ const NAMES: ReadonlyMap<number, string> = new Map<number, string>([
   [FrameType.message, 'MESSAGE'],
 ])
 
-export const conversationSamples = (): Promise<Sample[]> => converse(steps, 1)
+export const conversationSamples = (): Promise<Sample[]> => recordConversation(steps, 1)
 /** Returns the samples of the frames that protocol version 2 and feature level 3 add. */
-export const loadingSamples = (): Promise<Sample[]> => converse(loadingSteps, 3)
+export const loadingSamples = (): Promise<Sample[]> => recordConversation(loadingSteps, 3)
 /** Returns the samples of the publish/subscribe frames, which protocol version 4 adds. */
-export const messageSamples = (): Promise<Sample[]> => converse(messageSteps, 3)
+export const messageSamples = (): Promise<Sample[]> => recordConversation(messageSteps, 3)
 
 /**
  * Runs the steps on a client, and returns the exchanged frames as samples. Below feature level 7, the client uses
  * protocol version 6.
  */
-export async function converse(
-  make: (client: CacheClient, ear: Ear) => Step[],
+export async function recordConversation(
+  make: (client: CacheClient, ear: FrameRecorder) => Step[],
   featureLevel: number,
   options: ConnectOptions = {},
   region: Partial<RegionSettings> = {},
@@ -306,7 +306,7 @@ export async function converse(
   await time.advance(0)
   const network = new LoopbackNetwork(time)
   network.listen(ADDRESS_B, (service, stream) => core.accept(service, stream, { address: 'client' }))
-  const ear = new Ear(network.dialer(), version)
+  const ear = new FrameRecorder(network.dialer(), version)
   const random = { uint32: () => 0x0102_0304 }
   const ports = { clock: time, scheduler: time, random, dialer: ear.dialer }
   const settings = resolveSettings({ nodes: [ADDRESS_B], compression: false, ...options })
@@ -324,7 +324,7 @@ export async function converse(
     await time.advance(0)
     for (const [type, label] of NAMES) {
       const bodies = ear.received.filter((one) => one[0] === type).sort((a, b) => b.length - a.length)
-      if (type === FrameType.response && TEXTS.has(name)) continue
+      if (type === FrameType.response && STEPS_WITH_UNRECORDED_RESPONSE.has(name)) continue
       for (const [i, body] of bodies.slice(0, isWhole(type) ? undefined : 1).entries())
         samples.push({
           name: `${label} ${name}${i === 0 ? '' : ` ${i + 1}`}`.trim(),
@@ -410,7 +410,7 @@ function peerSamples(received: readonly Uint8Array[]): Sample[] {
 }
 
 /** The steps whose responses are not recorded, because they contain human-readable text or statistics. */
-const TEXTS: ReadonlySet<string> = new Set(['stats', 'increment of a text'])
+const STEPS_WITH_UNRECORDED_RESPONSE: ReadonlySet<string> = new Set(['stats', 'increment of a text'])
 
 export type Step = readonly [name: string, run: () => Promise<unknown>]
 
@@ -432,7 +432,7 @@ function messageSteps(client: CacheClient): Step[] {
   ]
 }
 
-function steps(client: CacheClient, ear: Ear): Step[] {
+function steps(client: CacheClient, ear: FrameRecorder): Step[] {
   const key = keyIn(0, 'key')
   const other = keyIn(1, 'key')
   const small = client.region('small')

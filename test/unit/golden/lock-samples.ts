@@ -2,10 +2,10 @@
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import type { Lock } from '../../../src/client/locks/lock.ts'
-import { converse, keyIn, type Step } from './conversation.ts'
+import { keyIn, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
-export const lockSamples = (): Promise<Sample[]> => converse(steps, 5)
+export const lockSamples = (): Promise<Sample[]> => recordConversation(steps, 5)
 
 function steps(client: CacheClient): Step[] {
   const key = keyIn(0, 'lock')

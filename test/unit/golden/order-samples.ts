@@ -3,12 +3,12 @@
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { openFrame } from '../../../src/wire/frames.ts'
 import { decodeRefusing, decodeWelcome, encodeRefusing, encodeWelcome } from '../../../src/wire/handshake.ts'
-import { converse, keyIn } from './conversation.ts'
+import { keyIn, recordConversation } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
 export async function orderSamples(): Promise<Sample[]> {
   const key = keyIn(0, 'key')
-  const samples = await converse(
+  const samples = await recordConversation(
     (client) => [
       [
         'follows a delete of nothing',

@@ -31,10 +31,10 @@ export async function partitionChangeSamples(): Promise<readonly Sample[]> {
   writePartitionChanges(w, before, after, changedPartitions(before, after, 'client') ?? [], 'client')
   const read = (body: Uint8Array): unknown => readPartitionChanges(new ByteReader(body, 1), before, 'client')
   const frame = { name: 'TOPOLOGY_CHANGE', bytes: openFrame(finishFrame(w)), read, value: after }
-  return [frame, ...(await keptSamples(before, after))]
+  return [frame, ...(await diskSamples(before, after))]
 }
 
-async function keptSamples(before: Topology, after: Topology): Promise<readonly Sample[]> {
+async function diskSamples(before: Topology, after: Topology): Promise<readonly Sample[]> {
   const disk = new MemoryStore()
   const random = { uint32: () => 1 }
   const store = await ConsensusStore.open(disk, random)

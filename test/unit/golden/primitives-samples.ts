@@ -5,16 +5,18 @@
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import type { Version } from '../../../src/kernel/ids.ts'
-import { converse, keyIn, LARGE, type Step } from './conversation.ts'
+import { keyIn, LARGE, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
 /** Returns the samples of the operations that protocol version 4 adds. */
 export const primitivesSamples = async (): Promise<Sample[]> =>
-  (await converse(steps, 5)).filter(({ name }) => /^(REQUEST|RESPONSE|log|SYNC_RANGE)/.test(name))
+  (await recordConversation(steps, 5)).filter(({ name }) => /^(REQUEST|RESPONSE|log|SYNC_RANGE)/.test(name))
 
 /** Returns the samples of atomic groups that contain a rate limit. */
 export const limitedGroupSamples = async (): Promise<Sample[]> =>
-  (await converse(groupSteps, 5)).filter(({ name }) => /^(REQUEST|RESPONSE) atomic|^log batch/.test(name))
+  (await recordConversation(groupSteps, 5)).filter(({ name }) =>
+    /^(REQUEST|RESPONSE) atomic|^log batch/.test(name),
+  )
 
 function groupSteps(client: CacheClient): Step[] {
   const group = client

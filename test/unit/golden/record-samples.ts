@@ -1,11 +1,11 @@
 /** Golden samples of the frames and log records that protocol version 10 and feature level 9 add. */
 
-import { converse, keyIn } from './conversation.ts'
+import { keyIn, recordConversation } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
 export async function recordSamples(): Promise<Sample[]> {
   const [key, page] = [keyIn(0, 'key'), keyIn(0, 'page')]
-  const samples = await converse(
+  const samples = await recordConversation(
     (client) => {
       // A region handle with a different serializer does not share loads with `client`, so it acts like a client in
       // another process.

@@ -2,12 +2,12 @@
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { keysText } from '../../support/clients/encryption-keys.ts'
-import { converse, keyIn, LARGE, type Step } from './conversation.ts'
+import { keyIn, LARGE, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
 export const rewriteSamples = async (): Promise<Sample[]> =>
-  (await converse(steps, 6, { encryption: { keys: keysText('one'), enabled: false } })).filter(({ name }) =>
-    /^(REQUEST|RESPONSE) reencrypt|^log/.test(name),
+  (await recordConversation(steps, 6, { encryption: { keys: keysText('one'), enabled: false } })).filter(
+    ({ name }) => /^(REQUEST|RESPONSE) reencrypt|^log/.test(name),
   )
 
 function steps(client: CacheClient): Step[] {

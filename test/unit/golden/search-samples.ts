@@ -11,11 +11,11 @@ import { FRAME_HEADROOM, FrameType } from '../../../src/wire/frames.ts'
 import { beginRequest, Opcode, writeOperationStart } from '../../../src/wire/operations.ts'
 import { writeAsked } from '../../../src/wire/searches.ts'
 import { newEngine } from '../../support/snapshots/snapshot-world.ts'
-import { converse, keyIn, type Step } from './conversation.ts'
+import { keyIn, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
 export async function searchSamples(): Promise<Sample[]> {
-  return [...(await converse(steps, 7)), prefixSample(), ...markSamples()]
+  return [...(await recordConversation(steps, 7)), prefixSample(), ...invalidationStampSamples()]
 }
 
 function steps(client: CacheClient): Step[] {
@@ -42,7 +42,7 @@ function prefixSample(): Sample {
   return { name: 'REQUEST search for a prefix', bytes: w.bytes.slice(FRAME_HEADROOM, w.length) }
 }
 
-function markSamples(): Sample[] {
+function invalidationStampSamples(): Sample[] {
   const clock = { monotonicMs: () => 1000, wallMs: () => 0 }
   const engine = newEngine()
   engine.invalidationStamps.stampTags([0x0102_0304], 0, 0)

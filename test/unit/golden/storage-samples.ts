@@ -30,7 +30,7 @@ const PAGE_HASH = 0x0102_0304
 const LARGE_BYTES = 70_000
 const CLUSTER_ID = '00112233445566778899aabbccddeeff'
 /** Disables compression, because the compressed bytes could change with the compression library. */
-const unpacked: Compression = { pack: async () => undefined, unpack: async (bytes) => bytes }
+const noCompression: Compression = { pack: async () => undefined, unpack: async (bytes) => bytes }
 const region: RegionRecord = {
   regionId: 1 as RegionId,
   name: 'sessions',
@@ -166,7 +166,7 @@ class Bench {
   /** A clock with a fixed wall time, so that writing a snapshot appears to take no time. */
   readonly clock = { monotonicMs: (): number => this.time.monotonicMs(), wallMs: (): number => AT_MS }
 
-  library(store: SnapshotStore, compression: Compression = unpacked): Promise<SnapshotLibrary> {
+  library(store: SnapshotStore, compression: Compression = noCompression): Promise<SnapshotLibrary> {
     return this.time.until(
       SnapshotLibrary.open({
         store,
@@ -195,7 +195,7 @@ export async function snapshotSamples(format: 1 | 2 | 5 | 6 = 1, keys?: StorageK
   const bench = new Bench()
   const store = new OrderedStore()
   const engine = filledEngine(format)
-  const library = await bench.library(store, withKeys(unpacked, keys))
+  const library = await bench.library(store, withKeys(noCompression, keys))
   const create = { clusterId: CLUSTER_ID, node: 'node-a', source: sourceOf(engine) }
   await bench.time.until(library.create(create))
   return [...store.values].map(([key, bytes]) => ({ name: `${SNAPSHOT}${key}`, bytes }))
@@ -254,7 +254,7 @@ export async function backupSamples(): Promise<Sample[]> {
       node: 'node-a',
       source: sourceOf(filledEngine()),
       store,
-      compression: unpacked,
+      compression: noCompression,
       pace: new TimeSlicer(clock, time),
       clock,
       log: silentLog,

@@ -12,18 +12,18 @@ import {
 } from '../../../src/wire/operations.ts'
 import { WatchedStore } from '../../support/databases/watched-store.ts'
 import { WatchedTable } from '../../support/databases/watched-table.ts'
-import { converse, keyIn, LARGE, type Step } from './conversation.ts'
+import { keyIn, LARGE, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
 export async function storeSamples(): Promise<Sample[]> {
   const region = { write: 'behind', ttlMs: 60_000, maxPendingBytes: 1_000_000 } as const
-  return [...(await converse(steps, 7, {}, region)), pageSample()]
+  return [...(await recordConversation(steps, 7, {}, region)), pageSample()]
 }
 
 /** Returns the samples of the operations on table rows, which protocol version 8 adds. */
 export async function tableSamples(): Promise<Sample[]> {
   const talk = (write: 'behind' | 'through', make: typeof steps): Promise<Sample[]> =>
-    converse(make, 7, {}, { write, ttlMs: 60_000, maxPendingBytes: 1_000_000 }, 8)
+    recordConversation(make, 7, {}, { write, ttlMs: 60_000, maxPendingBytes: 1_000_000 }, 8)
   const behind = (await talk('behind', amendSteps)).filter(({ name }) => /amend|note|^log/.test(name))
   return [...behind, ...(await talk('through', settleSteps)).filter(({ name }) => name.includes('row'))]
 }

@@ -519,12 +519,12 @@ export async function topologySamples(): Promise<Sample[]> {
       value: [transform],
     })),
     { name: 'decided value', bytes: value, read: (bytes) => decodeValue(bytes).changes, value: changes },
-    ...(await registerSamples(value)),
+    ...(await consensusStoreSamples(value)),
   ]
 }
 
 /** Returns samples of the keys that `ConsensusStore` writes to disk, for each state of the acceptor. */
-async function registerSamples(value: Uint8Array): Promise<Sample[]> {
+async function consensusStoreSamples(value: Uint8Array): Promise<Sample[]> {
   const samples: Sample[] = []
   const promised = { round: 300, proposer: 'node-a/disk-1' }
   const accepted = { ballot: { round: 2, proposer: 'node-b/disk-2' }, value }

@@ -2,10 +2,10 @@
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import type { Change, Watch } from '../../../src/client/watching/watch.ts'
-import { converse, keyIn, type Step } from './conversation.ts'
+import { keyIn, recordConversation, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
-export const watchSamples = (): Promise<Sample[]> => converse(steps, 3)
+export const watchSamples = (): Promise<Sample[]> => recordConversation(steps, 3)
 
 function steps(client: CacheClient): Step[] {
   const key = keyIn(0, 'key')

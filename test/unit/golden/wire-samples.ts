@@ -118,7 +118,7 @@ function frame<T>(name: string, message: Uint8Array, read: (r: ByteReader) => T,
  * Returns two samples of a handshake frame between nodes: the form of releases without feature levels, and the current
  * form.
  */
-function levelled<T extends object>(
+function withAndWithoutLevels<T extends object>(
   name: string,
   message: Uint8Array,
   read: (r: ByteReader) => T,
@@ -203,9 +203,14 @@ function handshakes(): Sample[] {
     frame('HELLO bulk', encodeHello({ ...hello, lane: 'bulk' }), decodeHello, { ...hello, lane: 'bulk' }),
     frame('WELCOME', encodeWelcome(welcome), decodeWelcome, welcome),
     ...Object.values(lanes).flatMap((lane) =>
-      levelled(`PEER_HELLO ${lane}`, encodePeerHello(peerHello(lane)), decodePeerHello, peerHello(lane)),
+      withAndWithoutLevels(
+        `PEER_HELLO ${lane}`,
+        encodePeerHello(peerHello(lane)),
+        decodePeerHello,
+        peerHello(lane),
+      ),
     ),
-    ...levelled('PEER_WELCOME', encodePeerWelcome(peerWelcome), decodePeerWelcome, peerWelcome),
+    ...withAndWithoutLevels('PEER_WELCOME', encodePeerWelcome(peerWelcome), decodePeerWelcome, peerWelcome),
     ...proofs({ ...peerHello('control'), levels: { min: 1, max: 5 } }),
     ...Object.keys(ERROR_KINDS).map((code) =>
       frame(

@@ -6,10 +6,10 @@
 import { expect, it } from 'vitest'
 import {
   type Checkpoint,
+  OrderedReader,
   type Partitions,
   SETTLE_MS,
   type Stored,
-  Trail,
 } from '../../../src/integrations/kafka/trail.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 
@@ -91,7 +91,8 @@ it('a reader gets all messages in order across restarts, and ends up reading a s
   for (let seed = 1; seed <= 200; seed++) {
     const topic = new GrowingTopic(seed)
     let checkpoint: Checkpoint = { partitionCount: 1, offset: 0n, timeMs: 0 }
-    const begin = (): Trail => new Trail(topic, { monotonicMs: () => topic.nowMs }, topic.hash, checkpoint)
+    const begin = (): OrderedReader =>
+      new OrderedReader(topic, { monotonicMs: () => topic.nowMs }, topic.hash, checkpoint)
     const read = new Set<number>()
     let trail = begin()
     while (topic.nowMs < WRITING_MS + 20 * SETTLE_MS) {

@@ -8,9 +8,9 @@ import { type KafkaOptions, kafka } from '../../../src/integrations/kafka.ts'
 
 const VALID = { brokers: ['kafka1:9092'], topic: 'ringcache' }
 const { node } = process.versions
-const pretend = (value: string): unknown => Object.defineProperty(process.versions, 'node', { value })
+const setNodeVersion = (value: string): unknown => Object.defineProperty(process.versions, 'node', { value })
 
-afterEach(() => pretend(node))
+afterEach(() => setNodeVersion(node))
 
 it.each([
   [undefined, 'brokers must be a list'],
@@ -27,7 +27,7 @@ it.each([
 it.each(['20.19.0', '22.21.1', '23.11.0', '24.5.0'])(
   'reports that Node.js %s is too old for the Kafka client',
   (release) => {
-    pretend(release)
+    setNodeVersion(release)
     expect(() => kafka(VALID)).toThrow(
       `needs Node.js 22.22 or 24.6 or later, as @platformatic/kafka does, and this is ${release}`,
     )
@@ -35,6 +35,6 @@ it.each(['20.19.0', '22.21.1', '23.11.0', '24.5.0'])(
 )
 
 it.each(['22.22.0', '24.6.0', '26.0.0'])('creates a Kafka bus on Node.js %s', (release) => {
-  pretend(release)
+  setNodeVersion(release)
   expect(kafka(VALID).open).toBeTypeOf('function')
 })

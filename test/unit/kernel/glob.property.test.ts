@@ -56,7 +56,7 @@ function readSet(pattern: readonly string[]): { has: (char: string) => boolean; 
 
 const SPECIAL = ['*', '?', '[', '[', ']', ']', '^', '-', '\\']
 
-function isAsReference(letters: readonly string[], runs: number): void {
+function expectSameAsReference(letters: readonly string[], runs: number): void {
   const keys = fc.array(fc.constantFrom(...letters, '-', '^', ']'), { maxLength: 10 })
   const patterns = fc.array(fc.constantFrom(...letters, ...SPECIAL), { minLength: 1, maxLength: 10 })
   let matched = 0
@@ -73,13 +73,13 @@ function isAsReference(letters: readonly string[], runs: number): void {
 
 describe('a glob pattern', () => {
   it('matches the same keys as the reference implementation', () => {
-    isAsReference(['a', 'b', 'c', ':'], sized(1000, 30_000))
+    expectSameAsReference(['a', 'b', 'c', ':'], sized(1000, 30_000))
   })
 
   it('handles UTF-8 characters of one to four bytes', () => {
     // The characters have similar UTF-8 encodings. é and è share their first byte, é and ɩ share their last byte, and
     // 🙂 and 🙃 differ only in the fourth byte.
-    isAsReference(['a', 'é', 'è', 'ɩ', '漢', '🙂', '🙃'], sized(1000, 30_000))
+    expectSameAsReference(['a', 'é', 'è', 'ɩ', '漢', '🙂', '🙃'], sized(1000, 30_000))
   })
 
   it.each([

@@ -198,7 +198,7 @@ describe('membership, for any messages in any order,', () => {
       fc.property(records, fc.nat(), (received, seed) => {
         const views = [received, shuffledBy(received, seed)].map((order) => {
           const core = new Membership(SELF, resolveMembershipOptions(), new SeededRandom(1), 0)
-          for (const record of order) core.handle(said(record), 0)
+          for (const record of order) core.handle(gossipEventOf(record), 0)
           return core
             .members()
             .slice(1)
@@ -214,7 +214,7 @@ describe('membership, for any messages in any order,', () => {
   })
 })
 
-function said(record: MemberRecord) {
+function gossipEventOf(record: MemberRecord) {
   const update: GossipUpdate = { kind: 'member', record, by: 'n9' }
   const message: GossipMessage = { type: 'updates', updates: [update] }
   const from = { nodeId: 'n9', incarnation: '9999999999999999' }

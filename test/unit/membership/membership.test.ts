@@ -7,15 +7,15 @@ import { Membership } from '../../../src/membership/membership.ts'
 import { resolveMembershipOptions } from '../../../src/membership/options.ts'
 import type { GossipMessage, GossipUpdate, MemberRecord } from '../../../src/wire/gossip-frames.ts'
 
-const NOWHERE = { epoch: 0, hash: 0 }
+const NO_TOPOLOGY = { epoch: 0, hash: 0 }
 
 /** Formats `number` as an incarnation id. */
-const life = (number: number): string => number.toString(16).padStart(16, '0')
+const incarnationId = (number: number): string => number.toString(16).padStart(16, '0')
 
 function record(nodeId: string, change: Partial<MemberRecord> = {}): MemberRecord {
   return {
     nodeId,
-    incarnation: life(1),
+    incarnation: incarnationId(1),
     address: `${nodeId}:1`,
     counter: 1,
     status: 'alive',
@@ -32,7 +32,7 @@ describe('membership', () => {
   beforeEach(() => {
     nowMs = 0
     effects = []
-    const self = { nodeId: 'me', incarnation: life(9), address: 'me:1' }
+    const self = { nodeId: 'me', incarnation: incarnationId(9), address: 'me:1' }
     core = new Membership(self, resolveMembershipOptions(), new SeededRandom(1), 0)
     for (const peer of ['a', 'b', 'c']) {
       up(peer)
@@ -45,16 +45,16 @@ describe('membership', () => {
     effects.push(...core.handle(event, nowMs))
   }
 
-  function up(nodeId: string, incarnation: string = life(1), dialledMs: number = nowMs): void {
+  function up(nodeId: string, incarnation: string = incarnationId(1), dialledMs: number = nowMs): void {
     handle({ type: 'stream-up', nodeId, incarnation, dialledMs })
   }
 
   function down(nodeId: string, failure: 'reset' | 'timeout' | undefined = 'reset'): void {
-    handle({ type: 'stream-down', nodeId, incarnation: life(1), failure })
+    handle({ type: 'stream-down', nodeId, incarnation: incarnationId(1), failure })
   }
 
-  function hear(nodeId: string, message: GossipMessage, incarnation: string = life(1)): void {
-    handle({ type: 'message', nodeId, incarnation, topology: NOWHERE, message })
+  function hear(nodeId: string, message: GossipMessage, incarnation: string = incarnationId(1)): void {
+    handle({ type: 'message', nodeId, incarnation, topology: NO_TOPOLOGY, message })
   }
 
   function tell(from: string, ...updates: GossipUpdate[]): void {
@@ -62,10 +62,10 @@ describe('membership', () => {
   }
 
   function refusedAt(by: string, nodeId: string, counter = 1): GossipUpdate {
-    return { kind: 'refused', nodeId, incarnation: life(1), counter, by }
+    return { kind: 'refused', nodeId, incarnation: incarnationId(1), counter, by }
   }
 
-  function said(by: string, of: MemberRecord): GossipUpdate {
+  function memberUpdate(by: string, of: MemberRecord): GossipUpdate {
     return { kind: 'member', record: of, by }
   }
 
@@ -78,7 +78,7 @@ describe('membership', () => {
     nowMs = untilMs
   }
 
-  function state(nodeId: string, incarnation: string = life(1)): string {
+  function state(nodeId: string, incarnation: string = incarnationId(1)): string {
     const member = core.members().find((one) => one.nodeId === nodeId && one.incarnation === incarnation)
     return member === undefined ? 'unknown' : `${member.proven ? 'proven ' : ''}${member.verdict}`
   }
@@ -99,9 +99,9 @@ describe('membership', () => {
   it.each(['suspect', 'dead'] as const)(
     'repeats its refutation to a node that still considers it %s',
     (status) => {
-      const me = record('me', { incarnation: life(9) })
-      const accusation = said('a', { ...me, status })
-      const refutation = said('me', { ...me, counter: 2 })
+      const me = record('me', { incarnation: incarnationId(9) })
+      const accusation = memberUpdate('a', { ...me, status })
+      const refutation = memberUpdate('me', { ...me, counter: 2 })
       tell('a', accusation)
       // Pings from node b drain the gossip queue, so that the refutation is no longer queued.
       for (let sequence = 0; core.news.size > 0; sequence++)
@@ -142,7 +142,7 @@ describe('membership', () => {
     tell('c', refusedAt('c', 'a'))
     expect(state('a')).toBe('suspect')
     expect(sentTo('a')).toMatchObject([{ type: 'ping' }])
-    tell('b', said('b', record('a', { status: 'dead', proven: true })))
+    tell('b', memberUpdate('b', record('a', { status: 'dead', proven: true })))
     expect(state('a')).toBe('suspect')
     down('a')
     expect(state('a')).toBe('proven dead')
@@ -151,28 +151,28 @@ describe('membership', () => {
   it('ignores reports of refused connections that are refuted, outdated, or made by the member itself', () => {
     down('a')
     handle({ type: 'refused', nodeId: 'a' })
-    tell('c', said('a', record('a', { counter: 2 })))
+    tell('c', memberUpdate('a', record('a', { counter: 2 })))
     expect(state('a')).toBe('alive')
     tell('b', refusedAt('b', 'a', 1))
     expect(state('a')).toBe('alive')
     tell('b', refusedAt('b', 'a', 2), refusedAt('a', 'a', 2), refusedAt('stranger', 'a', 2))
     expect(state('a')).toBe('suspect')
-    tell('c', said('a', record('a', { counter: 3 })), refusedAt('c', 'a', 3))
+    tell('c', memberUpdate('a', record('a', { counter: 3 })), refusedAt('c', 'a', 3))
     nowMs += 10_001
     handle({ type: 'refused', nodeId: 'a' })
     expect(state('a')).toBe('suspect')
   })
 
   it('declares the incarnations known before a dial dead when a new incarnation answers, but not later ones', () => {
-    tell('b', said('b', record('a', { incarnation: life(2) })))
+    tell('b', memberUpdate('b', record('a', { incarnation: incarnationId(2) })))
     nowMs += 10
     const dialledMs = nowMs
     nowMs += 10
     // This incarnation becomes known after the dial, so it may be newer than the incarnation that answers.
-    tell('b', said('b', record('a', { incarnation: life(3) })))
+    tell('b', memberUpdate('b', record('a', { incarnation: incarnationId(3) })))
     down('a')
-    up('a', life(4), dialledMs)
-    expect([1, 2, 3].map((number) => state('a', life(number)))).toEqual([
+    up('a', incarnationId(4), dialledMs)
+    expect([1, 2, 3].map((number) => state('a', incarnationId(number)))).toEqual([
       'proven dead',
       'proven dead',
       'alive',
@@ -180,7 +180,11 @@ describe('membership', () => {
   })
 
   it('declares a member dead after the suspicion timeout, and alive again when the member refutes that', () => {
-    tell('b', said('b', record('a', { status: 'suspect' })), said('c', record('a', { status: 'suspect' })))
+    tell(
+      'b',
+      memberUpdate('b', record('a', { status: 'suspect' })),
+      memberUpdate('c', record('a', { status: 'suspect' })),
+    )
     // With four members and two accusers, the suspicion timeout is 4,000 − 2,000 · ln 2 / ln 3, or about 2,738 ms.
     for (const [atMs, expected] of [
       [2730, 'suspect'],
@@ -190,7 +194,7 @@ describe('membership', () => {
       handle({ type: 'tick', lagMs: 0 })
       expect(state('a')).toBe(expected)
     }
-    tell('b', said('a', record('a', { counter: 2 })))
+    tell('b', memberUpdate('a', record('a', { counter: 2 })))
     expect(state('a')).toBe('alive')
     expect(core.counters).toMatchObject({ deathsRefuted: 1 })
   })
@@ -198,7 +202,7 @@ describe('membership', () => {
   it("treats a death in another node's member table as a suspicion, unless the death is proven", () => {
     hear('b', { type: 'push', members: [record('b'), record('a', { status: 'dead' })] })
     expect(state('a')).toBe('suspect')
-    tell('b', said('b', record('a', { status: 'dead' })))
+    tell('b', memberUpdate('b', record('a', { status: 'dead' })))
     expect(state('a')).toBe('dead')
     down('c')
     hear('b', { type: 'push', members: [record('c', { status: 'dead', proven: true })] })
@@ -206,46 +210,55 @@ describe('membership', () => {
   })
 
   it('refutes accusations against itself with a higher counter', () => {
-    tell('b', said('b', record('me', { incarnation: life(9), status: 'suspect', counter: 4 })))
+    tell(
+      'b',
+      memberUpdate('b', record('me', { incarnation: incarnationId(9), status: 'suspect', counter: 4 })),
+    )
     expect(core.members()[0]).toMatchObject({ verdict: 'alive', counter: 5 })
-    tell('b', said('b', record('me', { incarnation: life(9), status: 'dead', counter: 4 })))
+    tell('b', memberUpdate('b', record('me', { incarnation: incarnationId(9), status: 'dead', counter: 4 })))
     expect(core.members()[0]).toMatchObject({ counter: 5 })
     wait(10)
-    const own = record('me', { incarnation: life(9), counter: 5 })
+    const own = record('me', { incarnation: incarnationId(9), counter: 5 })
     expect(sentTo('b').concat(sentTo('a'), sentTo('c'))).toContainEqual({
       type: 'updates',
-      updates: expect.arrayContaining([said('me', own)]),
+      updates: expect.arrayContaining([memberUpdate('me', own)]),
     })
   })
 
   it('emits `declared-dead` once for its own proven death, and not for an earlier incarnation', () => {
-    tell('b', said('b', record('me', { incarnation: life(8), status: 'dead', proven: true })))
+    tell(
+      'b',
+      memberUpdate('b', record('me', { incarnation: incarnationId(8), status: 'dead', proven: true })),
+    )
     expect(effects.filter(({ type }) => type === 'declared-dead')).toHaveLength(0)
-    const end = said('b', record('me', { incarnation: life(9), status: 'dead', proven: true }))
+    const end = memberUpdate(
+      'b',
+      record('me', { incarnation: incarnationId(9), status: 'dead', proven: true }),
+    )
     tell('b', end, end)
     expect(effects.filter(({ type }) => type === 'declared-dead')).toHaveLength(1)
   })
 
   it('informs a suspected member of the suspicion in the ack to its ping', () => {
-    tell('b', said('b', record('a', { status: 'suspect' })))
+    tell('b', memberUpdate('b', record('a', { status: 'suspect' })))
     effects = []
     hear('a', { type: 'ping', sequence: 5, updates: [] })
     expect(effects).toContainEqual({
       type: 'reply',
       to: 'a',
-      topology: NOWHERE,
+      topology: NO_TOPOLOGY,
       message: {
         type: 'ack',
         sequence: 5,
         lagMs: 0,
-        updates: expect.arrayContaining([said('me', record('a', { status: 'suspect' }))]),
+        updates: expect.arrayContaining([memberUpdate('me', record('a', { status: 'suspect' }))]),
       },
     })
   })
 
   it('pings on behalf of another node, and forwards the ack or sends a nack in time', () => {
     const ask = (sequence: number, nodeId: string): void =>
-      hear('b', { type: 'ping-request', sequence, nodeId, incarnation: life(1), updates: [] })
+      hear('b', { type: 'ping-request', sequence, nodeId, incarnation: incarnationId(1), updates: [] })
     ask(70, 'a')
     const [ping] = sentTo('a')
     if (ping?.type !== 'ping') throw new Error('it did not ping')
@@ -268,7 +281,7 @@ describe('membership', () => {
 
   it('discards the probe round and extends suspicions when its own event loop has stalled', () => {
     wait(500)
-    tell('b', said('b', record('a', { status: 'suspect' })))
+    tell('b', memberUpdate('b', record('a', { status: 'suspect' })))
     nowMs += 3900
     handle({ type: 'late', lagMs: 3650 })
     handle({ type: 'tick', lagMs: 3650 })
@@ -303,7 +316,9 @@ describe('membership', () => {
     for (const peer of ['a', 'b', 'c']) {
       const ping = sentTo(peer).find((message) => message.type === 'ping')
       if (ping?.type !== 'ping') throw new Error(`${peer} was not told`)
-      expect(ping.updates).toEqual([said('me', record('me', { incarnation: life(9), status: 'left' }))])
+      expect(ping.updates).toEqual([
+        memberUpdate('me', record('me', { incarnation: incarnationId(9), status: 'left' })),
+      ])
       expect(effects.some(({ type }) => type === 'goodbye-acknowledged')).toBe(false)
       hear(peer, { type: 'ack', sequence: ping.sequence, lagMs: 0, updates: [] })
     }
@@ -316,7 +331,7 @@ describe('membership', () => {
   describe('when the topology readmits a member that was declared dead', () => {
     const serving = (...nodeIds: string[]): void =>
       handle({ type: 'expect', members: nodeIds.map((nodeId) => record(nodeId)) })
-    const aIsDead = said('b', record('a', { status: 'dead' }))
+    const aIsDead = memberUpdate('b', record('a', { status: 'dead' }))
 
     beforeEach(() => {
       serving('a', 'b', 'c')
@@ -331,15 +346,17 @@ describe('membership', () => {
     it('suspects the member, and pings it with the suspicion at once', () => {
       expect(state('a')).toBe('suspect')
       const [ping] = sentTo('a')
-      expect(ping?.type === 'ping' && ping.updates[0]).toEqual(said('me', record('a', { status: 'suspect' })))
+      expect(ping?.type === 'ping' && ping.updates[0]).toEqual(
+        memberUpdate('me', record('a', { status: 'suspect' })),
+      )
     })
 
     it('treats gossip about the old death as a suspicion until the member refutes it', () => {
       tell('b', aIsDead)
       expect(state('a')).toBe('suspect')
-      tell('c', said('a', record('a', { counter: 2 })))
+      tell('c', memberUpdate('a', record('a', { counter: 2 })))
       expect(state('a')).toBe('alive')
-      tell('b', said('b', record('a', { counter: 2, status: 'dead' })))
+      tell('b', memberUpdate('b', record('a', { counter: 2, status: 'dead' })))
       expect(state('a')).toBe('dead')
     })
 
@@ -365,7 +382,7 @@ describe('membership', () => {
     it('keeps the member dead if its death is proven', () => {
       serving('b', 'c')
       down('a')
-      tell('b', said('b', record('a', { status: 'dead', proven: true })))
+      tell('b', memberUpdate('b', record('a', { status: 'dead', proven: true })))
       serving('a', 'b', 'c')
       expect(state('a')).toBe('proven dead')
     })

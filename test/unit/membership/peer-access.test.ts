@@ -31,15 +31,15 @@ const HELLO: PeerHello = {
 }
 const WELCOME = { version: 1, nodeId: 'b', incarnation: 'b'.repeat(16), diskId: '', clusterId: '', epoch: 0 }
 
-function bare(message: Uint8Array): Uint8Array {
+function frameBody(message: Uint8Array): Uint8Array {
   return message.slice(FRAME_HEADROOM)
 }
 
 function greet(access: PeerAccess): { proof: OpeningProof; hello: Uint8Array } {
   const proof = access.opening(random) as OpeningProof
   const message = encodePeerHello({ ...HELLO, nonce: proof.nonce })
-  proof.greets(message)
-  return { proof, hello: bare(message) }
+  proof.recordHello(message)
+  return { proof, hello: frameBody(message) }
 }
 
 function checkWelcome(proof: OpeningProof, body: Uint8Array): void {
@@ -52,13 +52,13 @@ function checkWelcome(proof: OpeningProof, body: Uint8Array): void {
  * Runs the whole handshake between `a` and `b`.
  * @returns the side that refused, or undefined if the handshake succeeded
  */
-function meet(a: PeerAccess, b: PeerAccess): 'opening' | 'accepting' | undefined {
+function runHandshake(a: PeerAccess, b: PeerAccess): 'opening' | 'accepting' | undefined {
   const { proof, hello } = greet(a)
   const accepting = b.accepting(hello, random)
-  const answer = bare(proof.answer(bare(accepting.challenge)))
+  const answer = frameBody(proof.answer(frameBody(accepting.challenge)))
   let welcome: Uint8Array
   try {
-    welcome = bare(encodePeerWelcome(WELCOME, accepting.check(answer)))
+    welcome = frameBody(encodePeerWelcome(WELCOME, accepting.check(answer)))
   } catch {
     return 'accepting'
   }
@@ -74,7 +74,7 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
   it('accept each other if they share a secret, also during a rotation', () => {
     const [before, during, after] = [[OLD], [NEW, OLD], [NEW]].map((secrets) => new PeerAccess({ secrets }))
     const all = [before, during, after] as [PeerAccess, PeerAccess, PeerAccess]
-    const refusals = all.map((a) => all.map((b) => meet(a, b)))
+    const refusals = all.map((a) => all.map((b) => runHandshake(a, b)))
     expect(refusals).toEqual([
       [undefined, undefined, 'accepting'],
       [undefined, undefined, undefined],
@@ -86,11 +86,11 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
     const access = new PeerAccess({ secrets: [OLD] })
     const { proof, hello } = greet(access)
     const first = access.accepting(hello, random)
-    const answer = bare(proof.answer(bare(first.challenge)))
-    const welcome = bare(encodePeerWelcome(WELCOME, first.check(answer)))
+    const answer = frameBody(proof.answer(frameBody(first.challenge)))
+    const welcome = frameBody(encodePeerWelcome(WELCOME, first.check(answer)))
     expect(codeOf(() => access.accepting(hello, random).check(answer))).toBe('UNAUTHENTICATED')
     const next = greet(access).proof
-    next.answer(bare(first.challenge))
+    next.answer(frameBody(first.challenge))
     expect(codeOf(() => checkWelcome(next, welcome))).toBe('UNAUTHENTICATED')
   })
 
@@ -98,16 +98,16 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
     const access = new PeerAccess({ secrets: [OLD] })
     for (const changed of [{}, { nodeId: 'c' }, { lane: 'gossip' as const }, { streamNumber: 2 }]) {
       const { proof } = greet(access)
-      const sent = bare(encodePeerHello({ ...HELLO, ...changed, nonce: proof.nonce }))
+      const sent = frameBody(encodePeerHello({ ...HELLO, ...changed, nonce: proof.nonce }))
       const accepting = access.accepting(sent, random)
-      const answer = bare(proof.answer(bare(accepting.challenge)))
+      const answer = frameBody(proof.answer(frameBody(accepting.challenge)))
       const isSame = Object.keys(changed).length === 0
       expect(codeOf(() => accepting.check(answer))).toBe(isSame ? 'ok' : 'UNAUTHENTICATED')
     }
     const { proof, hello } = greet(access)
     const accepting = access.accepting(hello, random)
-    const prove = accepting.check(bare(proof.answer(bare(accepting.challenge))))
-    const welcome = bare(encodePeerWelcome(WELCOME, prove))
+    const prove = accepting.check(frameBody(proof.answer(frameBody(accepting.challenge))))
+    const welcome = frameBody(encodePeerWelcome(WELCOME, prove))
     expect(codeOf(() => checkWelcome(proof, welcome))).toBe('ok')
     // Changes the node id in the welcome frame.
     const forged = welcome.map((byte) => (byte === 'b'.charCodeAt(0) ? byte + 1 : byte))
@@ -117,16 +117,16 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
   it('refuse their own proof when it is reflected back', () => {
     const access = new PeerAccess({ secrets: [OLD] })
     const { proof, hello } = greet(access)
-    const challenge = bare(access.accepting(hello, random).challenge)
-    const answer = bare(proof.answer(challenge))
+    const challenge = frameBody(access.accepting(hello, random).challenge)
+    const answer = frameBody(proof.answer(challenge))
     // Sends the opening side's proof back as if it were the accepting side's proof.
-    const echoed = bare(encodePeerWelcome(WELCOME, () => answer.subarray(3)))
+    const echoed = frameBody(encodePeerWelcome(WELCOME, () => answer.subarray(3)))
     expect(codeOf(() => checkWelcome(proof, echoed))).toBe('UNAUTHENTICATED')
     expect(codeOf(() => proof.answer(challenge))).toBe('PROTOCOL_ERROR')
   })
 
   it('accept a peer without a proof only if the secret is optional', () => {
-    const welcome = bare(encodePeerWelcome(WELCOME))
+    const welcome = frameBody(encodePeerWelcome(WELCOME))
     const check = (isOptional: boolean): string =>
       codeOf(() => checkWelcome(greet(new PeerAccess({ secrets: [OLD], isOptional })).proof, welcome))
     expect([check(true), check(false)]).toEqual(['ok', 'UNAUTHENTICATED'])

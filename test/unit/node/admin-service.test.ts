@@ -12,7 +12,7 @@ import { isUp } from '../../../src/topology/topology.ts'
 import type { AdminApi, RebalanceReply, RebalanceRequest } from '../../../src/wire/admin.ts'
 import { RebalanceCluster } from '../../support/clusters/rebalance-cluster.ts'
 
-class Desk {
+class AdminFixture {
   readonly cluster: RebalanceCluster
   readonly service: AdminApi
   /** A hook that runs just before a proposal is committed, so that a test can make a concurrent change. */
@@ -64,12 +64,12 @@ const leave = (nodeId: string, more: { undo?: boolean; force?: boolean } = {}) =
 }
 
 it('a call that no module has registered fails as unsupported', async () => {
-  await expect(new Desk(1).service.listJobs({})).rejects.toMatchObject({ code: 'UNSUPPORTED' })
+  await expect(new AdminFixture(1).service.listJobs({})).rejects.toMatchObject({ code: 'UNSUPPORTED' })
 })
 
 describe('a cluster', () => {
   it('is safe when it is stable, but not while a node is down or is catching up', async () => {
-    const desk = new Desk(4)
+    const desk = new AdminFixture(4)
     expect(await desk.service.clusterSafe({})).toEqual({ safe: true, reasons: [] })
     const { safe, findings } = await desk.service.clusterCheck({})
     expect(safe).toBe(true)
@@ -89,7 +89,7 @@ describe('a cluster', () => {
   })
 
   it('is not safe until a change of primary has settled', async () => {
-    const desk = new Desk(3)
+    const desk = new AdminFixture(3)
     const [first] = desk.cluster.topology.partitions
     const to = first?.inSync[1] as number
     desk.cluster.commit({
@@ -103,11 +103,11 @@ describe('a cluster', () => {
     [1, 'a cluster of one node cannot fail over'],
     [2, 'two nodes cannot fail over'],
   ])('of %i nodes is never safe', async (nodes, said) => {
-    expect((await new Desk(nodes).reasons()).join()).toContain(said)
+    expect((await new AdminFixture(nodes).reasons()).join()).toContain(said)
   })
 
   it('reports lost partitions, and makes them available again on `recover`', async () => {
-    const desk = new Desk(5)
+    const desk = new AdminFixture(5)
     desk.cluster.fail('n1')
     desk.cluster.fail('n2')
     const { findings } = await desk.service.clusterCheck({})
@@ -122,7 +122,7 @@ describe('a cluster', () => {
 
 describe('a node', () => {
   it('can be drained, and the drain can be undone', async () => {
-    const desk = new Desk(4)
+    const desk = new AdminFixture(4)
     expect((await desk.service.drainNode(leave('n3'))).node).toMatchObject({ drained: true, state: 'active' })
     desk.cluster.run()
     expect((await desk.service.getNode({ nodeId: 'n3' })).node).toMatchObject({ primaries: 0, backups: 0 })
@@ -136,7 +136,7 @@ describe('a node', () => {
   })
 
   it('is decommissioned once its data has moved, unless the decommission is undone', async () => {
-    const desk = new Desk(4)
+    const desk = new AdminFixture(4)
     const reply = await desk.service.decommissionNode(leave('n3'))
     expect(reply.node).toMatchObject({ state: 'leaving', drained: true })
     await desk.service.decommissionNode(leave('n3', { undo: true }))
@@ -151,7 +151,7 @@ describe('a node', () => {
   })
 
   it('is not drained or decommissioned if the other nodes cannot hold all replicas, unless forced', async () => {
-    const desk = new Desk(3)
+    const desk = new AdminFixture(3)
     await expect(desk.service.drainNode(leave('n1'))).rejects.toThrow('2 nodes for 3 copies')
     await expect(desk.service.decommissionNode(leave('n1'))).rejects.toThrow('2 nodes for 3 copies')
     await desk.service.decommissionNode(leave('n1', { force: true }))
@@ -161,7 +161,7 @@ describe('a node', () => {
   })
 
   it('can be removed only after it has failed', async () => {
-    const desk = new Desk(4)
+    const desk = new AdminFixture(4)
     await expect(desk.service.removeNode({ nodeId: 'n1' })).rejects.toThrow('node decommission n1')
     desk.cluster.fail('n1')
     await expect(desk.service.decommissionNode(leave('n1'))).rejects.toThrow('node remove n1')
@@ -174,7 +174,7 @@ describe('a node', () => {
 
 describe('a rebalance', () => {
   it('is planned, paused, resumed and cancelled', async () => {
-    const desk = new Desk(3)
+    const desk = new AdminFixture(3)
     desk.cluster.join('n3')
     const plan = await desk.rebalance('DRY_RUN')
     expect(plan.copiesToMove).toBeGreaterThan(40)
@@ -198,7 +198,7 @@ describe('a rebalance', () => {
   })
 
   it('cannot be cancelled if none was started', async () => {
-    await expect(new Desk(3).rebalance('CANCEL')).rejects.toThrow('no rebalance to cancel')
+    await expect(new AdminFixture(3).rebalance('CANCEL')).rejects.toThrow('no rebalance to cancel')
   })
 })
 
@@ -206,7 +206,7 @@ describe('a region', () => {
   const settings = { ttlMs: 60_000, durability: 'all' }
 
   it('is created, altered and dropped', async () => {
-    const { service } = new Desk(3)
+    const { service } = new AdminFixture(3)
     const { region } = await service.createRegion({ name: 'sessions', group: '', settings })
     expect(region).toMatchObject({ name: 'sessions', ttlMs: 60_000, durability: 'all', read: 'primary' })
     const altered = await service.alterRegion({ name: 'sessions', settings: { read: 'nearest' } })
@@ -228,13 +228,13 @@ describe('a region', () => {
     ['an unknown one', (s) => s.alterRegion({ name: 'a', settings: null }), 'no region a'],
     ['default', (s) => s.dropRegion({ name: 'default' }), 'cannot be dropped'],
   ])('request with an invalid argument is refused: %s', async (_, call, said) => {
-    await expect(call(new Desk(3).service)).rejects.toThrow(said)
+    await expect(call(new AdminFixture(3).service)).rejects.toThrow(said)
   })
 })
 
 describe('a topology change', () => {
   it('is proposed again if a concurrent change is committed first', async () => {
-    const desk = new Desk(4)
+    const desk = new AdminFixture(4)
     desk.before = () => {
       desk.before = undefined
       desk.cluster.join('n4')
@@ -246,7 +246,7 @@ describe('a topology change', () => {
   })
 
   it('fails if concurrent changes keep being committed first', async () => {
-    const desk = new Desk(4)
+    const desk = new AdminFixture(4)
     let flip = false
     desk.before = () => {
       flip = !flip

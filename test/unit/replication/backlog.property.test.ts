@@ -16,7 +16,7 @@ const PARTITIONS = 5
 const CHUNK_BYTES = 1024 * 1024
 
 /** Pairs a `Backlog` with a plain list of the same records, which serves as the reference model. */
-class Pair {
+class BacklogWithModel {
   readonly records: Model[] = []
   first = 0
   accountedBytes = 0
@@ -122,7 +122,7 @@ describe('a backlog', () => {
     'keeps the newest records of each partition without gaps (seed %i, at most %i bytes and %i records)',
     (seed, bytesMax, recordsMax) => {
       const random = new SeededRandom(seed)
-      const pair = new Pair(bytesMax, recordsMax)
+      const pair = new BacklogWithModel(bytesMax, recordsMax)
       const large = bytesMax > CHUNK_BYTES
       for (let i = 0; i < 2500; i++) {
         const dice = uniform(random)
@@ -150,7 +150,7 @@ describe('a backlog', () => {
   )
 
   it('accepts a record above its byte limit as its only record', () => {
-    const pair = new Pair(1000, 100)
+    const pair = new BacklogWithModel(1000, 100)
     pair.append(0, new Uint8Array(10), 0)
     pair.append(1, new Uint8Array(5000), 0)
     pair.check(1000, 100)
@@ -163,7 +163,7 @@ describe('a backlog', () => {
   })
 
   it('keeps working when each new record displaces all earlier records', () => {
-    const pair = new Pair(100, 100)
+    const pair = new BacklogWithModel(100, 100)
     for (let i = 0; i < 50; i++) {
       pair.append(i % 2, new Uint8Array(90).fill(i), 0)
       pair.expectRecord(i)

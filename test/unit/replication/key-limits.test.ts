@@ -7,9 +7,9 @@ import { KeyLimits } from '../../../src/replication/primary/key-limits.ts'
 const NOW_MS = 1024
 const HOURLY = { algorithm: 0, limit: 5, windowMs: 3_600_000, cost: 1, blockMs: 0 }
 /** The state of a fixed window after two calls at `NOW_MS`, in the format used below feature level 7. */
-const ONE = `01006c7200${'00'.repeat(17)}000000000000904002`
+const SINGLE_LIMIT_HEX = `01006c7200${'00'.repeat(17)}000000000000904002`
 /** The same state in the format for several limits, which also stores the length of the window. */
-const SEVERAL = `01006c72ff80dddb011f${ONE}`
+const MULTI_LIMIT_HEX = `01006c72ff80dddb011f${SINGLE_LIMIT_HEX}`
 
 function hexOf(limits: KeyLimits, hasSeveral: boolean): string {
   const w = new ByteWriter(64)
@@ -17,13 +17,16 @@ function hexOf(limits: KeyLimits, hasSeveral: boolean): string {
   return Buffer.from(w.toBytes()).toString('hex')
 }
 
-it.each([ONE, SEVERAL])('the stored state %s keeps its count, and can be written in both formats', (hex) => {
-  const limits = KeyLimits.read(Buffer.from(hex, 'hex'), HOURLY.windowMs)
-  expect(limits.decide({ ...HOURLY, cost: 0 }, NOW_MS).remaining).toBe(3)
-  expect([hexOf(limits, false), hexOf(limits, true)]).toEqual([ONE, SEVERAL])
-})
+it.each([SINGLE_LIMIT_HEX, MULTI_LIMIT_HEX])(
+  'the stored state %s keeps its count, and can be written in both formats',
+  (hex) => {
+    const limits = KeyLimits.read(Buffer.from(hex, 'hex'), HOURLY.windowMs)
+    expect(limits.decide({ ...HOURLY, cost: 0 }, NOW_MS).remaining).toBe(3)
+    expect([hexOf(limits, false), hexOf(limits, true)]).toEqual([SINGLE_LIMIT_HEX, MULTI_LIMIT_HEX])
+  },
+)
 
 it('a truncated state is refused with WRONG_TYPE', () => {
-  const cut = Buffer.from(SEVERAL.slice(0, -2), 'hex')
+  const cut = Buffer.from(MULTI_LIMIT_HEX.slice(0, -2), 'hex')
   expect(() => KeyLimits.read(cut, 1)).toThrow(expect.objectContaining({ code: 'WRONG_TYPE' }))
 })

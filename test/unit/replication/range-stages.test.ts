@@ -48,7 +48,7 @@ function begin(count: number, settled: () => void = () => {}): readonly LargeVal
 }
 
 /** Simulates the learner's confirmation that it has received these values. */
-function arrive(values: readonly LargeValue[]): void {
+function confirmReceived(values: readonly LargeValue[]): void {
   for (const value of values) {
     const stageId = stages.range?.stages.get(value)
     if (stageId !== undefined) outbox.onPeerAnswer(LEARNER, stageId, true)
@@ -60,14 +60,14 @@ describe('the large values of a copied key range', () => {
     let notified = 0
     const values = begin(3, () => notified++)
     expect([stages.waitingBytes / VALUE_BYTES, notified]).toEqual([3, 0])
-    arrive(values.slice(0, 2))
+    confirmReceived(values.slice(0, 2))
     expect([stages.waitingBytes / VALUE_BYTES, notified]).toEqual([1, 2])
-    arrive(values)
+    confirmReceived(values)
     expect([stages.waitingBytes / VALUE_BYTES, stages.range?.failed, notified]).toEqual([0, false, 3])
   })
 
   it('are released when their own range is applied, not when another range is', () => {
-    arrive(begin(2))
+    confirmReceived(begin(2))
     stages.onRangeSent(1)
     expect(stages.range).toBeUndefined()
     stages.onRangeApplied(2)
@@ -106,7 +106,7 @@ describe('the large values of a copied key range', () => {
       for (let step = 0; step < 600; step++) {
         const dice = uniform(random)
         if (dice < 0.2) waiting = begin(integerBetween(random, 0, 3))
-        else if (dice < 0.5) arrive(waiting.slice(0, integerBetween(random, 1, 3)))
+        else if (dice < 0.5) confirmReceived(waiting.slice(0, integerBetween(random, 1, 3)))
         else if (dice < 0.75 && stages.range?.waitingBytes === 0 && !stages.range.failed) {
           sent.set(++number, stages.range.stages.size)
           stages.onRangeSent(number)

@@ -96,7 +96,7 @@ class Bench {
 }
 
 /** Opens a stream to peer 1 whose buffer never fills. */
-function openTo(bench: Bench): DirectStream {
+function openUnlimitedStream(bench: Bench): DirectStream {
   const stream = new DirectStream({ markBytes: 100 * MIB })
   bench.outbox.linkUp(1, stream)
   return stream
@@ -109,7 +109,7 @@ function bytesOf(stream: DirectStream): number {
 describe('large values on their way to replicas', () => {
   it('are sent as fast as the stream accepts them while there is no other traffic', () => {
     const bench = new Bench(1)
-    const stream = openTo(bench)
+    const stream = openUnlimitedStream(bench)
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
     expect(bytesOf(stream)).toBeGreaterThan(4 * MIB)
     expect(bench.time.monotonicMs()).toBe(0)
@@ -117,7 +117,7 @@ describe('large values on their way to replicas', () => {
 
   it('are sent in steps of limited size while small operations arrive', async () => {
     const bench = new Bench(1)
-    const stream = openTo(bench)
+    const stream = openUnlimitedStream(bench)
     bench.pace.recordSmallOperation()
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
     let before = 0
@@ -137,14 +137,14 @@ describe('large values on their way to replicas', () => {
     const bench = new Bench(1)
     bench.pace.recordSmallOperation()
     await bench.time.advance(200)
-    const stream = openTo(bench)
+    const stream = openUnlimitedStream(bench)
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
     expect(bytesOf(stream)).toBeGreaterThan(4 * MIB)
   })
 
   it('leave no timer running after the sender is closed', async () => {
     const bench = new Bench(1)
-    const stream = openTo(bench)
+    const stream = openUnlimitedStream(bench)
     bench.pace.recordSmallOperation()
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
     expect([bench.time.pending, bytesOf(stream) < MIB]).toEqual([1, true])

@@ -10,7 +10,7 @@ import { BACKUP, changeRole, PRIMARY, type Role } from '../../../src/replication
 import { Takeover, type TakeoverOptions } from '../../../src/replication/state/replicas/takeover.ts'
 import type { PartitionRecord } from '../../../src/topology/topology.ts'
 
-const NOBODY = (): boolean => false
+const NONE_PROVEN_DEAD = (): boolean => false
 const NEVER = Number.NEGATIVE_INFINITY
 const own = { epoch: 3, sequence: 10 }
 
@@ -31,12 +31,12 @@ function answer(epoch: number, sequence: number, leaseUntilMs = NEVER) {
 describe('a takeover', () => {
   it('asks for log positions until all in-sync replicas have answered', () => {
     const one = takeover()
-    expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'ask', nodes: [1, 2] })
+    expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'ask', nodes: [1, 2] })
     one.recordAnswer(2, answer(3, 10))
     one.recordAnswer(7, answer(9, 99))
-    expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'ask', nodes: [1] })
+    expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'ask', nodes: [1] })
     one.recordAnswer(1, answer(3, 9))
-    expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'serve' })
+    expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'serve' })
     expect(one.state).toEqual({ kind: 'over' })
   })
 
@@ -44,50 +44,50 @@ describe('a takeover', () => {
     const one = takeover()
     one.recordAnswer(1, answer(3, 12))
     one.recordAnswer(2, answer(4, 11))
-    expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'fetch', holder: 2 })
-    expect(one.step({ epoch: 4, sequence: 11 }, 5, NOBODY)).toEqual({ kind: 'serve' })
+    expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'fetch', holder: 2 })
+    expect(one.step({ epoch: 4, sequence: 11 }, 5, NONE_PROVEN_DEAD)).toEqual({ kind: 'serve' })
   })
 
   it('hands the partition over to the replica whose records it cannot fetch', () => {
     const one = takeover({ fetchTimeoutMs: 100 })
     one.recordAnswer(1, answer(3, 12))
     one.recordAnswer(2, answer(3, 10))
-    expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'fetch', holder: 1 })
-    expect(one.step(own, 100, NOBODY)).toEqual({ kind: 'fetch', holder: 1 })
+    expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'fetch', holder: 1 })
+    expect(one.step(own, 100, NONE_PROVEN_DEAD)).toEqual({ kind: 'fetch', holder: 1 })
     one.onFetchProgress(90)
-    expect(one.step(own, 150, NOBODY)).toEqual({ kind: 'fetch', holder: 1 })
-    expect(one.step(own, 191, NOBODY)).toEqual({ kind: 'hand-over', to: 1 })
+    expect(one.step(own, 150, NONE_PROVEN_DEAD)).toEqual({ kind: 'fetch', holder: 1 })
+    expect(one.step(own, 191, NONE_PROVEN_DEAD)).toEqual({ kind: 'hand-over', to: 1 })
     const other = takeover()
     other.recordAnswer(1, answer(3, 12))
     other.recordAnswer(2, answer(3, 10))
-    other.step(own, 0, NOBODY)
+    other.step(own, 0, NONE_PROVEN_DEAD)
     other.onTailUnavailable(2)
-    expect(other.step(own, 1, NOBODY)).toEqual({ kind: 'fetch', holder: 1 })
+    expect(other.step(own, 1, NONE_PROVEN_DEAD)).toEqual({ kind: 'fetch', holder: 1 })
     other.onTailUnavailable(1)
-    expect(other.step(own, 1, NOBODY)).toEqual({ kind: 'hand-over', to: 1 })
+    expect(other.step(own, 1, NONE_PROVEN_DEAD)).toEqual({ kind: 'hand-over', to: 1 })
   })
 
   it('waits until the longest lease has expired, including the lease that this node granted', () => {
     const one = takeover({ ownLeaseUntilMs: 700 })
     one.recordAnswer(1, answer(3, 10, 500))
     one.recordAnswer(2, answer(3, 10))
-    expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'wait', untilMs: 700 })
-    expect(one.step(own, 699, NOBODY)).toEqual({ kind: 'wait', untilMs: 700 })
-    expect(one.step(own, 700, NOBODY)).toEqual({ kind: 'serve' })
+    expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'wait', untilMs: 700 })
+    expect(one.step(own, 699, NONE_PROVEN_DEAD)).toEqual({ kind: 'wait', untilMs: 700 })
+    expect(one.step(own, 700, NONE_PROVEN_DEAD)).toEqual({ kind: 'serve' })
   })
 
   it('does not wait for leases once each former primary has answered or is proven dead', () => {
     const one = takeover({ members: [0, 1], formerPrimaries: [0, 4], ownLeaseUntilMs: 700 })
     one.recordAnswer(0, answer(3, 10))
     one.recordAnswer(1, answer(3, 10))
-    expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'wait', untilMs: 700 })
+    expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'wait', untilMs: 700 })
     expect(one.step(own, 0, (node) => node === 4)).toEqual({ kind: 'serve' })
   })
 
   it('of a recovered partition waits as long as the old primary may still serve, regardless of leases', () => {
     const one = takeover({ members: [], formerPrimaries: [-1], recoveredUntilMs: 3300 })
-    expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'wait', untilMs: 3300 })
-    expect(one.step(own, 3300, NOBODY)).toEqual({ kind: 'serve' })
+    expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'wait', untilMs: 3300 })
+    expect(one.step(own, 3300, NONE_PROVEN_DEAD)).toEqual({ kind: 'serve' })
   })
 })
 

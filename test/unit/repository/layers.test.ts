@@ -71,7 +71,7 @@ const WRONG: readonly (readonly [file: string, text: string, violation: RegExp])
   ['src/kernel/canary-missing.ts', "import './nowhere.ts'", /resolvable: src\/kernel\/canary-missing\.ts → /],
   ['bench/canary.ts', "import '../test/canary-right.ts'", /bench-apart-from-test: bench\/canary\.ts/],
   ['test/canary.ts', "import '../bench/canary.ts'", /test-apart-from-bench: test\/canary\.ts/],
-  ['test/harness/canary.ts', "import '../../test/canary.ts'", /bench-apart-from-test: scripts\/harness\//],
+  ['test/harness/canary.ts', "import '../../test/canary.ts'", /bench-apart-from-test: test\/harness\//],
 ]
 /** Files that break no rule. */
 const RIGHT: readonly (readonly [file: string, text: string])[] = [

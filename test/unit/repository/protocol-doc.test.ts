@@ -58,9 +58,10 @@ function numbers(text: string): Record<string, number> {
   return Object.fromEntries([...rows].map(([, number, name]) => [name, Number(number)]))
 }
 
-const shouted = (name: string): string => name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()
-const shout = (table: Readonly<Record<string, number>>): Record<string, number> =>
-  Object.fromEntries(Object.entries(table).map(([name, number]) => [shouted(name), number]))
+const toUpperSnakeCase = (name: string): string =>
+  name.replace(/[A-Z]/g, (letter) => `_${letter}`).toUpperCase()
+const withUpperSnakeKeys = (table: Readonly<Record<string, number>>): Record<string, number> =>
+  Object.fromEntries(Object.entries(table).map(([name, number]) => [toUpperSnakeCase(name), number]))
 
 /** Starts a single-node cluster, and opens a client stream to the node. */
 function openStream(): { send(message: Uint8Array): Promise<Uint8Array[]> } {
@@ -185,13 +186,13 @@ it('the documented frame types, opcodes, statuses and codecs match the code', ()
   expect({
     ...numbers(section('Frames')),
     ...Object.fromEntries([...betweenNodes].map(([, name, type]) => [name, Number(type)])),
-  }).toEqual(shout(FrameType))
-  expect(numbers(section('Operations'))).toEqual(shout(Opcode))
+  }).toEqual(withUpperSnakeKeys(FrameType))
+  expect(numbers(section('Operations'))).toEqual(withUpperSnakeKeys(Opcode))
   const { error, ...statuses } = Status
-  expect(numbers(section('Results'))).toEqual(shout(statuses))
+  expect(numbers(section('Results'))).toEqual(withUpperSnakeKeys(statuses))
   expect(section('Results')).toContain(`\`0x${error.toString(16)}\` + n`)
   const { lz4, mask, ...codecs } = Codec
-  expect(numbers(section('Values'))).toEqual(shout(codecs))
+  expect(numbers(section('Values'))).toEqual(withUpperSnakeKeys(codecs))
   expect([lz4, mask]).toEqual([8, 7])
 })
 

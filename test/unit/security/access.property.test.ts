@@ -53,7 +53,9 @@ describe('an operation', () => {
           while (queue.hasNext) {
             if (!queue.nextOperation()) continue
             const wanted =
-              roles.includes('admin') || rules.length === 0 || mayDo(rules, roles, queue.op, body)
+              roles.includes('admin') ||
+              rules.length === 0 ||
+              isAllowedByReference(rules, roles, queue.op, body)
             expect([isAllowed(access, queue.op, body), queue.op.opcode]).toEqual([wanted, queue.op.opcode])
             seen[wanted ? 'allowed' : 'refused']++
           }
@@ -94,7 +96,7 @@ function isAllowed(access: CallerAccess, op: Operation, body: Uint8Array): boole
 }
 
 /** The reference implementation. Returns whether the operation is allowed, by evaluating the rules one by one. */
-function mayDo(
+function isAllowedByReference(
   rules: readonly AccessRule[],
   roles: readonly string[],
   op: Operation,
@@ -207,7 +209,7 @@ function mayDo(
       const member = new Operation()
       for (let left = op.count; left > 0; left--) {
         readAtomicMember(reader, member)
-        if (!mayDo(rules, roles, member, body)) return false
+        if (!isAllowedByReference(rules, roles, member, body)) return false
       }
       return true
     }

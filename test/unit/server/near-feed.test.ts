@@ -38,14 +38,14 @@ function bench(): {
 }
 
 /** Registers that the client caches the absence of an entry in a coherent region. */
-function keep(feed: NearFeed): void {
+function trackAbsentEntry(feed: NearFeed): void {
   feed.track({ partition: PARTITION } as Replica, HASH, 1, -1, 0, 1)
 }
 
 describe('a client with a near cache for a coherent region', () => {
   it('must acknowledge changes from its first tracked result on, which may arrive before the rest of the response', async () => {
     const { time, kept, unacknowledged, feed } = bench()
-    keep(feed)
+    trackAbsentEntry(feed)
     kept.changed(PARTITION, HASH)
     expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(false)
     await time.advance(NEAR_LEASE_MS + 50)
@@ -54,7 +54,7 @@ describe('a client with a near cache for a coherent region', () => {
 
   it('can still acknowledge a change that was sent before it was told to drop its whole near cache', () => {
     const { kept, unacknowledged, feed, ports } = bench()
-    keep(feed)
+    trackAbsentEntry(feed)
     kept.changed(PARTITION, HASH)
     const next = new NearFeed(ports, feed)
     expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(false)

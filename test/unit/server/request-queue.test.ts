@@ -38,7 +38,7 @@ function body(w: ByteWriter): Uint8Array {
  * Processes all operations of the current frame in order.
  * @returns the ids of the requests that were not cancelled
  */
-function carryOut(queue: RequestQueue): number[] {
+function processFrame(queue: RequestQueue): number[] {
   const ids: number[] = []
   while (queue.hasNext) if (queue.nextOperation() && !queue.takeCancellation()) ids.push(queue.requestId)
   queue.finish()
@@ -50,7 +50,7 @@ it('numbers the operations of a frame consecutively, and wraps around at 2^32', 
   queue.push(request(7, 0xffff_fffe, 3, 41))
   expect(queue.nextFrame()).toBe(FrameType.request)
   expect([queue.frameNumber, queue.firstIncomplete]).toEqual([7, 41])
-  expect(carryOut(queue)).toEqual([0xffff_fffe, 0xffff_ffff, 0])
+  expect(processFrame(queue)).toEqual([0xffff_fffe, 0xffff_ffff, 0])
   expect(queue.isEmpty).toBe(true)
 })
 
@@ -60,12 +60,12 @@ it('keeps other frame types in order with the requests', () => {
   queue.push(drop(5))
   queue.push(request(2, 2, 1))
   expect(queue.nextFrame()).toBe(FrameType.request)
-  expect(carryOut(queue)).toEqual([1])
+  expect(processFrame(queue)).toEqual([1])
   expect(queue.nextFrame()).toBe(FrameType.uploadDrop)
   expect(queue.body).toBeUndefined()
   expect(queue.reader.uint32()).toBe(5)
   expect(queue.nextFrame()).toBe(FrameType.request)
-  expect(carryOut(queue)).toEqual([2])
+  expect(processFrame(queue)).toEqual([2])
   expect(queue.nextFrame()).toBeUndefined()
 })
 
@@ -85,9 +85,9 @@ it('skips cancelled requests, and forgets all cancellations when the current fra
   queue.cancel(2)
   queue.cancel(5)
   queue.nextFrame()
-  expect(carryOut(queue)).toEqual([1, 3])
+  expect(processFrame(queue)).toEqual([1, 3])
   queue.nextFrame()
-  expect(carryOut(queue)).toEqual([4, 5])
+  expect(processFrame(queue)).toEqual([4, 5])
 })
 
 it('remembers only a limited number of cancellations', () => {
@@ -95,7 +95,7 @@ it('remembers only a limited number of cancellations', () => {
   queue.push(request(1, 1, 4))
   for (let id = 1; id <= 4; id++) queue.cancel(id)
   queue.nextFrame()
-  expect(carryOut(queue)).toEqual([3, 4])
+  expect(processFrame(queue)).toEqual([3, 4])
 })
 
 it('copies a borrowed frame only if it is not fully processed', () => {
@@ -103,7 +103,7 @@ it('copies a borrowed frame only if it is not fully processed', () => {
   const [finished, begun, waiting] = [request(1, 1, 1), request(2, 2, 3), request(3, 5, 2)]
   queue.borrow(finished, 0)
   expect(queue.body === finished).toBe(true)
-  carryOut(queue)
+  processFrame(queue)
   queue.copyIfBorrowed()
   expect(queue.reader.bytes === finished).toBe(true)
 
@@ -112,7 +112,7 @@ it('copies a borrowed frame only if it is not fully processed', () => {
   queue.copyIfBorrowed()
   queue.push(waiting, 7)
   begun.fill(0xff)
-  expect(carryOut(queue)).toEqual([3, 4])
+  expect(processFrame(queue)).toEqual([3, 4])
   queue.nextFrame()
-  expect([queue.arrivedMs, ...carryOut(queue)]).toEqual([7, 5, 6])
+  expect([queue.arrivedMs, ...processFrame(queue)]).toEqual([7, 5, 6])
 })

@@ -37,7 +37,7 @@ it('serves clients with remaining work round-robin, one client per event-loop tu
   const waiting = new TaskQueue(scheduler as unknown as Scheduler)
   const done: string[] = []
   const work = (name: string, times: number): void =>
-    waiting.await(() => {
+    waiting.enqueue(() => {
       done.push(name)
       if (times > 1) work(name, times - 1)
       if (name === 'c') throw new Error('a client that fails')

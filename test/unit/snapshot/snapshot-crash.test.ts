@@ -64,7 +64,7 @@ async function crashAfter(
   return { crashed, unsynced }
 }
 
-async function expectWhole(world: SnapshotWorld, library: SnapshotLibrary): Promise<void> {
+async function expectIntact(world: SnapshotWorld, library: SnapshotLibrary): Promise<void> {
   const ids = library.list().map(({ id }) => id)
   expect(library.unusable()).toEqual([])
   for (const id of ids) {
@@ -108,7 +108,7 @@ describe('a process that dies', () => {
               .map(({ id }) => id),
           ).toEqual(before)
           outcomes.add(again.list().length)
-          await expectWhole(world, again)
+          await expectIntact(world, again)
         }
       }
     },
@@ -131,7 +131,7 @@ describe('a process that dies', () => {
         most = unsynced
         const again = await world.open()
         outcomes.add(again.list().length)
-        await expectWhole(world, again)
+        await expectIntact(world, again)
       }
     }
   })
@@ -232,7 +232,7 @@ describe('a full disk', () => {
     await expect(world.create(library, { kind: 'full' })).rejects.toThrow(CacheError)
     world.disk.full = false
     expect(library.list()).toHaveLength(2)
-    await expectWhole(world, await world.open())
+    await expectIntact(world, await world.open())
     await world.create(library, { kind: 'full' })
     expect(library.list()).toHaveLength(3)
   })

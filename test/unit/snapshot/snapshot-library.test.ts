@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest'
 import { Freshness } from '../../../src/engine/freshness.ts'
 import { recordKey } from '../../../src/snapshot/layout.ts'
 import { FORMAT, FORMAT_PLAIN } from '../../../src/snapshot/manifest.ts'
-import { expendable } from '../../../src/snapshot/retention.ts'
+import { deletableSnapshots } from '../../../src/snapshot/retention.ts'
 import type { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
 import { frameRecord, HEAD_BYTES, openRecord, RecordKind } from '../../../src/snapshot/stored-record.ts'
 import { newEngine, SnapshotWorld } from '../../support/snapshots/snapshot-world.ts'
@@ -204,7 +204,7 @@ describe('a snapshot library', () => {
     expect(ids(library)).toEqual(all.slice(3))
     expect(await world.time.until(library.prune({ keepForMs: 1 }))).toEqual([all[5], all[4], all[3]])
     expect(await world.time.until(library.prune({ keepForMs: 1 }))).toEqual([])
-    expect(expendable(library.list(), {}, 0)).toEqual([])
+    expect(deletableSnapshots(library.list(), {}, 0)).toEqual([])
     expect(ids(await world.open())).toEqual(all.slice(6))
   })
 

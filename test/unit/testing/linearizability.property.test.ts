@@ -18,7 +18,7 @@ function drawn(): fc.Arbitrary<DrawnOperation> {
 }
 
 /** Gives each operation a distinct time, so that the order in which they take effect is unambiguous. */
-function apart(operations: readonly DrawnOperation[]): DrawnOperation[] {
+function withDistinctTimes(operations: readonly DrawnOperation[]): DrawnOperation[] {
   return operations.map((one, index) => ({ ...one, at: one.at + index / 100 }))
 }
 
@@ -38,7 +38,9 @@ describe('the linearizability checker', () => {
   it('accepts any history of a correct register, however its operations overlap', () => {
     fc.assert(
       fc.property(fc.array(drawn(), { maxLength: 40 }), (operations) => {
-        expect(checkLinearizability(recordFromRegister(apart(operations))).verdict).toBe('linearizable')
+        expect(checkLinearizability(recordFromRegister(withDistinctTimes(operations))).verdict).toBe(
+          'linearizable',
+        )
       }),
       { numRuns: sized(150, 1000) },
     )
@@ -52,7 +54,7 @@ describe('the linearizability checker', () => {
         fc.nat({ max: 20 }),
         fc.nat({ max: 5 }),
         (operations, which, value) => {
-          const history = mutate(recordFromRegister(apart(operations)), which, value)
+          const history = mutate(recordFromRegister(withDistinctTimes(operations)), which, value)
           const expected = bruteForce(history)
           if (!expected) rejected++
           expect(checkLinearizability(history).verdict).toBe(expected ? 'linearizable' : 'violation')

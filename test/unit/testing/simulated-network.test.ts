@@ -7,7 +7,7 @@ import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame } from '../../../src/wire/frames.ts'
 import type { FrameHandler, FrameStream } from '../../../src/wire/transport.ts'
 
-class Ear implements FrameHandler {
+class RecordingHandler implements FrameHandler {
   readonly received: string[] = []
   frame(body: Uint8Array): void {
     this.received.push(`frame ${body[0]}`)
@@ -25,14 +25,14 @@ function bench(): {
   network: SimulatedNetwork
   a: SimulatedHost
   b: SimulatedHost
-  near: Ear
-  far: Ear
+  near: RecordingHandler
+  far: RecordingHandler
   stream: FrameStream
 } {
   const time = new VirtualTime()
   const network = new SimulatedNetwork(time, new SeededRandom(1), { slowShare: 0 })
   const [a, b] = [new SimulatedHost('a', time), new SimulatedHost('b', time)]
-  const [near, far] = [new Ear(), new Ear()]
+  const [near, far] = [new RecordingHandler(), new RecordingHandler()]
   network.listen('b:1', b, () => far)
   const stream = network.dialer(a).open('b:1', { service: 'cluster' }, near)
   return { time, network, a, b, near, far, stream }
@@ -65,8 +65,8 @@ describe('the simulated network', () => {
       latencyMinMs: 1,
       latencyMaxMs: 1,
     })
-    const near = new Ear()
-    network.listen('b:1', new SimulatedHost('b', time), () => new Ear())
+    const near = new RecordingHandler()
+    network.listen('b:1', new SimulatedHost('b', time), () => new RecordingHandler())
     const stream = network.dialer(new SimulatedHost('a', time)).open('b:1', { service: 'cluster' }, near)
     await time.advance(10)
     const large = frameOf(40_000)
@@ -117,7 +117,7 @@ describe('the simulated network', () => {
 
   it('refuses connections to an address without a listener', async () => {
     const { time, network, a } = bench()
-    const ear = new Ear()
+    const ear = new RecordingHandler()
     network.dialer(a).open('c:1', { service: 'cluster' }, ear)
     await time.advance(100)
     expect(ear.received).toEqual(['broken'])
@@ -162,7 +162,7 @@ describe('the simulated network', () => {
     b.crash()
     network.powerOff(b)
     stream.send(frame(1))
-    const late = new Ear()
+    const late = new RecordingHandler()
     network.dialer(a).open('b:1', { service: 'cluster', connectTimeoutMs: 300 }, late)
     await time.advance(290)
     expect([...near.received, ...late.received]).toEqual([])

@@ -20,7 +20,7 @@ import {
   type PartitionRecord,
   type Topology,
 } from '../../../src/topology/topology.ts'
-import { isBlocked, isKept, lacksValidSet } from '../../../src/topology/validity.ts'
+import { isBlocked, isInUnsettledSet, lacksValidSet } from '../../../src/topology/validity.ts'
 import { makeTopology, nodeNamed } from '../../support/clusters/topologies.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
@@ -86,7 +86,9 @@ class World {
         return
       case 7:
         // Restarts the node, whether or not it was marked as failed before.
-        this.commit([{ kind: 'NodeRestarted', levelMax: 4, old: process, node: this.#again(node.nodeId) }])
+        this.commit([
+          { kind: 'NodeRestarted', levelMax: 4, old: process, node: this.#newIncarnation(node.nodeId) },
+        ])
         return
       case 8:
         this.commit([{ kind: 'LearnerAdded', learners: [{ ...here, node: at }] }])
@@ -102,7 +104,7 @@ class World {
       case 12:
         if (!this.#serves(p)) return
         // Simulates a handover, in which new writes are paused until the target holds all writes of the primary.
-        this.#holds(member, p, this.#of(partition.primary, p))
+        this.#addWrites(member, p, this.#writesOf(partition.primary, p))
         this.commit([{ kind: 'PrimaryMoved', moves: [{ ...here, node: member }] }])
         return
       case 13:
@@ -118,7 +120,7 @@ class World {
         this.commit([{ kind: 'NodeRemoved', process }])
         return
       case 17:
-        this.commit([{ kind: 'NodeJoined', levelMax: 4, node: this.#again(`m${b % 3}`) }])
+        this.commit([{ kind: 'NodeJoined', levelMax: 4, node: this.#newIncarnation(`m${b % 3}`) }])
         return
       case 18:
         this.#recover(p)
@@ -173,7 +175,7 @@ class World {
   lost(): number | undefined {
     for (const [p, partition] of this.topology.partitions.entries()) {
       if (partition.inSync.some((member) => !isUp(this.topology.nodes[member]?.state))) continue
-      const together = new Set(partition.inSync.flatMap((member) => [...this.#of(member, p)]))
+      const together = new Set(partition.inSync.flatMap((member) => [...this.#writesOf(member, p)]))
       for (const write of this.acknowledged[p] ?? []) if (!together.has(write)) return write
     }
     return undefined
@@ -215,7 +217,7 @@ class World {
       const named =
         partition.inSync.includes(node) ||
         partition.learners.some((learner) => learner.node === node) ||
-        isKept(partition, node)
+        isInUnsettledSet(partition, node)
       if (!named) this.held.delete(this.#key(node, p))
     })
   }
@@ -237,7 +239,7 @@ class World {
       majorityOf(inSync.length),
     )
     if (holders.some((node) => !isUp(this.topology.nodes[node]?.state))) return
-    for (const node of holders) this.#holds(node, p, new Set([write]))
+    for (const node of holders) this.#addWrites(node, p, new Set([write]))
     this.acknowledged[p]?.add(write)
   }
 
@@ -248,11 +250,11 @@ class World {
   #takeOver(p: number): void {
     const { inSync, primary, partitionEpoch } = this.topology.partitions[p] as PartitionRecord
     if (inSync.some((node) => !isUp(this.topology.nodes[node]?.state))) return
-    for (const node of inSync) this.#holds(primary, p, this.#of(node, p))
+    for (const node of inSync) this.#addWrites(primary, p, this.#writesOf(node, p))
     if (this.serving[p] === partitionEpoch) return
     this.takeovers++
     this.serving[p] = partitionEpoch
-    this.begun[p] = new Set(this.#of(primary, p))
+    this.begun[p] = new Set(this.#writesOf(primary, p))
   }
 
   /** Copies the writes with which the primary began this epoch to a quorum, and then commits `Settled`. */
@@ -266,7 +268,7 @@ class World {
       majorityOf(inSync.length) - 1,
     )
     if (others.some((node) => !isUp(this.topology.nodes[node]?.state))) return
-    for (const node of others) this.#holds(node, p, this.begun[p] ?? new Set())
+    for (const node of others) this.#addWrites(node, p, this.begun[p] ?? new Set())
     this.commit([{ kind: 'Settled', partitions: [{ partition: p, partitionEpoch }] }])
   }
 
@@ -275,7 +277,7 @@ class World {
     const { learners, partitionEpoch, primary } = this.topology.partitions[p] as PartitionRecord
     const learner = learners.find((one) => one.node === node)
     if (learner === undefined || !this.#serves(p)) return
-    this.#holds(learner.node, p, this.#of(primary, p))
+    this.#addWrites(learner.node, p, this.#writesOf(primary, p))
     const at = { partition: p, partitionEpoch: partitionEpoch - late } as NodeAt
     if (this.commit([{ kind: 'LearnerPromoted', learners: [{ ...at, ...learner }] }])) this.promotions++
   }
@@ -311,7 +313,7 @@ class World {
     this.acknowledged[p] = new Set()
   }
 
-  #again(name: string): Omit<NodeRecord, 'state'> {
+  #newIncarnation(name: string): Omit<NodeRecord, 'state'> {
     return withoutState(nodeNamed(name, `r${++this.#starts}`))
   }
 
@@ -319,12 +321,12 @@ class World {
     return `${this.topology.nodes[node]?.nodeId}/${this.topology.nodes[node]?.incarnation as Incarnation}/${p}`
   }
 
-  #of(node: number, p: number): Set<number> {
+  #writesOf(node: number, p: number): Set<number> {
     return this.held.get(this.#key(node, p)) ?? new Set()
   }
 
-  #holds(node: number, p: number, writes: ReadonlySet<number>): void {
-    this.held.set(this.#key(node, p), new Set([...this.#of(node, p), ...writes]))
+  #addWrites(node: number, p: number, writes: ReadonlySet<number>): void {
+    this.held.set(this.#key(node, p), new Set([...this.#writesOf(node, p), ...writes]))
   }
 }
 

@@ -33,7 +33,7 @@ function history(): readonly Topology[] {
 }
 
 /** Returns the topology as a client receives it in a WELCOME frame. */
-const seenBy = (topology: Topology): Topology => decodeTopology(encodeTopology(topology, 'client'))
+const clientViewOf = (topology: Topology): Topology => decodeTopology(encodeTopology(topology, 'client'))
 
 /** Models one node's stream to the client. `sent` is the last topology that was sent on the stream. */
 class Stream {
@@ -49,7 +49,7 @@ class Stream {
     const changed = changedPartitions(before, next, 'client')
     if (changed?.length === 0) return client
     this.sent = next
-    if (changed === undefined) return next.epoch > client.epoch ? seenBy(next) : client
+    if (changed === undefined) return next.epoch > client.epoch ? clientViewOf(next) : client
     const w = new ByteWriter(64)
     writePartitionChanges(w, before, next, changed, 'client')
     return readPartitionChanges(new ByteReader(w.toBytes()), client, 'client')
@@ -59,7 +59,7 @@ class Stream {
 it('a client that applies changes from several nodes at different paces always has the newest partitions', () => {
   const records = history()
   expect(records.length).toBeGreaterThan(15)
-  const seen = records.map(seenBy)
+  const seen = records.map(clientViewOf)
   fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.nat(2), fc.integer({ min: 1, max: 12 })), { minLength: 1, maxLength: 60 }),
@@ -67,7 +67,7 @@ it('a client that applies changes from several nodes at different paces always h
         const first = records[0] as Topology
         const streams = [new Stream(first), new Stream(first), new Stream(first)]
         const known = [0, 0, 0]
-        let client = seenBy(first)
+        let client = clientViewOf(first)
         for (const [at, ahead] of pushes) {
           const next = Math.min(records.length - 1, (known[at] as number) + ahead)
           known[at] = next
@@ -92,7 +92,7 @@ it('a full topology or a change contradicts only a forged topology, never a genu
     const before = records[at] as Topology
     expect(disproves(before, next)).toBe(false)
     if (!changedPartitions(before, next, 'client')?.length) return
-    const far = { ...seenBy(before), epoch: 1e6 as Topology['epoch'] }
+    const far = { ...clientViewOf(before), epoch: 1e6 as Topology['epoch'] }
     expect(disproves(next, far)).toBe(true)
     expect(() => new Stream(before).push(next, far)).toThrow('a later epoch of a partition')
     refused++
@@ -102,7 +102,7 @@ it('a full topology or a change contradicts only a forged topology, never a genu
 
 it('a partition change is refused if the client has missed earlier changes', () => {
   const [first, ...others] = history()
-  const client = seenBy(first as Topology)
+  const client = clientViewOf(first as Topology)
   const moved = others.findIndex((record, at) => {
     const before = others[at - 1]
     return before !== undefined && (changedPartitions(before, record, 'client')?.length ?? 0) > 0

@@ -14,7 +14,7 @@ function withNodes(topology: Topology, change: (node: NodeRecord, i: number) => 
 }
 
 /** Applies voter changes one at a time until no further change is due. */
-function settled(topology: Topology, replaceable = never): { topology: Topology; steps: number } {
+function applyVoterChanges(topology: Topology, replaceable = never): { topology: Topology; steps: number } {
   let at = topology
   for (let steps = 0; steps < 10; steps++) {
     const change = nextVoterChange(at, replaceable)
@@ -40,7 +40,7 @@ describe('voters', () => {
   })
 
   it('grow to five when a fifth node joins, by one voter per epoch', () => {
-    const { topology, steps } = settled(makeTopology({ nodes: 5 }))
+    const { topology, steps } = applyVoterChanges(makeTopology({ nodes: 5 }))
     expect(names(topology)).toEqual(['n0', 'n1', 'n2', 'n3', 'n4'])
     expect(steps).toBe(2)
   })
@@ -50,7 +50,7 @@ describe('voters', () => {
       i === 1 ? { ...node, state: 'failed' } : node,
     )
     expect(nextVoterChange(away, never)).toBeUndefined()
-    const { topology } = settled(away, always)
+    const { topology } = applyVoterChanges(away, always)
     expect(names(topology)).toEqual(['n0', 'n2', 'n3'])
   })
 
@@ -58,20 +58,24 @@ describe('voters', () => {
     const withState = (state: NodeRecord['state']): Topology =>
       withNodes(makeTopology({ nodes: 3 }), (node, i) => (i === 1 ? { ...node, state } : node))
     expect(nextVoterChange(withState('failed'), always)).toBeUndefined()
-    expect(names(settled(withState('leaving')).topology)).toEqual(['n0', 'n2'])
-    expect(names(settled(withState('gone')).topology)).toEqual(['n0', 'n2'])
+    expect(names(applyVoterChanges(withState('leaving')).topology)).toEqual(['n0', 'n2'])
+    expect(names(applyVoterChanges(withState('gone')).topology)).toEqual(['n0', 'n2'])
   })
 
   it('grow back to three if an earlier release has left only two', () => {
     const whole = makeTopology({ nodes: 3 })
-    expect(names(settled({ ...whole, voters: whole.voters.slice(1) }).topology)).toEqual(['n0', 'n1', 'n2'])
+    expect(names(applyVoterChanges({ ...whole, voters: whole.voters.slice(1) }).topology)).toEqual([
+      'n0',
+      'n1',
+      'n2',
+    ])
   })
 
   it('drop a voter whose disk was replaced before they add its node with the new disk', () => {
     const before = makeTopology({ nodes: 3 })
     const anew = withNodes(before, (node, i) => (i === 1 ? { ...node, diskId: 'another' } : node))
     expect(nextVoterChange(anew, never)).toMatchObject({ kind: 'VoterRemoved', diskId: 'disk-n1' })
-    const { topology, steps } = settled(anew)
+    const { topology, steps } = applyVoterChanges(anew)
     expect(steps).toBe(2)
     expect(topology.voters.find(({ nodeId }) => nodeId === 'n1')?.diskId).toBe('another')
   })
@@ -89,6 +93,6 @@ describe('voters', () => {
     const leaving = withNodes(makeTopology({ nodes: 4 }), (node, i) =>
       i === 0 ? { ...node, state: 'leaving' } : node,
     )
-    expect(names(settled(leaving).topology)).toEqual(['n1', 'n2', 'n3'])
+    expect(names(applyVoterChanges(leaving).topology)).toEqual(['n1', 'n2', 'n3'])
   })
 })

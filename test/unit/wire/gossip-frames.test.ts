@@ -64,7 +64,7 @@ const message: fc.Arbitrary<GossipMessage> = fc.oneof(
 )
 const topology = fc.record({ epoch: counter, hash: fc.nat(2 ** 32 - 1) })
 
-const NOWHERE = { epoch: 0, hash: 0 }
+const NO_TOPOLOGY = { epoch: 0, hash: 0 }
 const MEMBER: MemberRecord = {
   nodeId: 'n1',
   incarnation: '0123456789abcdef',
@@ -88,7 +88,7 @@ describe('gossip frames', () => {
   it('count as answers exactly if their type is in the range that the accepting side sends', () => {
     fc.assert(
       fc.property(message, (said) => {
-        const [type] = openFrame(encodeGossip(NOWHERE, said))
+        const [type] = openFrame(encodeGossip(NO_TOPOLOGY, said))
         expect(isGossipAnswer(said)).toBe((type ?? 0) >= 0x80)
       }),
     )
@@ -104,9 +104,9 @@ describe('gossip frames', () => {
       members: Array.from({ length: count }, () => MEMBER),
     })
     for (const fits of [said(GOSSIP_UPDATES_MAX), all(GOSSIP_MEMBERS_MAX)])
-      expect(decodeGossip(openFrame(encodeGossip(NOWHERE, fits))).message).toEqual(fits)
+      expect(decodeGossip(openFrame(encodeGossip(NO_TOPOLOGY, fits))).message).toEqual(fits)
     for (const tooMuch of [said(GOSSIP_UPDATES_MAX + 1), all(GOSSIP_MEMBERS_MAX + 1)])
-      expect(() => decodeGossip(openFrame(encodeGossip(NOWHERE, tooMuch)))).toThrow(
+      expect(() => decodeGossip(openFrame(encodeGossip(NO_TOPOLOGY, tooMuch)))).toThrow(
         /; at most \d+ are allowed/,
       )
   })
@@ -120,18 +120,20 @@ describe('gossip frames', () => {
     ],
     ['a missing byte', (body: Uint8Array) => body.slice(0, -1), /ends in the middle/],
   ])('with %s are refused', (_name, change, reason) => {
-    const body = openFrame(encodeGossip(NOWHERE, { type: 'push', members: [MEMBER] }))
+    const body = openFrame(encodeGossip(NO_TOPOLOGY, { type: 'push', members: [MEMBER] }))
     expect(() => decodeGossip(change(body))).toThrow(reason)
   })
 
   it('with an unknown state or kind, or an empty node id, are refused', () => {
-    const body = openFrame(encodeGossip(NOWHERE, { type: 'push', members: [MEMBER] })).slice()
+    const body = openFrame(encodeGossip(NO_TOPOLOGY, { type: 'push', members: [MEMBER] })).slice()
     body[body.length - 1] = 6
     expect(() => decodeGossip(body)).toThrow(/unknown state/)
-    const nameless = openFrame(encodeGossip(NOWHERE, { type: 'push', members: [{ ...MEMBER, nodeId: '' }] }))
+    const nameless = openFrame(
+      encodeGossip(NO_TOPOLOGY, { type: 'push', members: [{ ...MEMBER, nodeId: '' }] }),
+    )
     expect(() => decodeGossip(nameless)).toThrow(/no name/)
     const kind = openFrame(
-      encodeGossip(NOWHERE, { type: 'updates', updates: [{ kind: 'member', record: MEMBER, by: 'x' }] }),
+      encodeGossip(NO_TOPOLOGY, { type: 'updates', updates: [{ kind: 'member', record: MEMBER, by: 'x' }] }),
     ).slice()
     // Overwrites the update's kind, which follows the frame type, the epoch, the hash and the count.
     kind[1 + 1 + 4 + 1] = 3
@@ -142,7 +144,7 @@ describe('gossip frames', () => {
     const random = new SeededRandom(7)
     const valid = fc
       .sample(message, { seed: 3, numRuns: 200 })
-      .map((said) => openFrame(encodeGossip(NOWHERE, said)))
+      .map((said) => openFrame(encodeGossip(NO_TOPOLOGY, said)))
     let refused = 0
     for (let i = 0; i < sized(1000, 20_000); i++) {
       const bytes =

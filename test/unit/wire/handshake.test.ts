@@ -50,7 +50,7 @@ const WELCOME: Welcome = {
 }
 
 /** Asserts that the frame has the given type, and returns a reader that is positioned after the type byte. */
-function inside(message: Uint8Array, type: FrameType): ByteReader {
+function readerAfterType(message: Uint8Array, type: FrameType): ByteReader {
   const r = new ByteReader(openFrame(message))
   expect(r.uint8()).toBe(type)
   return r
@@ -75,18 +75,20 @@ describe('a HELLO', () => {
     })
     fc.assert(
       fc.property(hello, (sent) => {
-        expect(decodeHello(inside(encodeHello(sent), FrameType.hello))).toEqual(sent)
+        expect(decodeHello(readerAfterType(encodeHello(sent), FrameType.hello))).toEqual(sent)
       }),
     )
   })
 
   it('rounds a fractional timeout up, so that it never becomes 0', () => {
-    expect(decodeHello(inside(encodeHello({ ...HELLO, timeoutMs: 0.2 }), FrameType.hello)).timeoutMs).toBe(1)
+    expect(
+      decodeHello(readerAfterType(encodeHello({ ...HELLO, timeoutMs: 0.2 }), FrameType.hello)).timeoutMs,
+    ).toBe(1)
   })
 
   it('with unsupported versions is refused with an error that states both version ranges', () => {
     const message = encodeHello({ ...HELLO, versionMin: NEXT, versionMax: 99 })
-    const decode = (): Hello => decodeHello(inside(message, FrameType.hello))
+    const decode = (): Hello => decodeHello(readerAfterType(message, FrameType.hello))
     expect(decode).toThrow(expect.objectContaining({ code: 'VERSION_MISMATCH' }))
     expect(decode).toThrow(`versions 1 to ${PROTOCOL_VERSION_MAX}, the other side ${NEXT} to 99`)
   })
@@ -106,7 +108,7 @@ describe('a HELLO', () => {
       { clusterId: 'x'.repeat(65) },
     ]) {
       const message = encodeHello({ ...HELLO, ...long })
-      expect(() => decodeHello(inside(message, FrameType.hello))).toThrow(/bytes exceeds the/)
+      expect(() => decodeHello(readerAfterType(message, FrameType.hello))).toThrow(/bytes exceeds the/)
     }
   })
 })
@@ -131,16 +133,16 @@ describe('version negotiation', () => {
 
 describe('a WELCOME', () => {
   it('round-trips unchanged', () => {
-    expect(decodeWelcome(inside(encodeWelcome(WELCOME), FrameType.welcome))).toEqual(WELCOME)
+    expect(decodeWelcome(readerAfterType(encodeWelcome(WELCOME), FrameType.welcome))).toEqual(WELCOME)
     const empty = { ...WELCOME, topology: new Uint8Array(0) }
-    expect(decodeWelcome(inside(encodeWelcome(empty), FrameType.welcome))).toEqual(empty)
+    expect(decodeWelcome(readerAfterType(encodeWelcome(empty), FrameType.welcome))).toEqual(empty)
   })
 })
 
 describe('an ERROR', () => {
   it('round-trips with its code and message, for every error code', () => {
     for (const code of Object.keys(ERROR_KINDS) as ErrorCode[]) {
-      const error = decodeError(inside(encodeError(code, `why: ü ${code}`), FrameType.error))
+      const error = decodeError(readerAfterType(encodeError(code, `why: ü ${code}`), FrameType.error))
       expect(error).toMatchObject({ code, message: `why: ü ${code}` })
     }
   })

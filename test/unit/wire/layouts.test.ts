@@ -1,12 +1,12 @@
 import { expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import {
-  atEnd,
   blob,
   checked,
   flag,
   list,
   optional,
+  requireEnd,
   struct,
   text,
   uint48,
@@ -45,7 +45,7 @@ function written(of: Partial<typeof message> = {}): Uint8Array {
 
 function read(bytes: Uint8Array) {
   const r = new ByteReader(bytes)
-  return atEnd(r, MESSAGE.read(r))
+  return requireEnd(r, MESSAGE.read(r))
 }
 
 it('fields are written in their order, without names', () => {

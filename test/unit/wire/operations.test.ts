@@ -533,7 +533,7 @@ function request(samples: readonly Sample[]): Uint8Array {
 /** The size of the frame header, which consists of the type, frameNumber, firstRequestId and firstIncomplete. */
 const HEADER_BYTES = 1 + 4 + 4 + 1
 
-function opened(body: Uint8Array): ByteReader {
+function readerAfterHeader(body: Uint8Array): ByteReader {
   const r = new ByteReader(body)
   expect([r.uint8(), r.uint32(), r.uint32(), r.varint()]).toEqual([FrameType.request, 7, 0xffff_fffe, 12])
   expect(r.at).toBe(HEADER_BYTES)
@@ -546,7 +546,7 @@ describe('operations', () => {
     fc.assert(
       fc.property(fc.array(anySample, { maxLength: 12 }), (samples) => {
         const body = request(samples)
-        const r = opened(body)
+        const r = readerAfterHeader(body)
         for (const sample of samples) {
           readOperation(r, op)
           expectSame(op, sample, body)

@@ -77,7 +77,7 @@ export async function createClient(options: ClientOptions): Promise<sdk.S3> {
     endpoint !== undefined && /^[\w.-]+$/.test(learned.region) && !HOST_LABEL.test(learned.region)
   const client = new sdk.S3({
     region: async () => (hasOwnRegionName() ? 'us-east-1' : learned.region),
-    credentials: withPause(
+    credentials: withThrottledRenewal(
       sdk.defaultProvider({ ignoreCache: true, logger, clientConfig: { logger, requestHandler } }),
     ),
     maxAttempts: attempts,
@@ -108,7 +108,7 @@ type CredentialSource = ReturnType<typeof sdk.defaultProvider>
  * last minutes before credentials expire, the SDK would otherwise ask the source for each request, and fail whenever
  * the source fails.
  */
-function withPause(source: CredentialSource): CredentialSource {
+function withThrottledRenewal(source: CredentialSource): CredentialSource {
   let last: Awaited<ReturnType<CredentialSource>> | undefined
   let askedMs = 0
   const paused = async (options: Parameters<CredentialSource>[0]): ReturnType<CredentialSource> => {

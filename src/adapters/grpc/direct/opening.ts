@@ -69,7 +69,7 @@ function readOneOf(socket: Socket, expected: readonly Buffer[]): Promise<number>
     const read = (): void => {
       for (let piece = socket.read(); piece !== null; piece = socket.read()) {
         seen = Buffer.concat([seen, piece])
-        const index = expected.findIndex((bytes) => agree(bytes, seen))
+        const index = expected.findIndex((bytes) => isEitherPrefix(bytes, seen))
         const length = expected[index]?.length ?? 0
         if (seen.length < length) continue
         stop()
@@ -84,7 +84,7 @@ function readOneOf(socket: Socket, expected: readonly Buffer[]): Promise<number>
 }
 
 /** Returns whether either buffer is a prefix of the other buffer. */
-function agree(a: Buffer, b: Buffer): boolean {
+function isEitherPrefix(a: Buffer, b: Buffer): boolean {
   const length = Math.min(a.length, b.length)
   return a.compare(b, 0, length, 0, length) === 0
 }

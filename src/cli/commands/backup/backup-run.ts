@@ -3,7 +3,7 @@
 import { Option } from 'commander'
 import { systemClock } from '../../../adapters/system/clock.ts'
 import type { AdminBackups, BackupOptions } from '../../../admin/backups.ts'
-import { onOneLine } from '../../../kernel/one-line.ts'
+import { escapeControlCharacters } from '../../../kernel/one-line.ts'
 import type { BackupRunMessage } from '../../../wire/admin.ts'
 import { ClusterCommand, type SharedOptions, withAdmin } from '../../connection/connection.ts'
 import { report } from '../../terminal/output.ts'
@@ -70,7 +70,7 @@ class ProgressLine {
     const nowMs = systemClock.monotonicMs()
     if (process.stderr.isTTY) {
       // Truncate the line to the terminal's width, because a wrapped line could not be overwritten.
-      const line = onOneLine(text).slice(0, (process.stderr.columns || 80) - 1)
+      const line = escapeControlCharacters(text).slice(0, (process.stderr.columns || 80) - 1)
       process.stderr.write(`\r${line.padEnd(this.#width)}`)
       this.#width = line.length
     } else if (nowMs >= this.#dueMs) {

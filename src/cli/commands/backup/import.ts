@@ -135,7 +135,7 @@ async function regionPreparer(
   const names = regions.map(({ name }) => name)
   return async (name, exported) => {
     if (created.includes(name) && names.includes(name) && exported !== undefined) {
-      await describe(api, name, exported)
+      await applyExportedSettings(api, name, exported)
       return true
     }
     if (names.includes(name)) return true
@@ -159,7 +159,7 @@ async function regionPreparer(
  * Applies the exported settings to a region that this import has already created, when the header line comes after the
  * region's entries.
  */
-async function describe(api: AdminApi, name: string, exported: RegionMessage): Promise<void> {
+async function applyExportedSettings(api: AdminApi, name: string, exported: RegionMessage): Promise<void> {
   const { region } = await api.alterRegion({ name, settings: settingsOf(exported) })
   const group = exported.group ?? 'default'
   if (region.group !== group)

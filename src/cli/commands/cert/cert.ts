@@ -63,7 +63,7 @@ function initCommand(): Command {
       store.refuseExisting(namesOf(config), true)
       await store.createAuthority(config.name)
       const issued = await issueAll(store, config, options.days)
-      created([store.authorityFile, store.authorityKeyFile], issued)
+      printCreatedFiles([store.authorityFile, store.authorityKeyFile], issued)
       const file = shownText(options.config)
       if (addSection === undefined)
         console.log(`${file} already has a \`tls\` section, which was not changed.`)
@@ -97,7 +97,7 @@ function issueCommand(): Command {
       if ((name === undefined) !== (options.all === true))
         throw new CacheError('CONFIGURATION', 'pass either the name of a certificate or --all')
       if (name === undefined) {
-        created([], await issueAll(store, config, options.days))
+        printCreatedFiles([], await issueAll(store, config, options.days))
         console.log(
           'Nodes on this machine load the new certificates within seconds. Copy the other certificates to their machines.',
         )
@@ -109,7 +109,7 @@ function issueCommand(): Command {
       if (hosts.length > 0 && options.role !== undefined)
         throw new CacheError('CONFIGURATION', `${name} is a server, and servers have no roles: omit --role`)
       const issued = await store.issue({ name, hosts, units: options.role ?? [] }, options.days)
-      created([], [issued])
+      printCreatedFiles([], [issued])
       if (hosts.length > 0) console.log(`The certificate is valid for ${hosts.join(', ')}.`)
       else {
         const [ca, cert, key] = [store.authorityFile, issued.cert, issued.key].map(shown)
@@ -171,7 +171,7 @@ function namesOf({ nodes }: SecureConfig['config']): readonly string[] {
   return [...nodes.map(({ id }) => id), ADMIN]
 }
 
-function created(others: readonly string[], issued: readonly Issued[]): void {
+function printCreatedFiles(others: readonly string[], issued: readonly Issued[]): void {
   const files = [...others, ...issued.flatMap(({ cert, key }) => [cert, key])]
   console.log(`Created ${files.map(shown).join(', ')}.`)
 }

@@ -74,18 +74,18 @@ export class CertificateStore {
 
   async createAuthority(clusterName: string): Promise<void> {
     const pair = await newAuthority(clusterName)
-    await store(this.authorityKeyFile, pair.key, 0o600)
-    await store(this.authorityFile, pair.cert, 0o644)
+    await writeAtomically(this.authorityKeyFile, pair.key, 0o600)
+    await writeAtomically(this.authorityFile, pair.cert, 0o644)
     const ignored = join(dirname(this.authorityFile), '.gitignore')
-    if (!existsSync(ignored)) await store(ignored, '# Keys are secret.\n*.key\n', 0o644)
+    if (!existsSync(ignored)) await writeAtomically(ignored, '# Keys are secret.\n*.key\n', 0o644)
   }
 
   /** Creates a new authority and adds it at the start of the CA file. The previous authorities stay trusted. */
   async renewAuthority(clusterName: string): Promise<void> {
     const former = await readText(this.authorityFile)
     const pair = await newAuthority(clusterName)
-    await store(this.authorityFile, pair.cert + former, 0o644)
-    await store(this.authorityKeyFile, pair.key, 0o600)
+    await writeAtomically(this.authorityFile, pair.cert + former, 0o644)
+    await writeAtomically(this.authorityKeyFile, pair.key, 0o600)
   }
 
   /**
@@ -95,7 +95,7 @@ export class CertificateStore {
   async dropFormerAuthorities(): Promise<number> {
     const { cert } = await this.#authority()
     const others = (await readText(this.authorityFile)).match(PEM_BLOCK) ?? []
-    await store(this.authorityFile, cert, 0o644)
+    await writeAtomically(this.authorityFile, cert, 0o644)
     return others.length - 1
   }
 
@@ -105,8 +105,8 @@ export class CertificateStore {
     const untilMs = Math.min(nowMs + days * DAY_MS, Date.parse(new X509Certificate(authority.cert).validTo))
     const pair = await issueCertificate(authority, { ...request, fromMs: nowMs - HOUR_MS, untilMs })
     const { cert, key } = certificatesOf(this.#tls, request.name)
-    await store(key, pair.key, 0o600)
-    await store(cert, pair.cert, 0o644)
+    await writeAtomically(key, pair.key, 0o600)
+    await writeAtomically(cert, pair.cert, 0o644)
     return { name: request.name, cert, key }
   }
 
@@ -136,7 +136,7 @@ function newAuthority(clusterName: string): Promise<KeyPair> {
   return createAuthority(`${clusterName.slice(0, 30)} authority ${time}`, validity)
 }
 
-async function store(file: string, text: string, mode: number): Promise<void> {
+async function writeAtomically(file: string, text: string, mode: number): Promise<void> {
   const draft = `${file}.${process.pid}`
   try {
     await mkdir(dirname(file), { recursive: true })

@@ -143,7 +143,7 @@ function textOf({ key, placement, entry, problem, copies, stats }: Explanation):
   return [
     namedValues([
       ['key', shownText(key)],
-      ...(entry === undefined ? absent(problem, stats) : present(entry)),
+      ...(entry === undefined ? missingEntryRows(problem, stats) : entryRows(entry)),
       ['region', regionText(placement, stats)],
       [
         'partition',
@@ -164,7 +164,7 @@ function textOf({ key, placement, entry, problem, copies, stats }: Explanation):
   ].join('\n')
 }
 
-function present(entry: Entry<RawValue>): [string, string][] {
+function entryRows(entry: Entry<RawValue>): [string, string][] {
   const { value, ttlRemaining, expiresAt, createdAt, tags, accessControl } = entry
   const at = expiresAt === undefined ? '' : `, at ${new Date(expiresAt).toISOString()}`
   return [
@@ -178,7 +178,7 @@ function present(entry: Entry<RawValue>): [string, string][] {
   ]
 }
 
-function absent(problem: string | undefined, stats: Stats | undefined): [string, string][] {
+function missingEntryRows(problem: string | undefined, stats: Stats | undefined): [string, string][] {
   if (problem !== undefined) return [['entry', `not read: ${problem}`]]
   const evictions = stats?.evictions ?? 0
   const hint =

@@ -5,7 +5,7 @@ import { systemClock } from '../../../adapters/system/clock.ts'
 import { systemScheduler } from '../../../adapters/system/scheduler.ts'
 import { type KafkaSasl, kafka } from '../../../integrations/kafka.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../../kernel/errors.ts'
-import { onOneLine } from '../../../kernel/one-line.ts'
+import { escapeControlCharacters } from '../../../kernel/one-line.ts'
 import { sleep } from '../../../kernel/sleep.ts'
 import { type Bus, direct, type Synchronizer, synchronizer } from '../../../sites/index.ts'
 import { isLinked } from '../../../topology/sites.ts'
@@ -174,7 +174,7 @@ class SyncLog {
 
   write(region: string, message: string, level = 'info'): void {
     const time = timeText(systemClock.wallMs())
-    const text = `${time} ${level} ${region && `${region}: `}${onOneLine(message)}`
+    const text = `${time} ${level} ${region && `${region}: `}${escapeControlCharacters(message)}`
     console.log(this.#isJson ? shownJson({ time, level, region, message }) : text)
   }
 }

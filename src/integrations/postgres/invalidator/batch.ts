@@ -44,7 +44,7 @@ const WRITE_WAIT_MS = 250
  * invalidate, and the rows are deleted.
  * @throws CacheError if the cache or the database fails. The rows of other regions are finished first.
  */
-export async function carryOut(
+export async function applyOutboxRows(
   parts: BatchParts,
   rows: readonly OutboxRow[],
   isRetry: boolean,

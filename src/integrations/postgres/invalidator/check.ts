@@ -31,7 +31,7 @@ export async function faultsOf(
   descriptions: readonly Description[],
   path: readonly string[],
 ): Promise<string[]> {
-  if (descriptions.length === 0) return hindrances(query, schema, isTriggerFunction(schema))
+  if (descriptions.length === 0) return findBrokenTriggers(query, schema, isTriggerFunction(schema))
   const faults: string[] = []
   for (const description of descriptions) {
     const { table, region } = description
@@ -42,7 +42,7 @@ export async function faultsOf(
       faults.push(`the triggers of ${table} for the region ${JSON.stringify(region)} are ${difference}`)
     if (found === undefined) continue
     const isOnTable = `(t.tgrelid = ${found.id} or t.tgrelid in (select relid from pg_partition_tree(${found.id})))`
-    faults.push(...(await hindrances(query, schema, `${isOwn} and ${isOnTable}`)))
+    faults.push(...(await findBrokenTriggers(query, schema, `${isOwn} and ${isOnTable}`)))
   }
   return faults
 }
@@ -80,17 +80,18 @@ function differenceOf({ body }: Description, found: FoundTable | undefined): str
   if (missingColumns.length > 0)
     return `outdated, because the table has no column ${missingColumns.join(' or ')} (correct the description, and ${migrate})`
   const isCurrent =
-    triggers.length === TYPES.length && triggers.every((one) => plain(one.body) === plain(body))
+    triggers.length === TYPES.length &&
+    triggers.every((one) => normalizeWhitespace(one.body) === normalizeWhitespace(body))
   return isCurrent ? undefined : `outdated (${migrate})`
 }
 
 /** Normalizes the whitespace of a function body, because a migration file may change indentation or line endings. */
-function plain(body: string): string {
+function normalizeWhitespace(body: string): string {
   return body.trim().replaceAll(/\s*\n\s*/g, '\n')
 }
 
 /** Returns a message for each trigger that matches `condition` and is disabled or cannot write to the outbox. */
-async function hindrances(query: Query, schema: string, condition: string): Promise<string[]> {
+async function findBrokenTriggers(query: Query, schema: string, condition: string): Promise<string[]> {
   const outbox = literal(outboxName(schema))
   const rows = await query(`
     select format('the trigger %s on %s is disabled (enable it with ALTER TABLE)', t.tgname, t.tgrelid::regclass)

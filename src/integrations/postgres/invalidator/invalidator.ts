@@ -26,7 +26,7 @@ import { type Duration, parseDurationMs } from '../../../kernel/units.ts'
 import { isCache } from '../../cache-source.ts'
 import { checkName } from '../../stores/store-calls.ts'
 import { Connections, type PostgresPool, sourceOf } from '../connections.ts'
-import { type BatchParts, carryOut } from './batch.ts'
+import { applyOutboxRows, type BatchParts } from './batch.ts'
 import { type Description, descriptionsOf, type InvalidationTrigger } from './descriptions.ts'
 import { type InvalidatorStats, Outbox } from './outbox.ts'
 import { outboxName } from './outbox-sql.ts'
@@ -205,7 +205,7 @@ class Invalidator implements PostgresInvalidator {
     const { signal } = this.#abort
     while (!signal.aborted) {
       try {
-        await this.#awaitTurn()
+        await this.#acquireLockAndPoll()
       } catch (thrown) {
         const error = toCacheError(thrown)
         if (signal.aborted || this.#parts.cache.status === 'closed') return
@@ -216,7 +216,7 @@ class Invalidator implements PostgresInvalidator {
   }
 
   /** Waits for the polling lock, and then polls until the lock is lost. */
-  async #awaitTurn(): Promise<void> {
+  async #acquireLockAndPoll(): Promise<void> {
     const { cache, outbox } = this.#parts
     const { signal } = this.#abort
     const identity = await outbox.identity()
@@ -258,7 +258,7 @@ class Invalidator implements PostgresInvalidator {
   /** Retries rows that failed more than `seconds` ago. Returns whether there were any such rows. */
   async #retry(seconds: number): Promise<boolean> {
     const rows = await this.#parts.outbox.due(seconds)
-    await carryOut(this.#parts, rows, true)
+    await applyOutboxRows(this.#parts, rows, true)
     return rows.length > 0
   }
 
@@ -270,7 +270,7 @@ class Invalidator implements PostgresInvalidator {
     if (this.#next !== undefined) return this.#next
     const next = this.#passes.then(() => {
       this.#next = undefined
-      return this.#workOff()
+      return this.#drainOutbox()
     })
     this.#next = next
     this.#passes = next.catch(() => {})
@@ -281,13 +281,13 @@ class Invalidator implements PostgresInvalidator {
    * Processes the waiting rows in batches. Stops at the highest id that existed at the first batch, so that the pass
    * ends however fast rows are added.
    */
-  async #workOff(): Promise<void> {
+  async #drainOutbox(): Promise<void> {
     let lastId: bigint | undefined
     for (let afterId = 0n; lastId === undefined || afterId < lastId; ) {
       const batch = await this.#parts.outbox.waiting(String(afterId))
       if (batch === undefined) return
       lastId ??= BigInt(batch.lastId)
-      await carryOut(this.#parts, batch.rows, false)
+      await applyOutboxRows(this.#parts, batch.rows, false)
       afterId = BigInt(batch.rows.at(-1)?.id ?? lastId)
     }
   }

@@ -13,7 +13,7 @@ import { type EntryIndex, Freshness, NO_ENTRY } from '../../../engine/engine.ts'
 import { ByteWriter } from '../../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../../kernel/errors.ts'
 import type { RoleTags } from '../../../kernel/role-tags.ts'
-import { keeps, type Rule } from '../../../kernel/rule-switch.ts'
+import { isRuleEnabled, type Rule } from '../../../kernel/rule-switch.ts'
 import type { SiteMember } from '../../../topology/sites.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../../wire/frames.ts'
 import { TTL_MS_MAX } from '../../../wire/operations.ts'
@@ -21,8 +21,8 @@ import { Status } from '../../../wire/results.ts'
 import {
   type ChangedValue,
   cursorOf,
+  isAddressedTo,
   isAfter,
-  isFor,
   isOfTagStream,
   isUnnamed,
   type Position,
@@ -198,7 +198,7 @@ export class Imports {
   }
 
   #keepsRule(rule: Rule): boolean {
-    return keeps(this.#parts.brokenRules, rule)
+    return isRuleEnabled(this.#parts.brokenRules, rule)
   }
 
   #validateSection({ partition }: Replica, link: Link, { stream, from, to, changes }: Section): void {
@@ -279,7 +279,7 @@ export class Imports {
     const { regionId } = link.region
     const { kind, name, value } = change
     const w = this.#effects
-    if (kind === 'copy' && !isFor(change, link.self.id)) {
+    if (kind === 'copy' && !isAddressedTo(change, link.self.id)) {
       writeEffectHead(w, EffectKind.unchanged, regionId, name)
       return
     }

@@ -13,7 +13,7 @@
 
 import { Freshness } from '../../../engine/engine.ts'
 import { ByteWriter } from '../../../kernel/bytes.ts'
-import { keeps } from '../../../kernel/rule-switch.ts'
+import { isRuleEnabled } from '../../../kernel/rule-switch.ts'
 import type { SiteMember } from '../../../topology/sites.ts'
 import { cursorOf, isAfter, isOfTagStream, START } from '../../../wire/site-changes.ts'
 import type {
@@ -81,7 +81,7 @@ export class TagStream {
     const arrivals = link.arrivals(site)
     const isNew = isAfter(to, cursor)
     const isGap = isNew && (isAfter(from, cursor) || isAfter(request.restart ?? START, cursor))
-    const clears = isGap && link.sites.onGap === 'clear' && keeps(brokenRules, 'site-gap-clears')
+    const clears = isGap && link.sites.onGap === 'clear' && isRuleEnabled(brokenRules, 'site-gap-clears')
     this.#effects.clear()
     if (step === 'begin' && isNew && (clears || request.changes > 0)) {
       const invalidationStamp = this.#nextInvalidationStamp()

@@ -9,7 +9,7 @@
  */
 
 import { xxh32 } from '../../../kernel/hash.ts'
-import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../../kernel/rule-switch.ts'
 import {
   type ChangeKind,
   type Cursor,
@@ -191,10 +191,13 @@ export function beats(
   link: Link,
   brokenRules: BrokenRules | undefined,
 ): boolean {
-  if (hasSeen(logged.seen, incoming.site, incoming.position) && keeps(brokenRules, 'site-successor-wins'))
+  if (
+    hasSeen(logged.seen, incoming.site, incoming.position) &&
+    isRuleEnabled(brokenRules, 'site-successor-wins')
+  )
     return false
   const rankDifference = (RANKS[incoming.kind] ?? REMOVAL_RANK) - (RANKS[logged.kind] ?? REMOVAL_RANK)
-  if (rankDifference !== 0 && keeps(brokenRules, 'site-kind-wins')) return rankDifference > 0
+  if (rankDifference !== 0 && isRuleEnabled(brokenRules, 'site-kind-wins')) return rankDifference > 0
   if (incoming.timeMs !== logged.timeMs) return incoming.timeMs > logged.timeMs
   return (link.sender(incoming.site)?.name ?? '') > (link.sender(logged.site)?.name ?? '')
 }

@@ -21,7 +21,7 @@
 import { type Engine, Freshness, type LargeValue } from '../../../engine/engine.ts'
 import type { Clock } from '../../../kernel/clock.ts'
 import { CacheError } from '../../../kernel/errors.ts'
-import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../../kernel/rule-switch.ts'
 import type { Operation } from '../../../wire/operations.ts'
 import { Status } from '../../../wire/results.ts'
 import type { Cursor } from '../../../wire/site-changes.ts'
@@ -90,13 +90,13 @@ export class FillLeases {
     this.#engine = engine
     this.#clock = clock
     this.#expireSoon = expireSoon
-    this.#endsOnWrite = keeps(brokenRules, 'write-ends-load')
-    this.#checksTags = keeps(brokenRules, 'tag-refuses-load')
-    this.#checksToken = keeps(brokenRules, 'load-needs-token')
-    this.#isExclusive = keeps(brokenRules, 'one-load-at-a-time')
-    this.#backdatesLoads = keeps(brokenRules, 'load-dated-by-grant')
-    this.#stampsAtGrant = keeps(brokenRules, 'load-stamped-at-grant')
-    this.#passesOnlyNewer = keeps(brokenRules, 'passed-value-is-newer')
+    this.#endsOnWrite = isRuleEnabled(brokenRules, 'write-ends-load')
+    this.#checksTags = isRuleEnabled(brokenRules, 'tag-refuses-load')
+    this.#checksToken = isRuleEnabled(brokenRules, 'load-needs-token')
+    this.#isExclusive = isRuleEnabled(brokenRules, 'one-load-at-a-time')
+    this.#backdatesLoads = isRuleEnabled(brokenRules, 'load-dated-by-grant')
+    this.#stampsAtGrant = isRuleEnabled(brokenRules, 'load-stamped-at-grant')
+    this.#passesOnlyNewer = isRuleEnabled(brokenRules, 'passed-value-is-newer')
   }
 
   /** Whether no lease and no passed value is held or counted. */

@@ -13,7 +13,7 @@
  */
 
 import type { EntryIndex } from '../../../engine/entry-table.ts'
-import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../../kernel/rule-switch.ts'
 import type { NotifiedClient, UnacknowledgedChanges } from './unacknowledged-changes.ts'
 
 /** A client with a near cache. It is notified in the event-loop turn of the change. */
@@ -105,11 +105,11 @@ export class NearCacheTracker {
 
   constructor(unacknowledged?: UnacknowledgedChanges, brokenRules?: BrokenRules) {
     this.#unacknowledged = unacknowledged
-    this.#tracksReads = keeps(brokenRules, 'near-notes-readers')
-    this.notifiesInOrder = keeps(brokenRules, 'near-told-in-order')
-    this.leasesOutlastStreams = keeps(brokenRules, 'coherent-lease-outlasts-stream')
-    this.dropsBeforeMove = keeps(brokenRules, 'coherent-move-drops')
-    this.#pushesCoherentValues = !keeps(brokenRules, 'coherent-no-update')
+    this.#tracksReads = isRuleEnabled(brokenRules, 'near-notes-readers')
+    this.notifiesInOrder = isRuleEnabled(brokenRules, 'near-told-in-order')
+    this.leasesOutlastStreams = isRuleEnabled(brokenRules, 'coherent-lease-outlasts-stream')
+    this.dropsBeforeMove = isRuleEnabled(brokenRules, 'coherent-move-drops')
+    this.#pushesCoherentValues = !isRuleEnabled(brokenRules, 'coherent-no-update')
   }
 
   /** Whether clients have cached answers of coherent regions, which they may use only while they hold a lease. */

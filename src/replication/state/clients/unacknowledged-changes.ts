@@ -9,7 +9,7 @@
  */
 
 import type { Clock } from '../../../kernel/clock.ts'
-import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../../kernel/rule-switch.ts'
 import type { Scheduler, SleepingTimer } from '../../../kernel/scheduler.ts'
 import { onDemand } from '../../../kernel/scheduler.ts'
 
@@ -62,9 +62,9 @@ export class UnacknowledgedChanges {
   readonly waitsForAcknowledgements: boolean
 
   constructor(clock: Clock, scheduler: Scheduler, brokenRules?: BrokenRules) {
-    this.#awaitsClients = keeps(brokenRules, 'coherent-told')
-    this.#keepsOrder = keeps(brokenRules, 'coherent-in-order')
-    this.waitsForAcknowledgements = keeps(brokenRules, 'coherent-shown-when-told')
+    this.#awaitsClients = isRuleEnabled(brokenRules, 'coherent-told')
+    this.#keepsOrder = isRuleEnabled(brokenRules, 'coherent-in-order')
+    this.waitsForAcknowledgements = isRuleEnabled(brokenRules, 'coherent-shown-when-told')
     this.#clock = clock
     this.#sweep = onDemand(scheduler, SWEEP_MS, () => this.#expire())
   }

@@ -8,7 +8,7 @@
  */
 
 import type { Clock } from '../../../kernel/clock.ts'
-import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
+import { type BrokenRules, isRuleEnabled } from '../../../kernel/rule-switch.ts'
 import type { NodeIndex, Topology } from '../../../topology/topology.ts'
 
 interface Activity {
@@ -39,7 +39,7 @@ export class PeerActivity {
   #nextTickMs = Number.POSITIVE_INFINITY
 
   constructor(clock: Clock, silentAfterMs: number, brokenRules?: BrokenRules) {
-    this.#steadyAfterMs = keeps(brokenRules, 'steady-before-primary') ? STEADY_AFTER_MS : 0
+    this.#steadyAfterMs = isRuleEnabled(brokenRules, 'steady-before-primary') ? STEADY_AFTER_MS : 0
     this.#clock = clock
     this.silentAfterMs = silentAfterMs
   }

@@ -304,7 +304,7 @@ export class HitCurves {
     if (sampledEntry.tags[0] !== 0) sampledEntry.tags.fill(0)
     if (tagCount === 0) return sampledEntry
     this.#tags.clear()
-    engine.copyShownTags(entry, this.#tags)
+    engine.copyTagsWithoutRoles(entry, this.#tags)
     const tags = this.#tagReader.reset(this.#tags.bytes, 0, this.#tags.length)
     for (let at = 0; at < tagCount && tags.remaining > 0; at++) {
       const end = tags.varint() + tags.at

@@ -11,7 +11,7 @@
  */
 
 import type { RegionStats } from '../../../engine/engine.ts'
-import { PRESENT, SIZE_FACTORS } from '../../../wire/admin-curves.ts'
+import { CURRENT_SIZE_INDEX, SIZE_FACTORS } from '../../../wire/admin-curves.ts'
 import { CACHE_COUNT, MiniatureCaches, NO_SLOT, TAGS_MAX } from './miniature-caches.ts'
 
 /** An entry of the real cache. */
@@ -124,7 +124,7 @@ export class RegionSample {
 
   /** The number of keys in the simulated cache that has the region's present size. */
   get presentKeys(): number {
-    return this.#caches.heldEntries[PRESENT] as number
+    return this.#caches.heldEntries[CURRENT_SIZE_INDEX] as number
   }
 
   /** What has made the region evict lately. */
@@ -186,7 +186,7 @@ export class RegionSample {
       const isUnseen = this.#hasRoom(CACHE_COUNT - 1)
       if (isUnseen) this.counts.unseenHits += 1 / this.rate
       for (let cache = 0; cache < CACHE_COUNT; cache++)
-        if (!isUnseen || (cache < PRESENT && !this.#hasRoom(cache))) this.#addGain(cache, -1)
+        if (!isUnseen || (cache < CURRENT_SIZE_INDEX && !this.#hasRoom(cache))) this.#addGain(cache, -1)
       slot = this.#add(hash)
       if (slot === NO_SLOT) return
       this.#storeMetadata(slot, entry)
@@ -332,7 +332,7 @@ export class RegionSample {
 
   /** The byte limit of a simulated cache. If no budget limits the region, its current bytes serve as its size. */
   #bytesMax({ bytes, budgetBytes, budgetEntries }: Share, cache: number): number {
-    const isSmallerWithoutBudget = cache < PRESENT && budgetBytes === 0 && budgetEntries === 0
+    const isSmallerWithoutBudget = cache < CURRENT_SIZE_INDEX && budgetBytes === 0 && budgetEntries === 0
     const presentBytes =
       isSmallerWithoutBudget || this.limit === 'memory' ? bytes : budgetBytes || Number.POSITIVE_INFINITY
     return presentBytes * (SIZE_FACTORS[cache] as number) * this.rate

@@ -7,7 +7,7 @@
  * other regions causes no gap, and an idle stream needs no records at all.
  */
 
-import { advanced, type Cursor, type Position, START } from '../../../wire/site-changes.ts'
+import { type Cursor, type Position, START, withAdvancedCursor } from '../../../wire/site-changes.ts'
 
 /**
  * Describes a partition that started over with its complete saved log, so that its streams continue without a gap
@@ -50,7 +50,7 @@ export class Horizon {
 
   /** Records that the site's changes up to this position may be missing from the backlog. */
   lose(site: number, position: Position): void {
-    this.lost = advanced(this.lost, site, position)
+    this.lost = withAdvancedCursor(this.lost, site, position)
   }
 }
 

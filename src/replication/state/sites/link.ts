@@ -9,7 +9,7 @@ import { CacheError } from '../../../kernel/errors.ts'
 import type { RoleTags } from '../../../kernel/role-tags.ts'
 import { isSender, type RegionSites, type SiteMember } from '../../../topology/sites.ts'
 import type { GroupRecord, RegionRecord } from '../../../topology/topology.ts'
-import { advanced, type Cursor, type Origin, type Position } from '../../../wire/site-changes.ts'
+import { type Cursor, type Origin, type Position, withAdvancedCursor } from '../../../wire/site-changes.ts'
 import type { SiteConflict } from '../../../wire/site-requests.ts'
 import type { EmptyingCause } from '../../../wire/site-status.ts'
 
@@ -124,7 +124,7 @@ export class Link {
   /** Advances `tagsSeen` to a tag invalidation of the site. */
   advanceTagsSeen(site: number, position: Position): void {
     if (this.sender(site) === undefined) return
-    this.tagsSeen = advanced(this.tagsSeen, site, position)
+    this.tagsSeen = withAdvancedCursor(this.tagsSeen, site, position)
   }
 
   /** Applies a topology change in which this site keeps its member id. */

@@ -77,7 +77,7 @@ async function* bytesOf(...texts: string[]): AsyncGenerator<Uint8Array> {
   for (const text of texts) yield Buffer.from(text)
 }
 
-async function imported(importer: Importer, ...texts: string[]): Promise<Importer['counts']> {
+async function runImport(importer: Importer, ...texts: string[]): Promise<Importer['counts']> {
   await cluster.run(importer.run(bytesOf(...texts)))
   return importer.counts
 }
@@ -117,7 +117,7 @@ describe('an export', () => {
       regions: [{ name: 'default' }, { name: 'sessions' }],
     })
     const other = await cluster.connect()
-    const counts = await imported(importerOf(await rawClient()), text)
+    const counts = await runImport(importerOf(await rawClient()), text)
     expect(counts).toMatchObject({ stored: values.size + 3, kept: 0, badLines: 0, isCutOff: false })
     for (const [key, value] of values) deepStrictEqual(await cluster.run(other.get(key)), value)
     expect(await cluster.run(other.increment('counter'))).toBe(42)
@@ -225,16 +225,16 @@ describe('an import', () => {
     const cache = await cluster.connect()
     await cluster.run(cache.set('a', 'here'))
     const client = await rawClient()
-    expect(await imported(importerOf(client, { dryRun: true }), three)).toMatchObject({ stored: 1, kept: 1 })
+    expect(await runImport(importerOf(client, { dryRun: true }), three)).toMatchObject({ stored: 1, kept: 1 })
     expect(await cluster.run(cache.has('b'))).toBe(false)
-    expect(await imported(importerOf(client), three)).toMatchObject({
+    expect(await runImport(importerOf(client), three)).toMatchObject({
       lines: 3,
       stored: 1,
       kept: 1,
       expired: 1,
     })
     expect(await cluster.run(cache.mget(['a', 'b', 'c']))).toEqual(['here', 2, undefined])
-    expect(await imported(importerOf(client, { overwrite: true }), three)).toMatchObject({
+    expect(await runImport(importerOf(client, { overwrite: true }), three)).toMatchObject({
       stored: 2,
       kept: 0,
     })
@@ -246,7 +246,7 @@ describe('an import', () => {
     const cache = await cluster.connect()
     const large = JSON.stringify('x'.repeat(500_000))
     const text = `{"key":"a","value":${large}}\n{"key":"a","value":2}\n`
-    await imported(importerOf(await rawClient(), { overwrite: true }), text)
+    await runImport(importerOf(await rawClient(), { overwrite: true }), text)
     expect(await cluster.run(cache.get('a'))).toBe(2)
   })
 
@@ -257,7 +257,7 @@ describe('an import', () => {
     const error = await failure(importerOf(await rawClient()).run(bytesOf(text)))
     expect(error.message).toMatch(/^dump\.jsonl:3: "valu" is not a property of an entry; .* --skip-bad-lines/)
     expect(await cluster.run(cache.mget(['a', 'b', 'c']))).toEqual([1, undefined, undefined])
-    const counts = await imported(importerOf(await rawClient(), { skipBadLines: true }), text)
+    const counts = await runImport(importerOf(await rawClient(), { skipBadLines: true }), text)
     expect(counts).toMatchObject({ stored: 1, kept: 1, badLines: 1 })
     expect(counts.problems).toHaveLength(1)
   })
@@ -267,7 +267,7 @@ describe('an import', () => {
     const text = `{"key":"a","value":1}\n{"key":"${'k'.repeat(2000)}","value":1}\n`
     const error = await failure(importerOf(await rawClient()).run(bytesOf(text)))
     expect(error.message).toMatch(/^dump\.jsonl:2: the key .* 1024 bytes/)
-    const counts = await imported(importerOf(await rawClient(), { skipBadLines: true }), text)
+    const counts = await runImport(importerOf(await rawClient(), { skipBadLines: true }), text)
     expect(counts).toMatchObject({ kept: 1, badLines: 1 })
   })
 
@@ -275,10 +275,10 @@ describe('an import', () => {
     cluster = await createTestCluster({ nodes: 1 })
     const head = '{"ringcache":"export","format":1,"regions":[]}\n'
     const client = await rawClient()
-    const cut = await imported(importerOf(client, { overwrite: true }), head, three)
+    const cut = await runImport(importerOf(client, { overwrite: true }), head, three)
     expect(cut.isCutOff).toBe(true)
     const end = '{"ringcache":"end","entries":3}\n'
-    const whole = await imported(importerOf(client, { overwrite: true }), head, three, end)
+    const whole = await runImport(importerOf(client, { overwrite: true }), head, three, end)
     expect(whole.isCutOff).toBe(false)
   })
 
@@ -298,7 +298,7 @@ describe('an import', () => {
       [all(...lines.filter((line) => line.includes('"key"'))), false],
     ]
     for (const [text, isCutOff] of files) {
-      const counts = await imported(importerOf(client, { dryRun: true, overwrite: true }), text)
+      const counts = await runImport(importerOf(client, { dryRun: true, overwrite: true }), text)
       expect({ isCutOff: counts.isCutOff, bad: counts.badLines }).toEqual({ isCutOff, bad: 0 })
       expect(counts.stored).toBeGreaterThanOrEqual(2)
     }
@@ -314,7 +314,7 @@ describe('an import', () => {
     const entry = '{"region":"sessions","key":"a","value":1}\n'
     const head =
       '{"ringcache":"export","format":1,"regions":[{"name":"sessions","ttlMs":5},{"name":"other"}]}\n'
-    await imported(importerOf(await rawClient(), {}, require), entry, entry, head, head, entry)
+    await runImport(importerOf(await rawClient(), {}, require), entry, entry, head, head, entry)
     expect(asked).toEqual([
       ['sessions', undefined],
       ['sessions', 5],
@@ -324,7 +324,7 @@ describe('an import', () => {
   it('warns about the first time to live that seems to be in seconds', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const text = '{"key":"a","value":1,"ttl":3600}\n{"key":"b","value":1,"ttl":7200}\n'
-    const counts = await imported(importerOf(await rawClient()), text)
+    const counts = await runImport(importerOf(await rawClient()), text)
     expect(counts).toMatchObject({ stored: 2, shortTtls: 2 })
     expect(counts.warnings).toEqual([expect.stringMatching(/^dump\.jsonl:1: "ttl" is 3600, which is 3\.6 s/)])
   })
@@ -339,10 +339,10 @@ describe('an import', () => {
     }
     const text = '{"key":"x:1","value":1}\n{"region":"gone","key":"x:2","value":2}\n{"key":"y","value":3}\n'
     const client = await rawClient()
-    const into = await imported(importerOf(client, { into: 'other', prefix: 'x:' }, require), text)
+    const into = await runImport(importerOf(client, { into: 'other', prefix: 'x:' }, require), text)
     expect([into.stored, into.filtered, asked]).toEqual([2, 1, ['other']])
     expect(await cluster.run(cache.region('other').mget(['x:1', 'x:2']))).toEqual([1, 2])
-    const only = await imported(importerOf(client, { region: 'default' }, require), text)
+    const only = await runImport(importerOf(client, { region: 'default' }, require), text)
     expect([only.stored, only.filtered, asked]).toEqual([2, 1, ['other', 'default']])
   })
 

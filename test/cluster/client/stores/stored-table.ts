@@ -28,11 +28,14 @@ export async function openTable(write: WriteMode, setup: Setup = {}): Promise<St
       cache.on('storeError', () => {})
       return cache.region('users', { ...options, ...given })
     },
-    records: (state) => own.run(listed(own.copies, state)),
+    records: (state) => own.run(listPendingRecords(own.copies, state)),
   }
 }
 
-export async function listed(cache: Cache, state: 'pending' | 'failed'): Promise<PendingRecord[]> {
+export async function listPendingRecords(
+  cache: Cache,
+  state: 'pending' | 'failed',
+): Promise<PendingRecord[]> {
   const records = []
   for await (const page of (cache as CacheClient).pendingWrites.list(state)) records.push(...page)
   return records

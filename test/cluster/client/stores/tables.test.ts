@@ -7,7 +7,7 @@ import type { Row } from '../../../../src/client/stores/local-times.ts'
 import { PendingRecords } from '../../../../src/client/stores/pending-records.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'
 import { sleep } from '../../../../src/kernel/sleep.ts'
-import { Ear } from '../../../unit/golden/conversation.ts'
+import { FrameRecorder } from '../../../unit/golden/conversation.ts'
 import { ADA, openTable, type StoredTable } from './stored-table.ts'
 
 const GUEST = { name: null, city: null, role: 'guest' }
@@ -153,7 +153,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
   it('works with nodes of protocol version 7, which replace a pending write instead of merging it', async () => {
     const { cluster, table, run } = await openTable(mode)
     const host = cluster.clientHost('new')
-    const { dialer } = new Ear(cluster.network.dialer(host), 7)
+    const { dialer } = new FrameRecorder(cluster.network.dialer(host), 7)
     const settings = resolveSettings({ nodes: cluster.nodes.map(({ address }) => address) })
     const cache = await run(
       openClient({ clock: host, scheduler: host, random: new SeededRandom(1), dialer }, settings),

@@ -7,7 +7,7 @@ import type { CacheClient } from '../../../../src/client/cache-client.ts'
 import { avro } from '../../../../src/integrations/avro.ts'
 import type { TestNode } from '../../../../src/testing/index.ts'
 import { openStored } from './stored-cluster.ts'
-import { listed } from './stored-table.ts'
+import { listPendingRecords } from './stored-table.ts'
 
 const MIB = 1024 * 1024
 const open = (setup: Parameters<typeof openStored>[0] = {}) =>
@@ -85,7 +85,7 @@ describe('write-behind', () => {
     cluster.killNode(cluster.nodes[0] as TestNode)
     await time.advance(15_000)
     expect(store.rows).toEqual(new Map(entries(50)))
-    expect(await run(listed(users, 'pending'))).toEqual([])
+    expect(await run(listPendingRecords(users, 'pending'))).toEqual([])
   })
 
   it('is flushed once per interval, however many processes there are', async () => {
@@ -126,7 +126,7 @@ describe('write-behind', () => {
     expect(await run(users.get('large'))).toEqual(value)
     store.refuses = () => false
     const inspector = (copies as CacheClient).pendingWrites
-    expect(await run(inspector.change('retry', await run(listed(users, 'failed'))))).toBe(1)
+    expect(await run(inspector.change('retry', await run(listPendingRecords(users, 'failed'))))).toBe(1)
     await run(users.flush())
     expect(store.rows.get('large')).toEqual(value)
   })
@@ -165,7 +165,7 @@ describe('write-behind', () => {
       options: { flushInterval: '1h' },
     })
     for (const [key] of entries(300)) await run(users.set(key, randomBytes(1000)))
-    expect((await run(listed(users, 'pending'))).length).toBeLessThan(70)
+    expect((await run(listPendingRecords(users, 'pending'))).length).toBeLessThan(70)
   })
 
   it.for(['own', 'other'])(
@@ -203,7 +203,7 @@ describe('write-behind', () => {
     expect(errors.flatMap(({ keys }) => keys).sort()).toEqual(['k17', 'k3'])
     expect(await run(users.get('k3'))).toBe(3)
     await run(users.set('k17', 'mended'))
-    const failed = await run(listed(users, 'failed'))
+    const failed = await run(listPendingRecords(users, 'failed'))
     expect(failed).toMatchObject([{ key: 'k3', reason: 'a constraint is violated' }])
     expect(await run((copies as CacheClient).pendingWrites.change('drop', failed))).toBe(1)
     await run(users.flush())
@@ -292,7 +292,7 @@ describe('write-behind', () => {
     await run(users.set('a', 'second secret'))
     await time.advance(50)
     expect(await run(reader.get('a'))).toBe('second secret')
-    const [record] = await run(listed(users, 'pending'))
+    const [record] = await run(listPendingRecords(users, 'pending'))
     expect(Buffer.from(record?.value?.bytes ?? expect.fail()).includes('secret')).toBe(false)
     await run(reader.flush())
     expect(store.rows).toEqual(new Map([['a', 'second secret']]))

@@ -25,7 +25,7 @@ import { stageBody } from '../../../support/protocol/stage-body.ts'
 const SECRET = 'what all nodes know, and nobody else'
 const LANES: readonly Lane[] = ['operations', 'bulk', 'gossip', 'control']
 const PLAIN: Remote = { address: '10.9.9.9:4242' }
-const FAR = 1_000_000_000
+const FAR_FUTURE_EPOCH = 1_000_000_000
 
 function certificate(more: Partial<RemoteCertificate>, hosts: readonly string[]): Remote {
   const facts = {
@@ -39,20 +39,23 @@ function certificate(more: Partial<RemoteCertificate>, hosts: readonly string[])
 }
 
 /** Returns the harmful frames that an attacker might send, grouped by lane. */
-function abuses(topology: Topology): Readonly<Record<Lane, readonly Uint8Array[]>> {
+function attackFrames(topology: Topology): Readonly<Record<Lane, readonly Uint8Array[]>> {
   const ballot = { round: Number.MAX_SAFE_INTEGER, proposer: '~' }
-  const far = encodeTopology({ ...topology, epoch: FAR as Topology['epoch'], regions: [] }, 'node')
+  const far = encodeTopology(
+    { ...topology, epoch: FAR_FUTURE_EPOCH as Topology['epoch'], regions: [] },
+    'node',
+  )
   const control: ControlMessage[] = [
     { kind: 'fetch', epoch: 0 },
     { kind: 'propose', change: encodeChanges([{ kind: 'RegionDropped', regionId: 0 }]) },
     { kind: 'record', topology: far },
     { kind: 'found', topology: far },
     { kind: 'decided', slot: 2, value: new Uint8Array([1]) },
-    { kind: 'decided', slot: FAR, value: new Uint8Array([1]) },
+    { kind: 'decided', slot: FAR_FUTURE_EPOCH, value: new Uint8Array([1]) },
     { kind: 'prepare', slot: 2, ballot },
     { kind: 'accept', slot: 2, ballot, value: new Uint8Array([1]) },
-    { kind: 'contact', round: 1, epoch: FAR },
-    { kind: 'loadedPositions', partitions: [{ partition: 0, epoch: FAR, sequence: 1 }] },
+    { kind: 'contact', round: 1, epoch: FAR_FUTURE_EPOCH },
+    { kind: 'loadedPositions', partitions: [{ partition: 0, epoch: FAR_FUTURE_EPOCH, sequence: 1 }] },
     { kind: 'call', call: 1, topic: 'cleanup', timeoutMs: 1000, request: new Uint8Array([123, 125]) },
   ]
   const dead = { nodeId: 'b', incarnation: 'b'.repeat(16), address: '10.0.0.2:7401', counter: 9 }
@@ -66,20 +69,20 @@ function abuses(topology: Topology): Readonly<Record<Lane, readonly Uint8Array[]
   log.float64(0)
   log.varint(0)
   const operations = [
-    encodeAsk([{ partition: 0, partitionEpoch: FAR, session: 0 }]),
+    encodeAsk([{ partition: 0, partitionEpoch: FAR_FUTURE_EPOCH, session: 0 }]),
     encodeSilence(FrameType.silence, { round: 1, incarnations: ['a'.repeat(16)] }),
     finishFrame(log),
   ]
   const bare = (message: Uint8Array): Uint8Array => message.slice(FRAME_HEADROOM)
   return {
     control: control.map((message) => bare(encodeControl(message))),
-    gossip: gossip.map((message) => bare(encodeGossip({ epoch: FAR, hash: 1 }, message))),
+    gossip: gossip.map((message) => bare(encodeGossip({ epoch: FAR_FUTURE_EPOCH, hash: 1 }, message))),
     operations: operations.map(bare),
     bulk: [stageBody(1, 70_000, 0, new Uint8Array(60_000))],
   }
 }
 
-class Fortress {
+class GuardedNode {
   readonly audited: AuditEntry[] = []
   readonly access: PeerAccess
   node!: LoneNode
@@ -91,8 +94,8 @@ class Fortress {
   }
 
   /** @param remote the address and TLS details with which the genuine node `a` connects */
-  static async build(secrets: readonly string[], remote: Remote): Promise<Fortress> {
-    const it = new Fortress(secrets)
+  static async build(secrets: readonly string[], remote: Remote): Promise<GuardedNode> {
+    const it = new GuardedNode(secrets)
     const audit = { record: (entry: AuditEntry) => void it.audited.push(entry) }
     it.node = await LoneNode.open({}, silentLog, { access: it.access, audit })
     const teacher = it.node.claiming('control', it.access, remote)
@@ -124,7 +127,7 @@ class Fortress {
     }
   }
 
-  /** Sends each frame of `abuses` on a new stream from `open`, and asserts that the node refuses them all. */
+  /** Sends each frame of `attackFrames` on a new stream from `open`, and asserts that the node refuses them all. */
   async attack(open: (lane: Lane) => DirectStream): Promise<void> {
     const { node } = this
     const before = this.state
@@ -132,7 +135,7 @@ class Fortress {
     this.audited.length = 0
     let tried = 0
     for (const lane of LANES) {
-      for (const frame of abuses(node.topology)[lane]) {
+      for (const frame of attackFrames(node.topology)[lane]) {
         const stream = open(lane)
         const [answer, ...more] = stream.take()
         expect([answer?.[0], more, stream.closed]).toEqual([FrameType.error, [], true])
@@ -156,7 +159,7 @@ class Fortress {
 
 describe('an unauthenticated peer that connects to a node', () => {
   it("is refused if the node requires a secret and the peer's secret is missing or wrong", async () => {
-    const it = await Fortress.build([SECRET], PLAIN)
+    const it = await GuardedNode.build([SECRET], PLAIN)
     const { node } = it
     await it.attack((lane) => node.claiming(lane, new PeerAccess(), PLAIN))
     const wrong = new PeerAccess({ secrets: ['another secret, of another cluster'], isOptional: true })
@@ -167,10 +170,10 @@ describe('an unauthenticated peer that connects to a node', () => {
   })
 
   it('is refused if it sends any other frame before authenticating', async () => {
-    const it = await Fortress.build([SECRET], PLAIN)
+    const it = await GuardedNode.build([SECRET], PLAIN)
     const before = it.state
     for (const lane of LANES) {
-      for (const frame of abuses(it.node.topology)[lane]) {
+      for (const frame of attackFrames(it.node.topology)[lane]) {
         const early = new DirectStream()
         early.handler = it.node.core.accept('cluster', early, PLAIN)
         early.handler.frame(frame)
@@ -183,7 +186,7 @@ describe('an unauthenticated peer that connects to a node', () => {
 
   it('is refused over TLS unless it has the certificate of the node that it claims to be', async () => {
     const own = certificate({}, ['10.0.0.1'])
-    const it = await Fortress.build([], own)
+    const it = await GuardedNode.build([], own)
     const open = (remote: Remote) => (lane: Lane) => it.node.claiming(lane, new PeerAccess(), remote)
     await it.attack(open({ ...PLAIN, tls: {} }))
     await it.attack(open(certificate({ isServer: false }, ['10.0.0.1'])))
@@ -193,7 +196,7 @@ describe('an unauthenticated peer that connects to a node', () => {
   })
 
   it("cannot authenticate by reflecting the node's own handshake frames", async () => {
-    const it = await Fortress.build([SECRET], PLAIN)
+    const it = await GuardedNode.build([SECRET], PLAIN)
     const { node } = it
     const before = it.state
     const calls = node.dialed.filter(({ stream }) => !stream.closed)
@@ -206,7 +209,7 @@ describe('an unauthenticated peer that connects to a node', () => {
       call.handler?.frame(echo.take()[0] as Uint8Array)
       echo.handler.frame(call.take()[0] as Uint8Array)
       expect(echo.closed).toBe(true)
-      for (const frame of Object.values(abuses(node.topology)).flat()) echo.handler.frame(frame)
+      for (const frame of Object.values(attackFrames(node.topology)).flat()) echo.handler.frame(frame)
     }
     await node.time.advance(100)
     expect(it.state).toEqual(before)

@@ -49,7 +49,7 @@ class Wire extends Duplex {
   }
 }
 
-function endOn(carrier: Carrier, wire: Wire) {
+function createEndpoint(carrier: Carrier, wire: Wire) {
   const stream = new GrpcServerStream(carrier, 'peer', { widen() {}, closed() {} })
   const end = { stream, wire, sent: [] as Uint8Array[], got: [] as Uint8Array[], ends: [] as unknown[] }
   const state = { lent: 0, pausesAfterFrame: false, awaitsDrain: false }
@@ -88,7 +88,7 @@ function connectedPair() {
   // Discards the opening request, which a real node has consumed before it creates `AcceptedDirect`.
   near.moveTo(undefined, frames.request('cache').length)
   const accepted = new AcceptedDirect(far as unknown as Socket)
-  const ends = [endOn(dialled, near), endOn(accepted, far)] as const
+  const ends = [createEndpoint(dialled, near), createEndpoint(accepted, far)] as const
   const settle = async () => {
     for (let before = -1; before < near.movedBytes + far.movedBytes; await turn()) {
       before = near.movedBytes + far.movedBytes

@@ -136,7 +136,7 @@ describe('the export line of an entry', () => {
     fc.assert(
       fc.property(fc.nat(0xff), fc.uint8Array({ maxLength: 40 }), (codec, bytes) => {
         const again = read(write(new RawValue(codec, bytes))).value
-        deepStrictEqual(plain0(again), plain0(new RawValue(codec, bytes)))
+        deepStrictEqual(decompressedIfPossible(again), decompressedIfPossible(new RawValue(codec, bytes)))
       }),
       { numRuns: sized(200, 2000) },
     )
@@ -225,7 +225,7 @@ describe('a hand-written import line', () => {
 })
 
 /** Returns the codec and the bytes for comparison. The bytes are decompressed if possible, and otherwise unchanged. */
-function plain0(raw: RawValue): unknown {
+function decompressedIfPossible(raw: RawValue): unknown {
   if ((raw.codec & Codec.lz4) === 0) return [raw.codec, new Uint8Array(raw.bytes)]
   try {
     return plain(raw)

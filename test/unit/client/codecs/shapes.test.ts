@@ -9,7 +9,7 @@ function add(shapes: Shapes, parent: Shape, key: string): Shape | undefined {
 }
 
 /** Returns the shape for `keys`, after building it often enough that it gets a generated builder function. */
-function hot(shapes: Shapes, keys: readonly string[], from: Shape = shapes.empty): Shape {
+function shapeWithBuilder(shapes: Shapes, keys: readonly string[], from: Shape = shapes.empty): Shape {
   const shape = keys.reduce((parent, key) => add(shapes, parent, key) as Shape, from)
   for (let i = 0; i < 300; i++) shapes.build(shape, keys)
   return shape
@@ -26,7 +26,7 @@ describe('Shapes', () => {
     fc.assert(
       fc.property(fc.array(fc.oneof(hostile, fc.string({ unit: 'binary' }))), (keys) => {
         const shapes = new Shapes()
-        const shape = hot(shapes, keys)
+        const shape = shapeWithBuilder(shapes, keys)
         expect(shape.builder).toBeDefined()
         const values = keys.map((_, at) => ({ at }))
         const built = shapes.build(shape, values)
@@ -57,7 +57,7 @@ describe('Shapes', () => {
       },
     )
     const shapes = new Shapes()
-    const built = ['a', 'b'].map((key) => shapes.build(hot(shapes, [key, 'z']), [1, 2]))
+    const built = ['a', 'b'].map((key) => shapes.build(shapeWithBuilder(shapes, [key, 'z']), [1, 2]))
     vi.unstubAllGlobals()
     expect(built).toStrictEqual([
       { a: 1, z: 2 },
@@ -80,7 +80,7 @@ describe('Shapes', () => {
     expect(shapes.empty.newestSuccessor).toBeUndefined()
 
     function hotUpTo(isHot: boolean, parent: Shape, key: string): Shape {
-      return isHot ? hot(shapes, [key], parent) : (add(shapes, parent, key) as Shape)
+      return isHot ? shapeWithBuilder(shapes, [key], parent) : (add(shapes, parent, key) as Shape)
     }
   })
 
