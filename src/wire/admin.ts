@@ -7,94 +7,127 @@ export type Nothing = Readonly<Record<never, never>>
 
 /** Each call throws a CacheError when it fails. */
 export interface AdminApi {
-  /** The cluster at a glance. */
+  /** Returns a summary of the cluster's state. */
   status(request: Nothing): Promise<StatusReply>
-  /** Everything that is not as it should be. */
+  /** Checks the health of the cluster, and returns every problem that it finds. */
   clusterCheck(request: Nothing): Promise<ClusterCheckReply>
-  /** Whether any one node may stop now without a loss or an outage. */
+  /** Returns whether any single node can stop now without data loss or an outage. */
   clusterSafe(request: Nothing): Promise<ClusterSafeReply>
-  /** Compares a part of one partition among its replicas, values included. */
+  /** Compares a range of one partition's entries, including their values, across the partition's replicas. */
   verifyReplicas(request: VerifyReplicasRequest): Promise<VerifyReplicasReply>
-  /** Begins, stops, takes back or plans a rebalance, or tells how far it is. */
+  /** Starts, pauses, resumes, cancels or plans a rebalance, or reports its progress. */
   rebalance(request: RebalanceRequest): Promise<RebalanceReply>
-  /** Lets partitions whose in-sync copies are lost start over with what is left. Writes may be lost. */
+  /** Restarts partitions whose in-sync copies are lost, using the data that remains. Writes may be lost. */
   recover(request: Nothing): Promise<RecoverReply>
-  /** Lets the nodes that answer go on without the majority of the voters, and shuts out the others. Writes may be lost. */
+  /**
+   * Lets the reachable nodes continue without a majority of the voters, and excludes all other nodes from the cluster.
+   * Writes may be lost.
+   */
   forceRecovery(request: ForceRecoveryRequest): Promise<ForceRecoveryReply>
   listNodes(request: Nothing): Promise<ListNodesReply>
   getNode(request: GetNodeRequest): Promise<NodeReply>
-  /** Moves all data off a node, which stays a member; or takes it back. */
+  /** Moves all data off a node, which stays a member of the cluster. `undo` reverses the drain. */
   drainNode(request: DrainNodeRequest): Promise<NodeReply>
-  /** Moves all data off a node, which then is a member no more; or takes that back while it still is one. */
+  /**
+   * Moves all data off a node, and then removes the node from the cluster. `undo` cancels the removal while the node is
+   * still a member.
+   */
   decommissionNode(request: DecommissionNodeRequest): Promise<NodeReply>
-  /** Gives up a node that failed. */
+  /** Removes a failed node from the cluster. */
   removeNode(request: RemoveNodeRequest): Promise<Nothing>
-  /** Hands the primaries of a node over to other replicas, takes that back, or tells how far it is. No data moves. */
+  /**
+   * Hands a node's primary roles over to other replicas, undoes such a failover, or reports its progress. No data
+   * moves.
+   */
   failoverNode(request: FailoverNodeRequest): Promise<FailoverReply>
   listRegions(request: Nothing): Promise<ListRegionsReply>
   createRegion(request: CreateRegionRequest): Promise<RegionReply>
-  /** Changes what is given and leaves the rest. */
+  /** Changes the given settings of a region. The other settings keep their values. */
   alterRegion(request: AlterRegionRequest): Promise<RegionReply>
-  /** Drops a region and all that is in it. */
+  /** Drops a region and all its entries. */
   dropRegion(request: DropRegionRequest): Promise<Nothing>
-  /** Placement groups: which nodes hold the data of regions, and in how many copies. */
+  /** Lists the placement groups. A group determines which nodes hold the data of its regions, and in how many copies. */
   listGroups(request: Nothing): Promise<ListGroupsReply>
   createGroup(request: CreateGroupRequest): Promise<GroupMessage>
-  /** Answers once the change is committed. The data moves afterwards. */
+  /** Changes a placement group, and answers once the change is committed. The data moves afterwards. */
   alterGroup(request: AlterGroupRequest): Promise<GroupMessage>
-  /** Regions that are linked with other clusters. Each call concerns this cluster only; `ringcache site` calls all sites. */
+  /**
+   * Lists regions and their links to other clusters (sites). Each call about sites concerns only this cluster; the
+   * command `ringcache site` calls all sites.
+   */
   listSites(request: Nothing): Promise<ListSitesReply>
-  /** Answers once every primary has the list, also if it was stored before. */
+  /**
+   * Changes a region's list of sites. The call answers once every primary has the list, even if the same list was
+   * already stored.
+   */
   changeSites(request: ChangeSitesRequest): Promise<SiteRegionMessage>
-  /** Replaces a region by an empty one with the same settings and the given number, unless it has that number already. */
+  /**
+   * Replaces a region by an empty region with the same settings and the given id, unless the region already has that
+   * id.
+   */
   renumberRegion(request: RenumberRegionRequest): Promise<SiteRegionMessage>
-  /** Begins work on backups of the cluster, which this node then sees to; GetBackupRun tells what becomes of it. */
+  /**
+   * Starts a backup operation, such as creating or restoring a backup, which this node then coordinates. GetBackupRun
+   * reports the progress and the result.
+   */
   startBackupRun(request: StartBackupRunRequest): Promise<BackupRunMessage>
   getBackupRun(request: GetBackupRunRequest): Promise<BackupRunMessage>
   /**
-   * From one node to another: writes partitions into the place of a backup, or tells how far that is. Asked again and again; a
-   * node that is not asked for a while gives up.
+   * Writes partitions to a backup location, or reports the progress of that task. Nodes make this call to each other.
+   * The caller polls repeatedly, and a node that is not polled for a while abandons the task.
    */
   writeParts(request: WritePartsRequest): Promise<WritePartsReply>
-  /** The keys with the most requests on the node that is asked. Here and below, keys that the caller may not read are hidden. */
+  /**
+   * Lists the keys with the most requests on the node that is asked. This call and the following calls hide keys that
+   * the caller may not read.
+   */
   listHotKeys(request: ListHotKeysRequest): Promise<ListHotKeysReply>
-  /** The biggest values of which the node is primary. It searches in the background, and answers within about a second. */
+  /**
+   * Lists the keys with the biggest values in the partitions of which the node is primary. The node searches in the
+   * background, and answers within about a second.
+   */
   listBigKeys(request: InspectionRequest): Promise<ListBigKeysReply>
-  /** Calls that took the node 10 ms or longer. */
+  /** Lists calls that took the node 10 ms or longer. */
   listSlowCalls(request: InspectionRequest): Promise<ListSlowCallsReply>
-  /** The clients that are connected to the node. */
+  /** Lists the clients that are connected to the node. */
   listClients(request: ListClientsRequest): Promise<ListClientsReply>
-  /** What the node has sampled of the hits that its regions would have at other sizes. */
+  /** Returns the node's sampled estimates of how many hits each region would have at other sizes. */
   listHitCurves(request: InspectionRequest): Promise<ListHitCurvesReply>
-  /** What the cluster does by itself, and what of it goes on. */
+  /** Lists the cluster's background jobs, and their runs that are in progress. */
   listJobs(request: Nothing): Promise<ListJobsReply>
-  /** Begins a run now, on the node that is asked. Answers once it is committed, not when it ends. */
+  /**
+   * Starts a run of a job now, on the node that is asked. The call answers once the start is committed, without waiting
+   * for the run to end.
+   */
   runJob(request: RunJobRequest): Promise<RunJobReply>
-  /** Ends the run of a job that goes on. */
+  /** Cancels the current run of a job. */
   cancelJob(request: CancelJobRequest): Promise<Nothing>
-  /** The last runs that ended, and times that passed without one. */
+  /** Lists the most recently ended job runs, and the scheduled times that passed without a run. */
   jobHistory(request: JobHistoryRequest): Promise<JobHistoryReply>
-  /** Gives the cluster a job, in place of one of this name. */
+  /** Adds a job to the cluster, or replaces the job with the same name. */
   setJob(request: SetJobRequest): Promise<Nothing>
   dropJob(request: DropJobRequest): Promise<Nothing>
-  /** What happened on the node that is asked. It keeps the newest 1,000 events in memory. */
+  /** Lists the events of the node that is asked. A node keeps its newest 1,000 events in memory. */
   listEvents(request: ListEventsRequest): Promise<ListEventsReply>
-  /** Figures of the node that is asked. */
+  /** Returns the metrics of the node that is asked. */
   getMetrics(request: Nothing): Promise<GetMetricsReply>
-  /** The alerts of the cluster, and whether they fire. */
+  /** Lists the alerts of the cluster, and whether each alert is firing. */
   listAlerts(request: Nothing): Promise<AlertsReply>
-  /** Adds an alert, or replaces the one of that name. It holds for the whole cluster, also after restarts. */
+  /**
+   * Adds an alert, or replaces the alert with the same name. The alert applies to the whole cluster and survives
+   * restarts.
+   */
   setAlert(request: AlertRuleMessage): Promise<AlertsReply>
   removeAlert(request: RemoveAlertRequest): Promise<AlertsReply>
-  /** What callers may do. */
+  /** Lists the access rules, which define what callers may do. */
   listAccess(request: Nothing): Promise<ListAccessReply>
-  /** Gives permissions to roles, or takes them. Holds at once, for open streams, too. */
+  /** Grants permissions to roles, or revokes them. The change takes effect at once, even for open streams. */
   changeAccess(request: ChangeAccessRequest): Promise<ListAccessReply>
-  /** Whether a role may do something, and by which rule. */
+  /** Returns whether a role has a permission, and which rule grants it. */
   testAccess(request: TestAccessRequest): Promise<TestAccessReply>
-  /** Credentials that the cluster does not accept any more. */
+  /** Lists the credentials that the cluster no longer accepts. */
   listRevoked(request: Nothing): Promise<RevokedReply>
-  /** Refuses a credential on all nodes, and ends the streams that use it. */
+  /** Revokes a credential on all nodes, and ends the streams that use it. */
   revokeCredential(request: RevocationMessage): Promise<RevokedReply>
   restoreCredential(request: RestoreCredentialRequest): Promise<RevokedReply>
 }
@@ -108,40 +141,46 @@ export interface StatusReply {
   readonly nodes: number
   readonly nodesUp: number
   readonly partitions: number
-  /** Partitions that have all copies they are to have, in sync. */
+  /** The number of partitions whose intended copies all exist and are in sync. */
   readonly partitionsFull: number
-  /** Partitions that nobody serves. */
+  /** The number of partitions that no node serves. */
   readonly partitionsBlocked: number
-  /** Partitions whose last change of copies is not settled yet. */
+  /** The number of partitions whose replicas have changed, and may still lack writes that the earlier replicas had. */
   readonly partitionsUnsettled: number
   readonly voters: readonly string[]
   readonly regions: readonly string[]
   readonly safe: boolean
   readonly progress: ProgressMessage
-  /** Whether the node that answered reaches no majority of the voters. It then serves nothing. */
+  /** Whether the node that answered cannot reach a majority of the voters. Such a node serves no data. */
   readonly majorityLost: boolean
-  /** Why calls fail, and what to do. Empty: nothing critical is known. */
+  /** A message that says why calls fail and what to do. The message is empty if no critical problem is known. */
   readonly problem: string
-  /** The version of ringcache on the node that answered. Empty before 1.0.0. */
+  /** The version of ringcache on the node that answered. Nodes older than 1.0.0 leave the field empty. */
   readonly version: string
-  /** Of the partition that lacks the most copies: those in sync on nodes that are up, and those it is to have. Absent before 1.1.0. */
+  /**
+   * These two fields describe the partition that lacks the most copies. `copies` counts its in-sync copies on nodes
+   * that are up, and `copiesWanted` is the number that it should have. Nodes older than 1.1.0 omit both fields.
+   */
   readonly copies?: number
   readonly copiesWanted?: number
 }
 
-/** How far a rebalance is. */
+/** The progress of a rebalance. */
 export interface ProgressMessage {
   /** One of "idle", "running" or "paused". */
   readonly state: 'idle' | 'running' | 'paused'
-  /** Copies that the last change of the ring asked for. */
+  /** The number of partition copies that must be created because of the last change of the hash ring. */
   readonly copiesTotal: number
   readonly copiesLeft: number
   readonly copiesRunning: number
   readonly handoversLeft: number
   readonly removalsLeft: number
-  /** Until no step is left. Absent while there is no pace to go by. */
+  /** The estimated time until all steps are done. The field is absent until the rate of progress is known. */
   readonly etaMs?: number
-  /** Copies, handovers and removals of the present rebalance or repair, as far as this node saw it. Absent from earlier releases. */
+  /**
+   * The number of steps (copies, handovers and removals) in the current rebalance or repair, as far as this node has
+   * observed it. Nodes of earlier releases omit the field.
+   */
   readonly stepsTotal?: number
   readonly stepsLeft?: number
 }
@@ -154,48 +193,57 @@ export interface ClusterCheckReply {
 export interface FindingMessage {
   /** One of "critical", "warning" or "info". */
   readonly severity: 'critical' | 'warning' | 'info'
-  /** A name for programs, such as partitions-blocked. */
+  /** A machine-readable name of the finding, such as partitions-blocked. */
   readonly code: string
   readonly message: string
-  /** How many partitions, nodes or copies. */
+  /** The number of affected partitions, nodes or copies. */
   readonly count: number
 }
 
 export interface ClusterSafeReply {
   readonly safe: boolean
-  /** Why not. */
+  /** The reasons why it is not safe to stop a node. */
   readonly reasons: readonly string[]
 }
 
 export interface VerifyReplicasRequest {
   readonly partition: number
-  /** 0, or `nextHash` of the last reply. */
+  /**
+   * The key hash at which the comparison starts. Pass 0 in the first request, and then `nextHash` of the previous
+   * reply.
+   */
   readonly fromHash: number
 }
 
 export interface VerifyReplicasReply {
-  /** 0: the partition is done. */
+  /** The `fromHash` for the next request, or 0 if the whole partition has been compared. */
   readonly nextHash: number
   readonly entries: number
-  /** The replicas in sync, the primary included. */
+  /** The number of in-sync replicas, including the primary. */
   readonly replicas: number
-  /** The nodes that differ from most replicas. If there is no majority, all of them. */
+  /**
+   * The nodes whose data differs from the majority of the replicas. If no majority agrees, the nodes of all replicas
+   * are listed.
+   */
   readonly differing: readonly string[]
 }
 
 export interface RebalanceRequest {
   readonly action: 'SHOW' | 'START' | 'DRY_RUN' | 'PAUSE' | 'RESUME' | 'CANCEL'
-  /** START and DRY_RUN: drained nodes, too. */
+  /** Whether START and DRY_RUN also assign data to drained nodes. */
   readonly includeDrained: boolean
 }
 
 export interface RebalanceReply {
   readonly progress: ProgressMessage
-  /** Copies that START would move, for DRY_RUN. */
+  /** The number of copies that START would move. The field is set in the reply to DRY_RUN. */
   readonly copiesToMove: number
-  /** Copies on each node as it is, and as it is to be. */
+  /** The current and the intended number of copies on each node. */
   readonly loads: readonly NodeLoadMessage[]
-  /** Whether this node saw the last change of the nodes, and has not seen its moves end. Absent for DRY_RUN, and from earlier releases. */
+  /**
+   * Whether this node saw the last change to the set of nodes, and has not yet seen the resulting data moves finish.
+   * The field is absent for DRY_RUN, and nodes of earlier releases omit it.
+   */
   readonly changeRunning?: boolean
 }
 
@@ -212,20 +260,23 @@ export interface RecoverReply {
 }
 
 export interface ForceRecoveryRequest {
-  /** Only reports what a recovery would do. */
+  /** If true, the call only reports what a recovery would do. */
   readonly dryRun: boolean
 }
 
 export interface ForceRecoveryReply {
-  /** The nodes that answered. They are the cluster from now on. */
+  /** The nodes that answered. These nodes form the cluster from now on. */
   readonly survivors: readonly string[]
-  /** The others, which are shut out. */
+  /** The nodes that did not answer, and are excluded from the cluster. */
   readonly lost: readonly string[]
-  /** Partitions that continue from a copy in memory. They lack the writes that had not reached a survivor. */
+  /**
+   * The number of partitions that continue from a copy in memory. These partitions lack the writes that had not reached
+   * a surviving node.
+   */
   readonly fromMemory: number
-  /** Partitions that continue from a snapshot. They lack the writes since then. */
+  /** The number of partitions that continue from a snapshot. These partitions lack the writes made after the snapshot. */
   readonly fromSnapshots: number
-  /** Partitions of which no survivor has a copy. */
+  /** The number of partitions of which no surviving node has a copy. */
   readonly empty: number
 }
 
@@ -234,9 +285,9 @@ export interface NodeViewMessage {
   readonly incarnation: string
   readonly address: string
   readonly zone: string
-  /** active, leaving or failed */
+  /** The node's state in the topology: active, leaving or failed. */
   readonly state: string
-  /** alive, suspect, dead, left, restarted or unknown, as the node that answers sees it */
+  /** The node's liveness as the answering node sees it: alive, suspect, dead, left, restarted or unknown. */
   readonly liveness: string
   readonly drained: boolean
   readonly voter: boolean
@@ -261,14 +312,14 @@ export interface NodeReply {
 export interface DrainNodeRequest {
   readonly nodeId: string
   readonly undo: boolean
-  /** Also when fewer nodes are left than a partition is to have copies. */
+  /** Drains the node even if fewer nodes would remain than the replication factor requires. */
   readonly force: boolean
 }
 
 export interface DecommissionNodeRequest {
   readonly nodeId: string
   readonly undo: boolean
-  /** Also when fewer nodes are left than a partition is to have copies. */
+  /** Decommissions the node even if fewer nodes would remain than the replication factor requires. */
   readonly force: boolean
 }
 
@@ -278,17 +329,17 @@ export interface RemoveNodeRequest {
 
 export interface FailoverNodeRequest {
   readonly action: 'SHOW' | 'START' | 'UNDO'
-  /** The id or the address of a node. */
+  /** The id or the address of the node that hands over its primary roles. */
   readonly from: string
-  /** For START: the node that takes over wherever it holds a copy. */
+  /** The node that takes over as primary wherever it holds a copy. The field applies only to START. */
   readonly to: string
 }
 
 export interface FailoverReply {
   readonly from: string
-  /** Empty if the node is not failed over. */
+  /** The node that takes over from `from`, or an empty string if no failover is in effect. */
   readonly to: string
-  /** Partitions of which `from` is primary. */
+  /** The number of partitions of which the node `from` is primary. */
   readonly primaries: number
   readonly handoversLeft: number
 }
@@ -300,24 +351,24 @@ export interface RegionMessage {
   readonly sizeBytes: number
   readonly maxEntries: number
   readonly ttlMs: number
-  /** lru, fifo, s3-fifo or w-tinylfu */
+  /** The eviction policy: lru, fifo, s3-fifo or w-tinylfu. */
   readonly policy: string
-  /** one, quorum or all */
+  /** The default durability of writes: one, quorum or all. */
   readonly durability: string
-  /** primary, replica, nearest, majority or linearizable */
+  /** The default read mode: primary, replica, nearest, majority or linearizable. */
   readonly read: string
   readonly minInSync: number
-  /** Near caches of clients never differ from the cluster. */
+  /** Whether the clients' near caches are kept coherent, so that they never differ from the cluster. */
   readonly coherent?: boolean
-  /** through or behind, for a region with a database behind it */
+  /** The write mode of a region that is backed by a database: `through` (write-through) or `behind` (write-behind). */
   readonly write?: string
   readonly maxPendingBytes?: number
   readonly sites?: SitesMessage
-  /** An entry with more bytes of key and value is evicted as soon as it is written. */
+  /** The size limit for an entry's key and value together. A larger entry is evicted as soon as it is written. */
   readonly maxEntryBytes?: number
 }
 
-/** What is left out keeps its value, or gets the default in a new region. */
+/** The settings of a region. An omitted setting keeps its value, or gets its default in a new region. */
 export interface RegionSettingsMessage {
   readonly sizeBytes?: number
   readonly maxEntries?: number
@@ -326,12 +377,15 @@ export interface RegionSettingsMessage {
   readonly durability?: string
   readonly read?: string
   readonly minInSync?: number
-  /** Only for a new region: it can't be changed. */
+  /** Whether near caches are kept coherent with the cluster. This setting can be given only when the region is created. */
   readonly coherent?: boolean
-  /** through or behind. Only for a new region. */
+  /**
+   * The write mode for a backing database: `through` or `behind`. This setting can be given only when the region is
+   * created.
+   */
   readonly write?: string
   readonly maxPendingBytes?: number
-  /** 0 removes the limit. */
+  /** The size limit for an entry's key and value together. A value of 0 removes the limit. */
   readonly maxEntryBytes?: number
 }
 
@@ -341,7 +395,7 @@ export interface ListRegionsReply {
 
 export interface CreateRegionRequest {
   readonly name: string
-  /** Empty: default. */
+  /** The region's placement group. An empty string selects the group `default`. */
   readonly group: string
   readonly settings: RegionSettingsMessage | null
 }
@@ -357,29 +411,35 @@ export interface RegionReply {
 
 export interface DropRegionRequest {
   readonly name: string
-  /** Needed for a region with `write`: its pending writes are lost. */
+  /**
+   * This flag is required to drop a region that has the `write` setting, because the region's pending database writes
+   * are lost.
+   */
   readonly force?: boolean
 }
 
 export interface StartBackupRunRequest {
   readonly action: 'LIST' | 'CREATE' | 'SHOW' | 'VERIFY' | 'RESTORE' | 'DELETE'
-  /** Of the backup; empty for LIST. */
+  /** The name of the backup. Leave it empty for LIST. */
   readonly name: string
-  /** Where backups lie: a folder, s3://bucket/prefix, or empty, as the configuration of the node says. */
+  /**
+   * The location of the backups: a folder or s3://bucket/prefix. An empty string selects the location in the node's
+   * configuration.
+   */
   readonly place: string
-  /** CREATE, VERIFY, RESTORE: in the whole cluster; 0: no limit. */
+  /** The cluster-wide throughput limit for CREATE, VERIFY and RESTORE. A value of 0 means no limit. */
   readonly bytesPerSecond: number
-  /** CREATE: goes on with what an earlier run left behind. */
+  /** Whether CREATE continues the unfinished backup of an earlier run. */
   readonly resume: boolean
-  /** RESTORE: regions by name; none: all. */
+  /** The names of the regions to restore. An empty list selects all regions. */
   readonly regions: readonly string[]
-  /** RESTORE: keys that begin with it. */
+  /** Limits RESTORE to the keys that begin with this prefix. */
   readonly prefix: string
-  /** RESTORE: absent, newer or overwrite */
+  /** The mode in which RESTORE treats existing keys: `absent`, `newer` or `overwrite`. */
   readonly mode: string
-  /** RESTORE: writes nothing. */
+  /** Whether RESTORE runs without writing anything. */
   readonly dryRun: boolean
-  /** RESTORE: leaves out what is damaged. */
+  /** Whether RESTORE skips the damaged parts of the backup. */
   readonly skipDamaged: boolean
 }
 
@@ -396,25 +456,25 @@ export interface BackupRunMessage {
   readonly partitionsDone: number
   readonly partitions: number
   readonly entries: number
-  /** RESTORE */
+  /** The number of entries that RESTORE has written. */
   readonly written: number
   readonly rawBytes: number
   readonly etaMs?: number
-  /** Why it failed: the name of the error and what to do. */
+  /** If the run has failed, `code` is the name of the error, and `message` says what to do. */
   readonly code: ErrorCode | ''
   readonly message: string
-  /** What came of it, in JSON. */
+  /** The result of the run, as JSON. */
   readonly result: string
 }
 
 export interface WritePartsRequest {
-  /** Names the work: asked again under it, the node goes on. */
+  /** The id of the task. A repeated request with the same id continues the task. */
   readonly task: string
   readonly backup: string
   readonly place: string
-  /** None: how far is it? */
+  /** The partitions to write. An empty list only asks for the task's progress. */
   readonly partitions: readonly number[]
-  /** 0: no limit. */
+  /** The throughput limit. A value of 0 means no limit. */
   readonly bytesPerSecond: number
   readonly cancel: boolean
 }
@@ -426,42 +486,45 @@ export interface WritePartsReply {
   readonly entries: number
   readonly rawBytes: number
   readonly storedBytes: number
-  /** Parts that are completely written. */
+  /** The parts of the backup that have been written completely. */
   readonly parts: readonly string[]
-  /** Why it failed. */
+  /** The error code, if the task has failed. */
   readonly code: ErrorCode | ''
   readonly message: string
 }
 
 export interface JobDefinitionMessage {
   readonly name: string
-  /** backup, cleanup, compact or rebalance */
+  /** The kind of job: backup, cleanup, compact or rebalance. */
   readonly kind: string
-  /** A cron expression; empty: it runs when somebody asks for it. */
+  /** The schedule as a cron expression. A job with an empty schedule runs only on request. */
   readonly schedule: string
-  /** Of the schedule: UTC, or a name of the IANA database. */
+  /** The time zone of the schedule: UTC, or a name from the IANA database. */
   readonly timeZone: string
   readonly timeLimitMs: number
-  /** A run that is late by more than this is missed. */
+  /** The longest allowed delay of a scheduled run. A run that cannot start within this time counts as missed. */
   readonly startWithinMs: number
-  /** Settings of its kind, as JSON. */
+  /** The settings that are specific to the job's kind, as JSON. */
   readonly spec: string
 }
 
 export interface JobMessage {
   readonly definition: JobDefinitionMessage
-  /** When it comes next, in milliseconds since the Unix epoch, as all times here. Absent: it has no schedule. */
+  /**
+   * The time of the next run. Like all timestamps here, it is in milliseconds since the Unix epoch. The field is absent
+   * if the job has no schedule.
+   */
   readonly nextMs?: number
-  /** How many runs ended so, since the job is there. */
+  /** `done` and `failed` count the runs that have succeeded and failed since the job was created. */
   readonly done: number
   readonly failed: number
-  /** Scheduled times that passed without a run. */
+  /** The number of scheduled times that passed without a run. */
   readonly missed: number
 }
 
 export interface JobProgressMessage {
   readonly done: number
-  /** 0: not known. */
+  /** The total amount of work, or 0 if the total is unknown. */
   readonly total: number
   readonly text: string
 }
@@ -469,12 +532,12 @@ export interface JobProgressMessage {
 export interface OpenRunMessage {
   readonly job: string
   readonly kind: string
-  /** The scheduled time; of a manual run, when it was asked for. */
+  /** The time for which the run was scheduled, or at which a manual run was requested. */
   readonly atMs: number
   readonly manual: boolean
   readonly dryRun: boolean
   readonly nodeId: string
-  /** Above 1: other nodes that ran it are gone. */
+  /** The attempt number. A number above 1 means that the nodes which made the earlier attempts are gone. */
   readonly attempt: number
   readonly startedMs: number
   readonly cancelled: boolean
@@ -487,14 +550,14 @@ export interface EndedRunMessage {
   readonly atMs: number
   readonly manual: boolean
   readonly dryRun: boolean
-  /** done, failed, cancelled or missed */
+  /** The outcome of the run: done, failed, cancelled or missed. */
   readonly outcome: string
   readonly nodeId: string
   readonly attempt: number
   readonly startedMs: number
-  /** Of times missed: the last of them. */
+  /** The time at which the run ended. If the outcome is `missed`, this is the last scheduled time that was missed. */
   readonly endedMs: number
-  /** Times that were missed, or more than that. */
+  /** A lower bound on the number of missed scheduled times if the outcome is `missed`, and otherwise 1. */
   readonly count: number
   readonly result: string
 }
@@ -506,12 +569,12 @@ export interface ListJobsReply {
 
 export interface RunJobRequest {
   readonly name: string
-  /** Changes nothing, and says what it would do. */
+  /** If true, the run changes nothing, and only reports what it would do. */
   readonly dryRun: boolean
 }
 
 export interface RunJobReply {
-  /** Names the run in the history. */
+  /** The timestamp that identifies the run in the job history. */
   readonly atMs: number
 }
 
@@ -520,12 +583,12 @@ export interface CancelJobRequest {
 }
 
 export interface JobHistoryRequest {
-  /** Empty: of all jobs. */
+  /** The name of the job. An empty string selects all jobs. */
   readonly name: string
 }
 
 export interface JobHistoryReply {
-  /** Oldest first. */
+  /** The ended runs, oldest first. */
   readonly runs: readonly EndedRunMessage[]
 }
 
@@ -538,185 +601,220 @@ export interface DropJobRequest {
 }
 
 export interface InspectionRequest {
-  /** Empty: all regions. */
+  /** The region to inspect. An empty string selects all regions. */
   readonly region: string
-  /** 0: 100. At most 1,000. */
+  /** The number of results to return, at most 1,000. 0 selects the default of 100. */
   readonly limit: number
 }
 
 export interface ListHotKeysRequest {
   readonly region: string
   readonly limit: number
-  /** From a second to an hour. 0: a minute. */
+  /** The period over which requests are counted, from a second to an hour. 0 selects the default of a minute. */
   readonly windowMs: number
 }
 
 export interface ListHotKeysReply {
   readonly nodeId: string
-  /** The hottest first. */
+  /** The hot keys, with the most requested key first. */
   readonly keys: readonly HotKeyMessage[]
 }
 
-/** Several nodes may serve a key. Add their rates before you apply a threshold. */
+/**
+ * A key and its request rates on one node. Several nodes may serve a key, so add their rates before you apply a
+ * threshold.
+ */
 export interface HotKeyMessage {
   readonly region: string
-  /** As stored, prefix included. Empty if it is hidden. */
+  /** The key as it is stored, including any prefix. The field is empty if `hidden` is true. */
   readonly key: string
-  /** Whether the caller may not read the key. Hidden keys of different nodes can't be matched. */
+  /** Whether the key is withheld because the caller may not read it. Hidden keys cannot be matched across nodes. */
   readonly hidden: boolean
   /** Estimated requests per minute: reads, writes and hits in near caches. */
   readonly perMinute: number
   readonly writesPerMinute: number
   readonly nearHitsPerMinute: number
-  /** The name of the client that makes most of the requests, or of any of them if none does. */
+  /**
+   * The name of the client that makes the majority of the key's requests. If no client has a majority, this names any
+   * client that requests the key.
+   */
   readonly client: string
 }
 
 export interface ListBigKeysReply {
   readonly nodeId: string
-  /** The biggest first, among the entries of which the node is primary. At most 100 of each region. */
+  /**
+   * The keys with the biggest values among the entries of which the node is primary, biggest first. The list has at
+   * most 100 keys per region.
+   */
   readonly keys: readonly BigKeyMessage[]
-  /** Whether a search is still under way. The keys are then those of the one before, or those found so far. */
+  /**
+   * Whether a search is still running. In that case, `keys` holds the result of the previous search, or the keys found
+   * so far.
+   */
   readonly searching: boolean
-  /** How long ago the search began that found the keys. */
+  /** The time that has passed since the start of the search that found `keys`. */
   readonly ageMs: number
 }
 
 export interface BigKeyMessage {
   readonly region: string
-  /** As stored, prefix included. Empty if it is hidden. */
+  /** The key as it is stored, including any prefix. The field is empty if `hidden` is true. */
   readonly key: string
-  /** Whether the caller may not read the key. Hidden keys of different nodes can't be matched. */
+  /** Whether the key is withheld because the caller may not read it. Hidden keys cannot be matched across nodes. */
   readonly hidden: boolean
-  /** Of the value as stored, after compression. */
+  /** The size of the stored value, after compression. */
   readonly bytes: number
 }
 
 export interface ListSlowCallsReply {
   readonly nodeId: string
-  /** The newest first. */
+  /** The slow calls, newest first. */
   readonly calls: readonly SlowCallMessage[]
 }
 
 export interface SlowCallMessage {
   readonly region: string
-  /** As stored, prefix included. Empty if it is hidden, or if a call has none. */
+  /** The key as it is stored, including any prefix. The field is empty if `hidden` is true, or if the call has no key. */
   readonly key: string
-  /** Whether the caller may not read the key. Hidden keys of different nodes can't be matched. */
+  /** Whether the key is withheld because the caller may not read it. Hidden keys cannot be matched across nodes. */
   readonly hidden: boolean
-  /** When it was answered, in milliseconds since the Unix epoch. */
+  /** The time at which the call was answered, in milliseconds since the Unix epoch. */
   readonly timeMs: number
   readonly operation: string
-  /** Of the value that it wrote or returned. */
+  /** The size of the value that the call wrote or returned. */
   readonly bytes: number
   readonly client: string
   readonly address: string
   readonly durationMs: number
   /**
-   * One of "stall", "size", "queue", "replicas" or "work": the event loop of the node stood still; the value is large; the
-   * call waited behind others; it waited for other nodes, or for the near caches of a coherent region; carrying it out took the time.
+   * One of "stall", "size", "queue", "replicas" or "work". The value says why the call was slow:
+   * - `stall`: the node's event loop was blocked.
+   * - `size`: the entry's value was large.
+   * - `queue`: the call waited behind other calls.
+   * - `replicas`: the call waited for other nodes, or for the near caches of a coherent region.
+   * - `work`: executing the call took the time.
    */
   readonly cause: 'stall' | 'size' | 'queue' | 'replicas' | 'work'
-  /** The code of its error; empty if it succeeded. */
+  /** The call's error code, or an empty string if the call succeeded. */
   readonly error: string
-  /** Slow calls of this client with the same cause within a second. This is the slowest of them. */
+  /**
+   * The number of slow calls that this client made with the same cause within a second. This record describes the
+   * slowest of these calls.
+   */
   readonly count: number
 }
 
 export interface ListHitCurvesReply {
   readonly nodeId: string
-  /** The region with the most reads first. */
+  /** One curve per region, starting with the region that has the most reads. */
   readonly curves: readonly HitCurveMessage[]
 }
 
-/** Of the partitions of which the node is primary. All counts halve every five minutes, and can be added across nodes. */
+/**
+ * Estimates the hits that a region would have at other sizes, in the partitions of which the node is primary. All
+ * counts halve every five minutes, and can be added across nodes.
+ */
 export interface HitCurveMessage {
   readonly region: string
-  /** Counted, not sampled. */
+  /** `reads` and `hits` count all requests, not only the sampled requests. */
   readonly reads: number
   readonly hits: number
-  /** For half, once, twice and four times the size: the estimated hits, less `hits`. */
+  /** The estimated number of hits minus `hits`, at 0.5, 1, 2 and 4 times the region's current size. */
   readonly gains: readonly number[]
-  /** Estimated hits of entries that are older than the sample, as after a takeover. */
+  /**
+   * The estimated number of hits on entries that were written before sampling began, for example before this node
+   * became primary.
+   */
   readonly unseenHits: number
-  /** The share of the keys that is sampled. */
+  /** The fraction of the keys that is sampled. */
   readonly rate: number
   readonly sampledReads: number
-  /** Of those that fit into the present size. */
+  /** The number of sampled keys that fit into the region's current size. */
   readonly sampledKeys: number
-  /** One of "budget", "memory" or "none". What has made the region evict lately: its own limits, or the memory of the nodes. */
+  /**
+   * One of "budget", "memory" or "none". The value says what has recently made the region evict entries: the region's
+   * own limits (`budget`), or the memory of the nodes (`memory`).
+   */
   readonly limit: 'budget' | 'memory' | 'none'
-  /** What the region holds. */
+  /** The number of bytes that the region holds. */
   readonly bytes: number
 }
 
 export interface ListClientsRequest {
-  /** 0: 100. At most 1,000. */
+  /** The number of clients to return, at most 1,000. 0 selects the default of 100. */
   readonly limit: number
 }
 
 export interface ListClientsReply {
   readonly nodeId: string
-  /** The busiest first. */
+  /** The connected clients, busiest first. */
   readonly clients: readonly ClientMessage[]
-  /** Including those beyond the limit. */
+  /** The number of connected clients, including clients that the request's `limit` left out. */
   readonly total: number
 }
 
 export interface ClientMessage {
-  /** The same on all nodes. */
+  /** The client's id, which is the same on all nodes. */
   readonly id: string
   readonly name: string
-  /** `host:port`. The port differs from node to node. */
+  /** The client's address as `host:port`. Each node sees a different port. */
   readonly address: string
-  /** Who the client has proved to be. */
+  /** The client's authenticated identity. */
   readonly identity: string
   /** Operations per second on this node, over the last 5 to 10 seconds. */
   readonly perSecond: number
-  /** For how long it has been connected. */
+  /** The time for which the client has been connected. */
   readonly connectedMs: number
   readonly protocolVersion: number
   /**
-   * What carries its frames: "direct", "http2" (node:http2), "mixed" if its connections differ, or "local" within a process.
-   * Empty if a node does not say.
+   * The transport that carries the client's frames: "direct" (ringcache's own HTTP/2 implementation), "http2"
+   * (node:http2), "mixed" if the client's connections differ, or "local" within a process. The field is empty if the
+   * node does not report the transport.
    */
   readonly path: string
 }
 
 export interface ListEventsRequest {
-  /** Those with a greater id; 0: all. */
+  /** Selects the events whose id is greater than this id. A value of 0 selects all events. */
   readonly afterId: number
-  /** Those that happened, or happened again, in so many milliseconds before now; 0: all. */
+  /**
+   * Selects the events that occurred or recurred within this many milliseconds before now. A value of 0 selects all
+   * events.
+   */
   readonly withinMs: number
-  /** Kinds such as snapshot.failed, or beginnings of them such as snapshot; none: all. */
+  /**
+   * Selects events by kind, such as snapshot.failed, or by a prefix of the kind, such as snapshot. An empty list
+   * selects all kinds.
+   */
   readonly kinds: readonly string[]
 }
 
 export interface ListEventsReply {
   readonly nodeId: string
-  /** Of the process: another one counts its events anew. */
+  /** Identifies the node's current process. Event ids start over in each new process. */
   readonly incarnation: string
-  /** Oldest first. */
+  /** The events, oldest first. */
   readonly events: readonly EventMessage[]
 }
 
 export interface EventMessage {
-  /** From 1, rising. */
+  /** The event's id. Ids start at 1 and increase. */
   readonly id: number
-  /** In milliseconds since the Unix epoch, by the clock of the node. */
+  /** The time of the event by the node's clock, in milliseconds since the Unix epoch. */
   readonly timeMs: number
   readonly nodeId: string
-  /** docs/reference/observability.md lists them. */
+  /** The kind of event. docs/reference/observability.md lists all kinds. */
   readonly kind: string
-  /** info, warning or error */
+  /** The event's severity: info, warning or error. */
   readonly severity: string
   readonly message: string
-  /** As JSON. */
+  /** The event's details, as JSON. */
   readonly details: string
-  /** How often it happened for the same reason, and when it last did. */
+  /** `count` says how often the event occurred for the same reason, and `lastMs` says when it last occurred. */
   readonly count: number
   readonly lastMs: number
-  /** Only for events of the cluster, which several nodes report with the same cause. */
+  /** Identifies a cluster-wide event: all nodes that report the event give the same cause. Other events lack this field. */
   readonly cause?: string
 }
 
@@ -728,7 +826,7 @@ export interface GetMetricsReply {
 
 export interface MetricFamilyMessage {
   readonly name: string
-  /** counter or gauge */
+  /** The type of the metric, such as counter or gauge. */
   readonly type: string
   readonly help: string
   readonly samples: readonly MetricSampleMessage[]
@@ -737,21 +835,27 @@ export interface MetricFamilyMessage {
 export interface MetricSampleMessage {
   readonly labels: Readonly<Record<string, string>>
   readonly value: number
-  /** Only in histograms: `_bucket` (cumulative, with the label `le`), `_sum` or `_count`. */
+  /**
+   * The suffix of the metric's name, which only histogram samples have: `_bucket` (cumulative, with the label `le`),
+   * `_sum` or `_count`.
+   */
   readonly suffix?: string
 }
 
 export interface GroupMessage {
   readonly name: string
-  /** Copies of each partition. */
+  /** The replication factor, which is the number of copies of each partition. */
   readonly factor: number
   readonly partitions: number
-  /** Empty: all nodes. */
+  /** The nodes that hold the group's data. An empty list means all nodes. */
   readonly nodes: readonly string[]
   readonly regions: readonly string[]
-  /** Partitions whose copies are not yet where they belong. */
+  /** The number of partitions whose copies are not yet on their intended nodes. */
   readonly partitionsLeft: number
-  /** Why these may never get there without an operator. Empty: nothing is in the way. */
+  /**
+   * The reason why the remaining partitions may never reach their intended nodes without an operator's help. The field
+   * is empty if nothing blocks them.
+   */
   readonly obstacle: string
 }
 
@@ -761,49 +865,67 @@ export interface ListGroupsReply {
 
 export interface CreateGroupRequest {
   readonly name: string
-  /** 0: that of the group default, or the number of nodes if that is less. */
+  /**
+   * The replication factor. 0 selects the factor of the group `default`, or the number of nodes if that number is
+   * lower.
+   */
   readonly factor: number
-  /** 0: 128. */
+  /** The number of partitions. 0 selects the default of 128. */
   readonly partitions: number
-  /** Empty: all nodes. */
+  /** The nodes that will hold the group's data. An empty list means all nodes. */
   readonly nodes: readonly string[]
 }
 
 export interface AlterGroupRequest {
   readonly name: string
-  /** 0: it stays. */
+  /** The new replication factor. A value of 0 keeps the current factor. */
   readonly factor: number
-  /** Empty: they stay, unless `allNodes` is set. */
+  /** The group's new nodes. An empty list keeps the current nodes, unless `allNodes` is set. */
   readonly nodes: readonly string[]
   readonly allNodes: boolean
 }
 
 export interface AlertRuleMessage {
   readonly name: string
-  /** Such as `memory`, `hitRatio` or `siteLag`. Each has a default alert of its name. */
+  /** The metric to watch, such as `memory`, `hitRatio` or `siteLag`. Each metric has a default alert with the same name. */
   readonly metric: string
-  /** The alert fires above it, and for `hitRatio` below it. A fraction, entries per second, seconds or a count. */
+  /**
+   * The alert fires when the metric is above this threshold, or below it for `hitRatio`. Depending on the metric, the
+   * threshold is a fraction, entries per second, seconds or a count.
+   */
   readonly threshold: number
-  /** How long the threshold must be passed until the alert fires, and kept until it resolves. */
+  /**
+   * The time for which the metric must breach the threshold before the alert fires, and must stay within the threshold
+   * before the alert resolves.
+   */
   readonly forMs: number
-  /** For `evictionRate` and `hitRatio`. Empty: all regions together. */
+  /** The region to watch, for the metrics `evictionRate` and `hitRatio`. An empty string means all regions together. */
   readonly region: string
 }
 
 export interface AlertMessage {
   readonly name: string
-  /** Such as `memory`, `hitRatio` or `siteLag`. Each has a default alert of its name. */
+  /** The watched metric, such as `memory`, `hitRatio` or `siteLag`. Each metric has a default alert with the same name. */
   readonly metric: string
-  /** The alert fires above it, and for `hitRatio` below it. A fraction, entries per second, seconds or a count. */
+  /**
+   * The alert fires when the metric is above this threshold, or below it for `hitRatio`. Depending on the metric, the
+   * threshold is a fraction, entries per second, seconds or a count.
+   */
   readonly threshold: number
-  /** How long the threshold must be passed until the alert fires, and kept until it resolves. */
+  /**
+   * The time for which the metric must breach the threshold before the alert fires, and must stay within the threshold
+   * before the alert resolves.
+   */
   readonly forMs: number
-  /** For `evictionRate` and `hitRatio`. Empty: all regions together. */
+  /** The watched region, for the metrics `evictionRate` and `hitRatio`. An empty string means all regions together. */
   readonly region: string
-  /** Whether it was set at run time. Otherwise it is from cluster.yaml, or a default. */
+  /** Whether the alert was set at run time. Otherwise the alert comes from cluster.yaml, or is a default alert. */
   readonly changed: boolean
   readonly firing: boolean
-  /** While it fires: since when, in milliseconds since the Unix epoch, and why. Otherwise 0 and empty. */
+  /**
+   * `sinceMs` says when the alert began to fire, in milliseconds since the Unix epoch, and `message` says why. If the
+   * alert is not firing, the fields are 0 and empty.
+   */
   readonly sinceMs: number
   readonly message: string
 }
@@ -817,42 +939,48 @@ export interface AlertsReply {
 }
 
 export interface AccessRuleMessage {
-  /** Of keys: a key, or the beginning of keys and *. Empty: none. */
+  /** The keys that the rule covers: one key, or a prefix followed by `*`. An empty pattern covers no key. */
   readonly pattern: string
-  /** Empty: all. */
+  /** The regions that the rule covers. An empty list covers all regions. */
   readonly regions: readonly string[]
-  /** Patterns of channels; none: no channels. */
+  /** The patterns of the channels that the rule covers. An empty list covers no channel. */
   readonly channels: readonly string[]
-  /** read, write, delete, admin, monitor */
+  /** The permissions that the rule grants: read, write, delete, admin or monitor. */
   readonly permissions: readonly string[]
   readonly roles: readonly string[]
 }
 
 export interface ListAccessReply {
-  /** None: every caller may do everything. One or more: what none allows is refused. */
+  /**
+   * The access rules. Without any rule, every caller may do everything. Once a rule exists, a call is refused unless a
+   * rule allows it.
+   */
   readonly rules: readonly AccessRuleMessage[]
 }
 
 export interface ChangeAccessRequest {
   readonly action: 'ALLOW' | 'DENY'
   readonly rule: AccessRuleMessage | null
-  /** DENY: even if no rule is left, so that every caller may do everything. */
+  /** Allows DENY to remove the last rule, after which every caller may do everything. */
   readonly open: boolean
 }
 
 export interface TestAccessRequest {
   readonly role: string
   readonly permission: string
-  /** Empty: default. */
+  /** The region in which to test the permission. An empty string selects the region `default`. */
   readonly region: string
-  /** A key or a channel. */
+  /** The key or channel on which to test the permission. */
   readonly name: string
   readonly isChannel: boolean
 }
 
 export interface TestAccessReply {
   readonly allowed: boolean
-  /** The rule that allows it. Absent: none does, or there are no rules, or the role is `admin`. */
+  /**
+   * The rule that allows the access. The field is absent if no rule allows the access, if there are no rules, or if the
+   * role is `admin`.
+   */
   readonly rule?: AccessRuleMessage | null
   readonly reason: string
 }
@@ -860,7 +988,7 @@ export interface TestAccessReply {
 export interface RevocationMessage {
   /** The name of a caller, the id of a token (jti), the hash of a static token, or the SHA-256 of a certificate. */
   readonly id: string
-  /** When the credential ends on its own, in milliseconds since the Unix epoch; 0: never. */
+  /** The time at which the credential itself expires, in milliseconds since the Unix epoch, or 0 if it never expires. */
   readonly untilMs: number
 }
 
@@ -874,26 +1002,26 @@ export interface RevokedReply {
 
 /** The clusters that send each other the changes of a region. */
 export interface SitesMessage {
-  /** copy or invalidate */
+  /** The way in which changes are applied at the other sites: `copy` or `invalidate`. */
   readonly mode: string
-  /** The only site that sends. Empty: all do. */
+  /** The name of the only site that sends changes. If the name is empty, all sites send changes. */
   readonly source: string
-  /** clear or keep */
+  /** The policy for a site's entries after the site has missed changes: `clear` or `keep`. */
   readonly onGap: string
-  /** The name of this site. Empty: it is not a member. */
+  /** The name of this site, or an empty string if this cluster is not among `members`. */
   readonly site: string
-  /** Includes this site. */
+  /** All linked sites, including this site. */
   readonly members: readonly SiteMemberMessage[]
-  /** Rises with each change. */
+  /** The version of these settings, which increases with each change. */
   readonly version: number
 }
 
 export interface SiteMemberMessage {
   readonly name: string
   readonly clusterId: string
-  /** The version that added it. */
+  /** The member's id, which is the version of `Sites` in which the member was added. */
   readonly id: number
-  /** Its nodes, without credentials. Empty: unknown. */
+  /** The address of the site's nodes, without credentials. The field is empty if the address is unknown. */
   readonly address: string
 }
 
@@ -901,21 +1029,21 @@ export interface SiteRegionMessage {
   readonly name: string
   readonly regionId: number
   readonly partitions: number
-  /** Absent: the region was never meant for several sites. */
+  /** The region's site settings. The field is absent if the region was never configured for several sites. */
   readonly sites: SitesMessage | null
 }
 
 export interface ListSitesReply {
   readonly clusterId: string
   readonly clusterName: string
-  /** The lowest number that no region has had. */
+  /** The lowest region id that has never been used. */
   readonly nextRegionId: number
   readonly regions: readonly SiteRegionMessage[]
 }
 
 export interface ChangeSitesRequest {
   readonly region: string
-  /** The present version of its sites; 0 if it has none. */
+  /** The current version of the region's `Sites`, or 0 if the region has no sites. */
   readonly expectedVersion: number
   readonly sites: SitesMessage | null
 }
