@@ -18,7 +18,7 @@ export interface VoterRoundsPorts {
   readonly scheduler: Scheduler
   readonly topologyLog: Pick<TopologyLog, 'topology'>
   /** This node's state as a voter, which counts only if `canPersistVotes` is true. Undefined until the disk is open. */
-  consensus(): Pick<TopologyConsensus, 'isSound' | 'voter' | 'highestAccepted'> | undefined
+  consensus(): Pick<TopologyConsensus, 'canPersistVotes' | 'voter' | 'highestAccepted'> | undefined
   /** Sends to the voters, and to whoever else should answer. */
   send(message: ControlMessage): void
   /** Whether this process is a member of the cluster. */

@@ -5,7 +5,7 @@
  * Only tests disable rules, through the ports of a node (`NodePorts.brokenRules`); no option or configuration does. Most
  * components read their switches once, in the constructor:
  *
- *     this.#fencesEpoch = keeps(ports.brokenRules, 'backup-epoch-fence')
+ *     this.#fencesEpoch = isRuleEnabled(ports.brokenRules, 'backup-epoch-fence')
  *
  * Others call `isRuleEnabled` where the rule applies. Outside tests, that costs one comparison with `undefined`.
  */

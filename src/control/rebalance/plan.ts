@@ -182,8 +182,8 @@ export function wantedHandover(
   if (isPrimaryUnwanted) return wantedNodes.every((node) => inSync.includes(node)) ? first : undefined
   // If an operator has asked for a failover, hand over at once, even if the ring's preferred primary is not in sync or
   // the rebalance is paused.
-  const failoverTarget = failoverTarget(topology, primary, eligible)
-  if (failoverTarget !== undefined) return first === wantedNodes[0] ? first : failoverTarget
+  const target = failoverTarget(topology, primary, eligible)
+  if (target !== undefined) return first === wantedNodes[0] ? first : target
   // For balance alone, the only target is the node that the ring wants.
   return first === wantedNodes[0] && !topology.ring.paused ? first : undefined
 }

@@ -119,7 +119,7 @@ export class TwoSites implements AsyncDisposable {
     const starting = [start('eu', firstPort), start('us', firstPort + 5)] as const
     try {
       const [eu, us] = await Promise.all(starting)
-      const withoutAddresses = ({ addresses: _, ...site }: Site): Omit<Site, 'addresses'> => site
+      const withoutAddresses = <S extends Site>({ addresses: _, ...site }: S): Omit<S, 'addresses'> => site
       await addSite(withoutAddresses(us), [withoutAddresses(eu)], { regions: [region], mode })
       return new TwoSites(options, eu, us, resources)
     } catch (error) {
