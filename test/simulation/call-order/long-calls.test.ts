@@ -145,7 +145,7 @@ describe('an invalidation that matches no entry of a long mset', () => {
 
 describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   ['invalidateTags', (cache) => cache.invalidateTags('t')],
-  ['a pattern', (cache) => cache.invalidate('pattern', 'key:*')],
+  ['invalidate with a key pattern', (cache) => cache.invalidate('pattern', 'key:*')],
   ['clear', (cache) => cache.clear()],
 ])('%s', (_, invalidate) => {
   it('drops the unsent entries of a matching mset, and keeps entries that other clients write afterwards', async () => {

@@ -253,7 +253,7 @@ describe('an mset from an iterator', () => {
   }
 
   it.each([
-    ['goes on while the same tags are invalidated again and again', () => 'same', undefined],
+    ['continues while the same tags are invalidated repeatedly', () => 'same', undefined],
     ['fails once too many different tags were invalidated', String, 'OVERLOADED'],
   ])('%s', async (_, prefixOf, code) => {
     const { cache, run, proceed, writing } = await waiting()

@@ -80,7 +80,7 @@ async function checkNodeRejoins(
 
 export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
   clusterSchedule(
-    'a far epoch of one node is not believed',
+    'nodes reject a topology with a far higher epoch that only one node reports',
     ['far-record-confirmed'],
     {},
     async (cluster) => {
@@ -96,7 +96,7 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'a client that was told a far epoch learns later changes',
+    'a client that received a false, far higher epoch still learns of later topology changes',
     ['client-drops-disproved-record'],
     {},
     (cluster) => {
@@ -104,21 +104,21 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
       return cluster.serves(() => cluster.killNode(cluster.node(FAULTY)))
     },
   ),
-  clusterSchedule('a node that returns believes two others at once', [], {}, (cluster) =>
+  clusterSchedule('a restarted node at once accepts a much newer topology that two nodes report', [], {}, (cluster) =>
     checkNodeRejoins(cluster, [0, 1, 2], 600),
   ),
   clusterSchedule(
-    'a node that returns believes the only other one',
+    'a restarted node accepts a much newer topology from the only other running node',
     ['unrefuted-record-believed'],
     {},
     (cluster) => checkNodeRejoins(cluster, [0, 2], 3000),
   ),
-  clusterSchedule('the highest ballot blocks nothing', ['ballot-can-be-outbid'], {}, async (cluster) => {
+  clusterSchedule('the highest possible ballot does not block topology changes', ['ballot-can-be-outbid'], {}, async (cluster) => {
     send(cluster, { kind: 'prepare', ...bid(cluster, Number.MAX_SAFE_INTEGER) })
     return checkClusterStillWorks(cluster)
   }),
   clusterSchedule(
-    'a node that keeps outbidding blocks nothing',
+    'a node that keeps sending higher ballots does not block topology changes',
     ['ballots-leave-pauses'],
     {},
     async (cluster) => {
@@ -127,17 +127,17 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
       return cluster.commits()
     },
   ),
-  clusterSchedule('a malformed value blocks nothing', ['value-yields-record'], {}, async (cluster) => {
+  clusterSchedule('a malformed Paxos value does not block topology changes', ['value-yields-record'], {}, async (cluster) => {
     send(cluster, { kind: 'accept', ...bid(cluster, 7), value: Uint8Array.of(1, 0, 0) })
     return checkClusterStillWorks(cluster)
   }),
-  clusterSchedule('no node takes a partition by asking', ['asked-epoch-confirmed'], {}, async (cluster) => {
+  clusterSchedule('a node cannot take over a partition by claiming a higher partition epoch', ['asked-epoch-confirmed'], {}, async (cluster) => {
     ask(cluster, 'others', 1)
     ask(cluster, 'own', FAR)
     return checkClusterStillWorks(cluster)
   }),
   clusterSchedule(
-    'a primary that claimed the next epoch can be replaced',
+    'a primary that falsely claimed the next partition epoch is replaced after it dies',
     ['record-overrules-claim'],
     {},
     async (cluster) => {
@@ -148,7 +148,7 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'all false claims together do not keep a dead node from being replaced',
+    'a dead node is replaced while a faulty node keeps sending false topologies, epochs and ballots',
     [],
     { nodes: 5 },
     async (cluster) => {

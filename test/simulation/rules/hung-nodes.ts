@@ -12,7 +12,7 @@ export const HUNG_NODE_SCHEDULES: readonly Schedule[] = [
     cluster.serves(() => cluster.node(HUNG).host.pause()),
   ),
   clusterSchedule(
-    'no copy waits for a hung node',
+    'a hung node is not chosen to receive a copy of a partition',
     ['silent-gets-no-learners'],
     UNSUSPECTED,
     async (cluster) => {
@@ -25,7 +25,7 @@ export const HUNG_NODE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'a node that keeps hanging stops its partitions once',
+    'a node that hangs repeatedly becomes primary again only after it has stayed responsive',
     ['steady-before-primary'],
     UNSUSPECTED,
     async (cluster) => {

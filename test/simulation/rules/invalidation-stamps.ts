@@ -101,7 +101,7 @@ function guarded(what: string, rule: Rule, act: (shop: Cache, admin: Cache) => P
 }
 
 export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
-  schedule('a late invalidation leaves newer entries alone', ['search-names-epoch'], LEVEL, async (bench) => {
+  schedule('a delayed invalidation from an earlier partition epoch does not remove newer entries', ['search-names-epoch'], LEVEL, async (bench) => {
     const client = await bench.client(0)
     const { epoch } = bench
     for (const at of [1, 0]) {
@@ -114,7 +114,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
     return (await bench.read(0, 'k')) === 'new' ? undefined : 'an acknowledged write is gone'
   }),
   schedule(
-    'an invalidation stamp that was dropped still counts',
+    'entries stay invalidated after the invalidation stamp is dropped from a full hash bucket',
     ['mark-floor', 'read-checks-marks'],
     LEVEL,
     async (bench) => {
@@ -124,14 +124,14 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       return (await readsOld(bench, client)) ?? readsOld(bench, await takeOver(bench))
     },
   ),
-  schedule('an invalidation removes stale entries', ['search-finds-stale'], LEVEL, async (bench) => {
+  schedule('an invalidation removes entries that an earlier invalidation marked as stale', ['search-finds-stale'], LEVEL, async (bench) => {
     const client = await withEntry(bench, ['page'])
     await bench.run(invalidateTags(client, bench.epoch, ['page'], { staleMs: 60_000 }))
     await bench.run(invalidateTags(client, bench.epoch, ['page']))
     return readsOld(bench, client, LINEARIZABLE | Flag.allowStale)
   }),
   schedule(
-    'many invalidations of other tags hide nothing',
+    'an entry stays readable after many invalidations of unrelated tags',
     ['match-outside-history'],
     LEVEL,
     async (bench) => {
@@ -145,7 +145,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'an invalidation waits for the deletion of its entry',
+    'an invalidation waits until a pending delete of a tagged entry is committed',
     ['search-waits-for-commit'],
     STEADY,
     async (bench) => {
@@ -164,7 +164,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       return returns(bench, answer)
     },
   ),
-  schedule('so does a scan for keys to delete', ['scan-page-confirmed'], LEVEL, async (bench) => {
+  schedule('a scan for keys to delete waits until a pending delete of a matching key is committed', ['scan-page-confirmed'], LEVEL, async (bench) => {
     const client = await withEntry(bench)
     bench.isolate(0)
     void (await bench.client(0)).delete('k')
@@ -172,7 +172,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
     return returns(bench, scanToDelete(client, 'k*'))
   }),
   schedule(
-    'an invalidation stamp outlasts the node that made it',
+    'an acknowledged invalidation stays in effect after the primary dies',
     ['search-confirmed'],
     LEVEL,
     async (bench) => {
@@ -183,7 +183,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'an invalidation waits for near caches that keep a deleted entry',
+    'an invalidation waits for coherent near caches that still hold a deleted entry',
     ['search-waits-for-clients'],
     { node: { partitionCount: 1 }, regions: [{ coherent: true }] },
     async (cluster) => {
@@ -202,7 +202,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'what is written after an invalidation is newer than all its invalidation stamps',
+    'an entry written after an invalidation is newer than the invalidation stamps from all nodes',
     ['search-waits-for-peers'],
     { ...LEVEL, partitions: 2 },
     async (bench) => {
@@ -233,7 +233,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       return readsOld(bench, await bench.client(3))
     },
   ),
-  schedule('invalidation stamps outlast a broken stream', ['marks-resent'], LEVEL, async (bench) => {
+  schedule('invalidation stamps are sent again after a replication stream breaks', ['marks-resent'], LEVEL, async (bench) => {
     const client = await withEntry(bench)
     bench.isolate(0)
     const answer = invalidateTags(client, bench.epoch, ['page'])
@@ -259,21 +259,21 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       return readsOld(bench, await takeOver(bench))
     },
   ),
-  schedule('a value is as old as the grant of its load', ['load-stamped-at-grant'], LEVEL, async (bench) => {
+  schedule('an invalidation hides a value whose load lease was granted before the invalidation', ['load-stamped-at-grant'], LEVEL, async (bench) => {
     const client = await bench.client(0)
     const token = await bench.run(fetchLease(client, 'k'))
     await bench.run(invalidateTags(client, bench.epoch, ['page']))
     await bench.run(fill(client, 'k', 'old', token ?? 0))
     return readsOld(bench, client)
   }),
-  schedule('a value stays as old in another form', ['rewrite-keeps-stamp'], LEVEL, async (bench) => {
+  schedule('an invalidated value stays invalidated after it is rewritten in another form', ['rewrite-keeps-stamp'], LEVEL, async (bench) => {
     const client = await withEntry(bench)
     await bench.run(invalidateTags(client, bench.epoch, ['page']))
     await bench.run(rewrite(client, 'k', bench.epoch, bench.replica(0)?.lastSequence ?? 0))
     return (await bench.read(0, 'k')) === 'rewritten' ? readsOld(bench, client) : 'it was not rewritten'
   }),
   schedule(
-    'a majority read shows no invalidation stamp that may be lost',
+    'a majority read does not observe an invalidation that a failover could lose',
     ['marked-read-confirmed'],
     LEVEL,
     async (bench) => {
@@ -286,7 +286,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a later invalidation keeps no stale entry longer',
+    'a later invalidation does not extend the time for which a stale entry is served',
     ['earliest-stale-end'],
     LEVEL,
     async (bench) => {
@@ -298,7 +298,7 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'invalidation stamps outlast a restart',
+    'invalidation stamps are restored from the snapshot after a restart',
     ['snapshot-has-marks'],
     { nodes: 1, node: { snapshots: { intervalMs: 1000, onStop: true, keepFulls: 2, bytesPerSecond: 0 } } },
     async (cluster) => {
@@ -327,14 +327,14 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
     },
   ),
   guarded(
-    'a caller invalidates only what it may delete',
+    'a caller invalidates only the entries that it has permission to delete',
     'invalidation-within-grants',
     async (shop, admin) => {
       await shop.invalidateTags('t').catch(() => {})
       return admin.get('page:1')
     },
   ),
-  guarded('its invalidation stamps hide nothing else', 'mark-within-grants', async (shop, admin) => {
+  guarded('the invalidation stamps of a caller hide only entries that the caller has permission to delete', 'mark-within-grants', async (shop, admin) => {
     await shop.invalidateTags('layout')
     return admin.get('page:1', { tags: 'layout' })
   }),

@@ -10,7 +10,7 @@ import { type Schedule, schedule } from './schedule.ts'
 
 export const LEARNER_SCHEDULES: readonly Schedule[] = [
   schedule(
-    'a learner gets the state of its primary, whatever it held before',
+    'a learner replaces its diverged data with the data of its primary',
     ['unverified-replaced', 'learner-forgets'],
     {},
     async (bench) => {
@@ -36,7 +36,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
         : `n0 is in sync and holds ${bench.digestOf(0)}, its primary ${bench.digestOf(next)}`
     },
   ),
-  schedule('a learner keeps no entry of another version', ['listed-by-version'], {}, async (bench) => {
+  schedule('a learner replaces entries whose version differs from the version on the primary', ['listed-by-version'], {}, async (bench) => {
     const keys = Array.from({ length: 20 }, (_, i) => `k${i}`)
     const client = await bench.client(0)
     for (const key of keys) await bench.write(client, key, 'old', { durability: 3 })
@@ -56,7 +56,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
     return bench.contentOf(2) === bench.contentOf(0) ? undefined : 'n2 is in sync and holds other values'
   }),
   schedule(
-    'entries that a learner lists equal those of its primary',
+    'a learner keeps no outdated value when expiry times change and the primary dies during the copy',
     ['unverified-touch-drops'],
     { network: { slowShare: 0, latencyMaxMs: 10 } },
     async (bench) => {
@@ -82,7 +82,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
       return bench.contentOf(2) === bench.contentOf(1) ? undefined : 'n2 is in sync and holds other values'
     },
   ),
-  schedule('only a complete learner is promoted', ['promote-only-whole'], { nodes: 4 }, async (bench) => {
+  schedule('a learner is promoted only after it has received all entries', ['promote-only-whole'], { nodes: 4 }, async (bench) => {
     const client = await bench.client(0)
     for (let i = 0; i < 20; i++) await bench.write(client, `k${i}`, 'v')
     let isCopying = false
@@ -98,7 +98,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
     await bench.waitFor(() => bench.inSync.includes(3))
     return bench.entriesOf(3) === 20 ? undefined : 'n3 is in sync without some entries'
   }),
-  schedule('a copy that lacks an entry is made again', ['copy-compared'], { nodes: 4 }, async (bench) => {
+  schedule('a partition is copied again if the learner lacks entries after the first copy', ['copy-compared'], { nodes: 4 }, async (bench) => {
     const client = await bench.client(0)
     for (let i = 0; i < 20; i++) await bench.write(client, `k${i}`, 'v')
     let ends = 0
@@ -115,7 +115,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
       ? undefined
       : `n3 is in sync with ${bench.entriesOf(3)} entries`
   }),
-  schedule('a promotion names its session', ['learner-session'], { nodes: 4 }, async (bench) => {
+  schedule('a delayed promotion from an earlier copy session of a learner is refused', ['learner-session'], { nodes: 4 }, async (bench) => {
     bench.register.refuses = (transform) => transform.kind === 'LearnerPromoted'
     bench.addLearner(3)
     const session = bench.register.topology.epoch as Epoch
@@ -130,7 +130,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
       : undefined
   }),
   schedule(
-    'a partition does not start over with half a copy',
+    'a lost partition is not recovered from the incomplete copy on a learner',
     ['recovered-whole'],
     { replicas: 2 },
     async (bench) => {

@@ -62,7 +62,7 @@ async function runWithSuspendedPrimary(
 
 export const LEASE_SCHEDULES: readonly Schedule[] = [
   schedule(
-    'a new primary waits until the lease of the old one has expired',
+    'a new primary waits until the lease of the old primary has expired',
     ['lease-own-grant', 'lease-needs-grants', 'takeover-waits-for-leases', 'proven-dead-by-process'],
     { replicas: 2 },
     async (bench) => {
@@ -72,7 +72,7 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
       return bench.overlaps(1, 0, 1500)
     },
   ),
-  schedule('a lease starts when its frame is sent', ['lease-from-send'], { replicas: 2 }, async (bench) => {
+  schedule('a lease is timed from when the primary sent its frame, not from the acknowledgement', ['lease-from-send'], { replicas: 2 }, async (bench) => {
     bench.network.delay('n1', 'n0', 600)
     await bench.time.advance(2000)
     // Cut the two directions 590 ms apart. The last acknowledgements then still arrive, 600 ms after they were sent,
@@ -83,7 +83,7 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
     bench.holdDead(0)
     return bench.overlaps(1, 0, 2500)
   }),
-  schedule('clocks may drift by 5 %', ['lease-ends-early'], { replicas: 2 }, async (bench) => {
+  schedule('leases do not overlap when clocks drift by up to 5 %', ['lease-ends-early'], { replicas: 2 }, async (bench) => {
     bench.hosts[0]?.setClockRate(0.955)
     bench.hosts[1]?.setClockRate(1.045)
     await bench.time.advance(423)
@@ -92,12 +92,12 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
     return bench.overlaps(1, 0, 1500)
   }),
   schedule(
-    'a primary without followers needs the voters, and a partition that starts over waits for it',
+    'a primary without followers needs a lease from the voters, and recovery waits for that lease to expire',
     ['lone-primary-needs-voters', 'recovered-waits'],
     { replicas: 1 },
     startsOver,
   ),
-  schedule('an answer shows only what a quorum holds', ['read-waits-for-commit'], {}, async (bench) => {
+  schedule('a linearizable read waits until a quorum holds the pending write', ['read-waits-for-commit'], {}, async (bench) => {
     const client = await bench.client(0)
     await bench.write(client, 'k', 'v', { durability: 3 })
     await bench.time.advance(600)
@@ -109,7 +109,7 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
     return bench.answersAtOnce(0) ? `${UNANSWERABLE} with what no quorum holds` : undefined
   }),
   schedule(
-    'without a lease a quorum confirms after the request arrived',
+    'a primary without a lease answers a read only after a new confirmation from a quorum',
     ['confirm-after-arrival', 'read-under-lease'],
     { replicas: 2 },
     async (bench) => {

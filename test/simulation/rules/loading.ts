@@ -41,7 +41,7 @@ async function storesOld(
 }
 
 export const LOADING_SCHEDULES: readonly Schedule[] = [
-  schedule('one client loads an entry', ['one-load-at-a-time'], LEVEL, async (bench) => {
+  schedule('the lease to load an entry is granted to one client at a time', ['one-load-at-a-time'], LEVEL, async (bench) => {
     await granted(bench, await bench.client(0), 'k')
     const second = await bench.run(fetchLease(await bench.client(0), 'k'))
     return second === undefined ? undefined : 'two clients load the same entry'
@@ -75,7 +75,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a loaded value is absent to reads that name a tag invalidated meanwhile',
+    'a read misses a loaded value if the read names a tag that was invalidated during the load',
     ['load-dated-by-grant'],
     LEVEL,
     async (bench) => {
@@ -90,7 +90,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'the lease to load ends when its primary loses the partition',
+    'the lease to load an entry ends when the primary loses the partition',
     ['fill-lease-ends-with-role'],
     LEVEL,
     async (bench) => {
@@ -106,7 +106,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'the lease to load lasts while its primary does',
+    'the lease to load an entry survives an epoch change if the primary stays the same',
     ['fill-lease-outlasts-epoch'],
     LEVEL,
     async (bench) => {

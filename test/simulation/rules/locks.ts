@@ -69,7 +69,7 @@ function primaryOf({ nodes }: TestCluster): TestNode {
 }
 
 export const LOCK_SCHEDULES: readonly Schedule[] = [
-  schedule('tokens rise across a takeover', ['lock-token-is-version'], LEVEL, async (bench) => {
+  schedule('fencing tokens increase across a takeover', ['lock-token-is-version'], LEVEL, async (bench) => {
     const client = await bench.client(0)
     await taken(bench, client, { attempt: 1 })
     await bench.run(releaseLock(client, 'k', 1))
@@ -84,7 +84,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
     return isHigher ? undefined : 'a later holder has a lower token'
   }),
   schedule(
-    'a grant that only its primary holds is no grant',
+    'a lock is granted only after a quorum has stored the grant',
     ['lock-held-by-quorum'],
     LEVEL,
     async (bench) => {
@@ -99,7 +99,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a primary that was replaced extends no lock',
+    'a replaced primary does not extend a lock',
     ['lock-extended-under-lease'],
     LEVEL,
     async (bench) => {
@@ -124,7 +124,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a new primary gives each lock its whole time',
+    'a new primary restarts the full time to live of each lock',
     ['lock-renewed-by-takeover'],
     LEVEL,
     async (bench) => {
@@ -141,7 +141,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'after a loss no lock is granted until all are over',
+    'after a partition loses its data, no lock is granted until all earlier locks have expired',
     ['lock-waits-after-loss', 'lock-wait-is-marked'],
     { ...LEVEL, replicas: 1 },
     async (bench) => {
@@ -159,7 +159,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
       return bench.time.monotonicMs() < heldMs ? TWO : undefined
     },
   ),
-  schedule('a late release frees no later grant', ['lock-names-grant'], LEVEL, async (bench) => {
+  schedule('releasing an expired lock does not release the lock of the next holder', ['lock-names-grant'], LEVEL, async (bench) => {
     const client = await bench.client(0)
     const late = await taken(bench, client, { attempt: 1, ttlMs: 500 })
     await bench.time.advance(600)
@@ -168,7 +168,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
     const third = await bench.run(takeLock(client, 'k', { attempt: 3 }))
     return third === undefined ? undefined : TWO
   }),
-  schedule('a client that asks again keeps its place', ['lock-keeps-place'], LEVEL, async (bench) => {
+  schedule('a client that repeats a lock request keeps its place in the queue', ['lock-keeps-place'], LEVEL, async (bench) => {
     const client = await bench.client(0)
     await taken(bench, client, { attempt: 1 })
     const order: number[] = []
@@ -186,7 +186,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
     return order[0] === 2 ? undefined : `the lock went to ${order[0]}, who asked later`
   }),
   clients(
-    'a lock whose grant took long is held for less time',
+    'a client times a lock from its request, so a delayed grant does not extend the lock',
     ['lock-from-send'],
     async (cluster, one, other) => {
       cluster.network.delay(primaryOf(cluster).nodeId, 'one', 1500)
@@ -200,7 +200,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clients(
-    'code that runs after a pause sees that the lock is over',
+    'code that runs after a process pause sees that its lock has expired',
     ['lock-reads-clock'],
     async (cluster, one, other) => {
       const lock = await cluster.run(one.lock('k', { ttl: 2000 }))
@@ -218,7 +218,7 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
       return isUsed && !next.signal.aborted ? TWO : undefined
     },
   ),
-  clients('a client that gave up has no lock', ['lock-unwanted-released'], async (cluster, one, other) => {
+  clients('an aborted lock request does not leave the lock held', ['lock-unwanted-released'], async (cluster, one, other) => {
     const lock = await cluster.run(other.lock('k'))
     const abort = new AbortController()
     const given = one.lock('k', { signal: abort.signal }).catch(() => {})

@@ -18,7 +18,7 @@ function smallNodes(partitionCount: number, more: TestClusterOptions = {}): Test
 
 export const MEMORY_SCHEDULES: readonly Schedule[] = [
   clusterSchedule(
-    'all primaries make room for a follower with less memory',
+    'all primaries evict evenly to make room on a follower with less memory',
     ['pressure-reaches-primaries'],
     smallNodes(12, { eachNode: (nodeId) => (nodeId === 'node-1' ? {} : { memoryLimitBytes: 64 * MIB }) }),
     async (cluster) => (await write(cluster, await connect(cluster), 500)) ?? unevenness(cluster),
@@ -30,7 +30,7 @@ export const MEMORY_SCHEDULES: readonly Schedule[] = [
     async (cluster) => (await write(cluster, await connect(cluster), 600)) ?? unevenness(cluster),
   ),
   clusterSchedule(
-    'a region within its size loses nothing to a region without a budget',
+    'a region within its size budget loses no entries to a region without a budget',
     ['budgets-first'],
     smallNodes(12, { regions: [{}, { name: 'sessions', sizeBytes: 12 * MIB }] }),
     async (cluster) => {
@@ -43,7 +43,7 @@ export const MEMORY_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'entries that fit stay, however many dead records lie between them',
+    'entries that fit in memory are not evicted because of the garbage left by overwrites',
     ['garbage-evicts-nothing'],
     smallNodes(12),
     async (cluster) => {
@@ -56,7 +56,7 @@ export const MEMORY_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'a region loses nothing for a node that has no copy of it',
+    'a full node causes no evictions in a region that has no replica on that node',
     ['evict-where-it-helps'],
     smallNodes(12, { eachNode: (nodeId) => (nodeId === 'node-3' ? {} : { memoryLimitBytes: 64 * MIB }) }),
     async (cluster) => {
@@ -80,7 +80,7 @@ export const MEMORY_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'a full primary evicts nothing because it takes over partitions',
+    'taking over partitions does not make a full primary evict entries',
     ['allowance-names-partitions'],
     smallNodes(12),
     async (cluster) => {

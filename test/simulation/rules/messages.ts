@@ -9,7 +9,7 @@ import { publish, subscribe } from '../../support/protocol/raw-messages.ts'
 import { type Schedule, schedule } from './schedule.ts'
 
 export const MESSAGE_SCHEDULES: readonly Schedule[] = [
-  schedule('a primary that was replaced passes no message on', ['message-under-lease'], {}, async (bench) => {
+  schedule('a replaced primary does not accept published messages', ['message-under-lease'], {}, async (bench) => {
     const publisher = await bench.client(0)
     await bench.time.advance(600)
     bench.isolate(0)

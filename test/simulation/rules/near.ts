@@ -98,7 +98,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     },
   ),
   near(
-    'a primary that was replaced does not renew answers',
+    'a replaced primary does not renew near cache entries',
     ['near-needs-lease'],
     { maxStaleness: 1000 },
     async (bench) => {
@@ -124,7 +124,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     },
   ),
   near(
-    'an answer that took long is trusted for less time',
+    'a near cache times an entry from its request, so a delayed response does not extend staleness',
     ['near-from-send'],
     { maxStaleness: 500 },
     async (bench) => {
@@ -140,7 +140,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     },
   ),
   near(
-    'a new stream says nothing about earlier answers',
+    'responses on a new stream do not renew near cache entries from an earlier stream',
     ['near-per-stream'],
     { maxStaleness: 1000 },
     async (bench) => {
@@ -158,7 +158,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     },
   ),
   near(
-    'a client sees what it wrote',
+    'a write removes the old value from the near cache of the writer, even after a failover',
     ['near-own-writes'],
     { maxStaleness: 60_000 },
     async ({ cluster, near: cache, other }) => {
@@ -170,13 +170,13 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
       return harm(cache.peek('k'))
     },
   ),
-  near('a write waits until the clients know of it', ['coherent-told'], {}, async (bench) => {
+  near('a write waits until coherent near caches have dropped the old value', ['coherent-told'], {}, async (bench) => {
     const { cluster, cached, others } = await coherent(bench)
     cluster.network.delay(primaryOf(cluster).nodeId, 'app', 300)
     await cluster.run(others.set('k', 'new'))
     return harm(cached.peek('k'))
   }),
-  near('a read shows nothing that clients do not know', ['coherent-shown-when-told'], {}, async (bench) => {
+  near('a read returns a new value only after coherent near caches have dropped the old value', ['coherent-shown-when-told'], {}, async (bench) => {
     const { cluster, cached, others } = await coherent(bench)
     cluster.network.delay(primaryOf(cluster).nodeId, 'app', 300)
     void others.set('k', 'new')
@@ -187,7 +187,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     }
     return 'the new value is not shown'
   }),
-  near('a write waits for earlier ones of its key', ['coherent-in-order'], {}, async (bench) => {
+  near('a write waits until coherent near caches have learned of earlier writes to the same key', ['coherent-in-order'], {}, async (bench) => {
     const { cluster, cached, others } = await coherent(bench)
     cluster.network.delay(primaryOf(cluster).nodeId, 'app', 300)
     void others.set('k', 'newer')
@@ -196,7 +196,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     return harm(cached.peek('k'))
   }),
   near(
-    'a new primary waits for the clients of the old one',
+    'a new primary waits until the near cache leases granted by the old primary have expired',
     ['coherent-takeover-waits'],
     {},
     async (bench) => {
@@ -209,7 +209,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     },
   ),
   near(
-    'code that runs after a pause gets no old answer',
+    'code that runs after a process pause gets no outdated value from the near cache',
     ['near-reads-clock'],
     { maxStaleness: 500 },
     async ({ cluster, near: cache, other }) => {
@@ -222,7 +222,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     },
   ),
   near(
-    'no client is sent a new value while another uses the old one',
+    'no coherent near cache receives a new value while another near cache serves the old value',
     ['coherent-no-update'],
     { mode: 'update' },
     async (bench) => {
@@ -262,7 +262,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     ),
   ),
   near(
-    'a new primary shows no write of which no client was notified',
+    'a new primary does not return a new value while a coherent near cache serves the old value',
     ['coherent-takeover-waits', 'coherent-shown-when-told'],
     {},
     async (bench) => {
@@ -275,7 +275,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
       return read === 'new' ? harm(cached.peek('k')) : 'the write is lost'
     },
   ),
-  near('a handover does not wait for leases', ['coherent-move-drops'], {}, async (bench) => {
+  near('a handover does not wait for near cache leases to expire', ['coherent-move-drops'], {}, async (bench) => {
     const { cluster, cached, others } = await coherent(bench)
     const startMs = cluster.time.monotonicMs()
     handOver(cluster)

@@ -10,7 +10,7 @@ const SESSION = '00000000000000aa'
 
 export const OPERATION_SCHEDULES: readonly Schedule[] = [
   schedule(
-    'a retried operation takes effect once at its primary',
+    'an operation that is retried on the same primary takes effect once',
     ['ids-until-watermark'],
     {},
     async (bench) => {
@@ -24,7 +24,7 @@ export const OPERATION_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a retried operation takes effect once, also at a new primary',
+    'an operation that is retried on a new primary takes effect once',
     ['ids-in-sync', 'ids-until-watermark'],
     { nodes: 4 },
     async (bench) => {
@@ -41,7 +41,7 @@ export const OPERATION_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a retry is answered after its original is committed',
+    'a retry is answered only after the original write is committed',
     ['retry-waits-for-commit'],
     {},
     async (bench) => {

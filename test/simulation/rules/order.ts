@@ -46,11 +46,11 @@ function loseAnswers(cluster: TestCluster): void {
 }
 
 export const ORDER_SCHEDULES: readonly Schedule[] = [
-  order('a delete does not overtake a large value', ['calls-keep-order'], undefined, (_, cache) =>
+  order('a delete does not overtake an earlier write of a large value', ['calls-keep-order'], undefined, (_, cache) =>
     Promise.all([cache.set('k', 'x'.repeat(1_100_000)), cache.delete('k')]),
   ),
   order(
-    'the retry of a delete that found nothing spares a later value',
+    'the retry of a delete that found no entry does not remove a value written later',
     ['follows-logged'],
     'new',
     (cluster, cache) => {
@@ -59,7 +59,7 @@ export const ORDER_SCHEDULES: readonly Schedule[] = [
     },
   ),
   order(
-    'the retry of a read does not show the write behind it',
+    'the retry of a read does not observe writes that were called after the read',
     ['retry-gets-recorded-answer'],
     1,
     async (cluster, cache) => {
@@ -77,7 +77,7 @@ export const ORDER_SCHEDULES: readonly Schedule[] = [
     },
   ),
   order(
-    'a read that names a tag misses a write that its invalidation overtook',
+    'a read that names a tag misses a write that was overtaken by an invalidation of that tag',
     ['overtaken-write-is-older'],
     false,
     async (cluster, cache) => {
@@ -90,7 +90,7 @@ export const ORDER_SCHEDULES: readonly Schedule[] = [
     },
   ),
   order(
-    'a caller that comes after an invalidation is not passed an older load',
+    'a getOrSet after an invalidation does not receive the result of a load that began earlier',
     ['passed-value-is-newer'],
     'new',
     async (cluster, cache, other) => {

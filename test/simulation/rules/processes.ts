@@ -5,7 +5,7 @@ import type { Schedule } from './schedule.ts'
 
 export const PROCESS_SCHEDULES: readonly Schedule[] = [
   {
-    what: 'a restarted process does not serve what its predecessor held',
+    what: 'a restarted node does not serve the partitions of its previous process',
     rules: ['restart-is-another-node'],
     run: async (broken) => {
       const bench = await ClusterBench.start({

@@ -35,7 +35,7 @@ export const SET_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a member counts until its removal is known',
+    'a replica counts towards the quorum size until its removal from the in-sync set is committed',
     ['shrink-after-commit'],
     { nodes: 5, replicas: 4 },
     async (bench) => {
@@ -52,7 +52,7 @@ export const SET_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'acknowledgements of an older epoch do not count in this one',
+    'acknowledgements from an older epoch do not count in the current epoch',
     ['acks-per-epoch'],
     {},
     async (bench) => {
@@ -82,7 +82,7 @@ export const SET_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a new set holds the acknowledged writes of every earlier set',
+    'a new in-sync set holds the acknowledged writes of every earlier in-sync set',
     ['unsettled-sets'],
     { nodes: 5 },
     async (bench) => {
@@ -95,7 +95,7 @@ export const SET_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'older sets count until a quorum holds what they may have acknowledged',
+    'earlier in-sync sets still count until a quorum holds every write that they may have acknowledged',
     ['settle-after-quorum'],
     { nodes: 5 },
     async (bench) => {

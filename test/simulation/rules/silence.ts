@@ -48,7 +48,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
       return isReplaced(bench)
     },
   ),
-  schedule('one cut link replaces nobody', ['silence-of-majority'], LEVEL, async (bench) => {
+  schedule('a single cut link does not cause the primary to be replaced', ['silence-of-majority'], LEVEL, async (bench) => {
     await bench.time.advance(600)
     keepMembers(bench)
     bench.cut(0, 1)
@@ -56,7 +56,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
     return staysPrimary(bench)
   }),
   schedule(
-    'a member that stalled hears its primary before it says that it does not',
+    'a follower that stalled reads its pending frames before it reports the primary as unresponsive',
     ['silence-after-reading'],
     LEVEL,
     async (bench) => {
@@ -74,7 +74,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
       return staysPrimary(bench)
     },
   ),
-  schedule('a late answer replaces nobody', ['silence-latest-question'], LEVEL, async (bench) => {
+  schedule('a delayed report that the primary is unresponsive does not replace a recovered primary', ['silence-latest-question'], LEVEL, async (bench) => {
     await bench.time.advance(600)
     keepMembers(bench)
     bench.cut(0, 1)
@@ -86,7 +86,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
     return staysPrimary(bench)
   }),
   schedule(
-    'a primary that was replaced soon stops to answer',
+    'a replaced primary soon stops answering reads and writes',
     ['weak-reads-in-touch'],
     LEVEL,
     async (bench) => {
@@ -104,7 +104,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a member that has left the epoch grants no lease for it',
+    'a replica that has moved to a newer epoch grants no lease to its former primary',
     ['refusal-ends-lease'],
     { ...LEVEL, nodes: 5 },
     async (bench) => {
@@ -122,7 +122,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'several reports of one silence remove one process',
+    'several reports of the same unresponsive primary remove only that primary',
     ['silent-names-epoch'],
     { ...LEVEL, nodes: 5, replicas: 5 },
     async (bench) => {
@@ -133,7 +133,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a takeover does not wait for another hung member',
+    'a takeover does not wait for a second hung replica',
     ['silence-in-takeover'],
     { ...LEVEL, nodes: 5, replicas: 4 },
     async (bench) => {
@@ -143,7 +143,7 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   schedule(
-    'a primary that is cut off from its followers leaves their set as it is',
+    'a primary that is cut off from its followers does not remove them from the in-sync set',
     ['shrink-in-touch'],
     { ...LEVEL, nodes: 5, node: { replicaTimeoutMs: 700 } },
     async (bench) => {

@@ -62,7 +62,7 @@ async function whileLinksAreCut(
 
 export const SITE_SCHEDULES: readonly Schedule[] = [
   siteSchedule(
-    'a delete removes what only another site has loaded, and a load removes nothing',
+    'a delete removes an entry that only another site has loaded, and a load removes no remote entry',
     ['site-logs-absent-delete', 'site-loads-stay'],
     { sites: { mode: 'invalidate' } },
     async (bench) => {
@@ -77,7 +77,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   siteSchedule(
-    'a write that its site takes back reaches no other',
+    'a write that is rolled back in its own site reaches no other site',
     ['site-sends-committed'],
     { cluster: { nodes: 3, node: { partitionCount: 1 } } },
     async (bench) => {
@@ -94,7 +94,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       return checkSitesHold(bench, undefined, eu, us)
     },
   ),
-  siteSchedule('a message that arrives again has no effect', ['site-skips-repeats'], {}, async (bench) => {
+  siteSchedule('a duplicate message from another site has no effect', ['site-skips-repeats'], {}, async (bench) => {
     const { eu, us, run, settle } = bench
     await run(eu.cache.set('k', 1))
     await settle()
@@ -104,7 +104,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     for (const send of earlier) await run(send())
     return checkSitesHold(bench, undefined, eu, us)
   }),
-  siteSchedule("another site's delete ends a load", ['site-import-ends-loads'], {}, async (bench) => {
+  siteSchedule('a delete from another site keeps a running load from storing its value', ['site-import-ends-loads'], {}, async (bench) => {
     const { eu, us, run, settle } = bench
     await run(
       us.cache.getOrSet('k', async () => {
@@ -117,7 +117,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     return checkSitesHold(bench, undefined, eu, us)
   }),
   siteSchedule(
-    'a set does not replace the load that followed it by way of a third site',
+    'a delayed set does not overwrite a value that another site loaded after receiving that set',
     ['site-successor-wins'],
     { isThree: true },
     async (bench) => {
@@ -132,7 +132,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   siteSchedule(
-    'a delete beats a later set that had not seen it',
+    'a delete wins over a later set from a site that had not received the delete',
     ['site-kind-wins', 'site-reads-backlog'],
     {},
     async (bench) => {
@@ -146,7 +146,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   siteSchedule(
-    'a delete beats a set although it has left the backlog',
+    'a delete wins over a concurrent set even after the delete has left the backlog',
     ['site-unsure-drops'],
     { cluster: { regions: [{}, { name: 'other' }], node: { backlogBytes: 4096 } } },
     async (bench) => {
@@ -163,7 +163,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   siteSchedule(
-    'a touch extends no value that it had not seen',
+    'an expiry change does not extend a value that was written concurrently in another site',
     ['site-extends-seen-only'],
     {},
     async (bench) => {
@@ -180,7 +180,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   siteSchedule(
-    'a set that did not fit into the queue removes the old value',
+    'a set that does not fit into the send queue removes the old value in the other site',
     ['site-keeps-names'],
     { queueBytes: 4096 },
     async (bench) => {
@@ -196,7 +196,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   siteSchedule(
-    'a lost delete or invalidation is a gap, although no write follows',
+    'a site detects a lost delete or invalidation even if no write follows',
     ['site-gap-clears'],
     {},
     async (bench) => {
@@ -215,7 +215,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   siteSchedule(
-    'a snapshot brings back nothing that other sites have removed',
+    'restoring a snapshot does not bring back an entry that other sites have removed',
     ['site-loss-clears'],
     {
       cluster: {
@@ -242,7 +242,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       return harm ?? checkSitesHold(bench, 'new', eu, us)
     },
   ),
-  siteSchedule('one site raises a conflict', ['site-one-resolver'], {}, async (bench) => {
+  siteSchedule('a conflict between two sites raises the conflict event in only one site', ['site-one-resolver'], {}, async (bench) => {
     const { eu, us, settle } = bench
     let raised = 0
     for (const { sync } of [eu, us]) sync.on('conflict', () => raised++)
@@ -255,7 +255,7 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
     return raised === 1 ? undefined : `${raised} conflicts`
   }),
   siteSchedule(
-    'an invalidation beats a value that had not seen it',
+    'a tag invalidation wins over a set from a site that had not received the invalidation',
     ['site-tags-bar-values'],
     {},
     async (bench) => {

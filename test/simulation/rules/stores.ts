@@ -100,7 +100,7 @@ async function loseAllMemory({ cluster, pass }: Bench): Promise<void> {
 
 export const STORE_SCHEDULES: readonly Schedule[] = [
   storeSchedule(
-    'a write-behind is read after its copy was dropped',
+    'a read returns an unflushed write-behind value after the cache is cleared',
     'read-sees-record',
     'behind',
     async ({ first, run, reads }) => {
@@ -110,7 +110,7 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   storeSchedule(
-    'no old row is read around the cluster',
+    'a write-behind client that cannot reach the cluster does not read an outdated row from the store',
     'behind-needs-cluster',
     'behind',
     async ({ cluster, first, run }) => {
@@ -142,7 +142,7 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   storeSchedule(
-    'a flush leaves the write that came during it',
+    'a write that arrives during a flush stays pending until the next flush',
     'settle-names-version',
     'behind',
     async (bench) => {
@@ -158,7 +158,7 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   storeSchedule(
-    'the rows of a region that was created again replace those from before',
+    'writes to a recreated region replace the rows that the earlier region stored',
     'stamp-has-generation',
     'behind',
     async (bench) => {
@@ -209,7 +209,7 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   storeSchedule(
-    'a write whose record was lost leaves no old copy',
+    'a write-through whose pending record was lost leaves no outdated value in the cache',
     'late-settle-drops',
     'through',
     async (bench) => {
@@ -225,7 +225,7 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   storeSchedule(
-    'a refused write does not hide the one before it',
+    'a write that the store refuses does not hide an earlier write that is still in progress',
     'through-waits',
     'through',
     async (bench) => {
@@ -266,7 +266,7 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     },
   ),
   storeSchedule(
-    'a snapshot brings back no old copy of a row',
+    'restoring a snapshot does not bring back an outdated copy of a row',
     'clear-after-loss',
     'through',
     async (bench) => {
@@ -278,6 +278,6 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
       return reads('new')
     },
   ),
-  tableSchedule('writes of different members add up', 'amend-adds-up', { a: 'new' }, { a: 'new', b: 'new' }),
-  tableSchedule('a write brings back no deleted member', 'deletion-first', undefined, { a: null, b: 'new' }),
+  tableSchedule('writes to different columns of a row are merged', 'amend-adds-up', { a: 'new' }, { a: 'new', b: 'new' }),
+  tableSchedule('a write to one column of a deleted row does not restore the other columns', 'deletion-first', undefined, { a: null, b: 'new' }),
 ]

@@ -32,7 +32,7 @@ async function checkAllHidden(
 
 export const TAG_SCHEDULES: readonly Schedule[] = [
   schedule(
-    'what was invalidated stays hidden at the next primary',
+    'invalidated entries stay hidden on the next primary',
     ['invalidation-hides'],
     LEVEL,
     async (bench) => {
@@ -45,7 +45,7 @@ export const TAG_SCHEDULES: readonly Schedule[] = [
       return checkAllHidden(bench, await bench.client(next), keys)
     },
   ),
-  schedule('entries stay hidden until they are removed', ['hidden-until-removed'], LEVEL, async (bench) => {
+  schedule('invalidated entries stay hidden until they are removed', ['hidden-until-removed'], LEVEL, async (bench) => {
     const client = await bench.client(0)
     const keys = await store(bench, client, 't')
     const first = invalidate(client, ['t'])
@@ -73,7 +73,7 @@ export const TAG_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'an invalidation reaches partitions that move',
+    'an invalidation reaches partitions that move to another primary during the call',
     ['invalidation-by-partition'],
     { node: { partitionCount: 64 } },
     async (cluster) => {
@@ -91,7 +91,7 @@ export const TAG_SCHEDULES: readonly Schedule[] = [
     },
   ),
   clusterSchedule(
-    'an invalidation that leaves stale entries refuses older loads, too',
+    'an invalidation in stale mode keeps a running load from storing its value as fresh',
     ['tag-refuses-load'],
     {},
     async (cluster) => {

@@ -19,7 +19,7 @@ async function successorLacksWrite(bench: RuleBench): Promise<void> {
 
 export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
   schedule(
-    'a new primary gets an answer from every member',
+    'a new primary serves only after every in-sync replica has answered',
     ['takeover-hears-all'],
     { nodes: 5 },
     async (bench) => {
@@ -29,7 +29,7 @@ export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
       return bench.serves(1) ? 'n1 serves without the acknowledged write' : undefined
     },
   ),
-  schedule('the longest log wins', ['takeover-longest-log'], {}, async (bench) => {
+  schedule('a new primary adopts the longest log among the replicas', ['takeover-longest-log'], {}, async (bench) => {
     await successorLacksWrite(bench)
     const next = bench.primaryOf()
     await bench.waitFor(() => bench.serves(next))
@@ -37,7 +37,7 @@ export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
     return found === 'v' ? undefined : `the acknowledged write is gone: ${found}`
   }),
   schedule(
-    'a follower that has answered a new primary ignores the old one',
+    'a follower that has answered a new primary ignores the old primary',
     ['adopt-before-answer'],
     {},
     async (bench) => {
@@ -51,7 +51,7 @@ export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
         : undefined
     },
   ),
-  schedule('a record of an older epoch is refused', ['backup-epoch-fence'], {}, async (bench) => {
+  schedule('a follower refuses a log record from an older epoch', ['backup-epoch-fence'], {}, async (bench) => {
     const client = await bench.client(0)
     await bench.write(client, 'k', 'v', { durability: 3 })
     await bench.time.advance(300)

@@ -22,12 +22,12 @@ const KEYS = Array.from({ length: 30 }, (_, i) => `k${i}`)
 describe('once no node has answered for a whole timeout', () => {
   const ways: readonly [string, (bench: Bench) => void, (bench: Bench) => void][] = [
     [
-      'because they were killed',
+      'because the nodes were killed',
       ({ cluster }) => cluster.nodes.forEach((_, i) => void cluster.kill(i)),
       ({ cluster }) => cluster.nodes.forEach((_, i) => void cluster.revive(i)),
     ],
     [
-      'because they hang',
+      'because the nodes hang',
       ({ cluster }) => {
         for (const node of cluster.nodes) node.silent = true
       },
