@@ -144,7 +144,7 @@ export class SetMutation extends Mutation {
 
 /**
  * @param copyPool the pool that the value is copied into
- * @param leaseToken the token of the fill lease, or 0 if there is no lease
+ * @param token the token of the fill lease, or 0 if there is no lease
  * @throws CacheError when the value or an option is invalid
  */
 export function setMutation(
@@ -182,7 +182,7 @@ export function setMutation(
   return mutation
 }
 
-/** Builds the FILL that ends a load which found nothing. @param leaseToken the token of the fill lease */
+/** Builds the FILL that ends a load which found nothing. @param token the token of the fill lease */
 export function notFoundMutation(
   token: number,
   tags: Uint8Array | undefined,
