@@ -248,17 +248,9 @@ export function readErrorResult(r: ByteReader, status: number, node: string): Ca
 }
 
 /**
- * Writes an entry's metadata as `version:(varint, varint) createdAt:f64 expiresAt:f64 staleAt:f64`. The caller appends
- * the tags and the value.
+ * Reads an entry's metadata, which is `version:(varint, varint) createdAt:f64 expiresAt:f64 staleAt:f64`. The tags and
+ * the value follow the metadata.
  */
-export function writeEntryMeta(w: ByteWriter, meta: EntryMeta): void {
-  w.varint(meta.partitionEpoch)
-  w.varint(meta.sequence)
-  w.float64(meta.createdAtMs)
-  w.float64(meta.expiresAtMs)
-  w.float64(meta.staleAtMs)
-}
-
 export function readEntryMeta(r: ByteReader): EntryMeta {
   return {
     partitionEpoch: r.varint(),

@@ -28,8 +28,9 @@ import {
 import { decodeHello, encodeError, encodeWelcome, type Hello } from '../../../src/wire/handshake.ts'
 import type { LoopbackNetwork } from '../../../src/wire/loopback.ts'
 import { Codec, Opcode, Operation, readOperation } from '../../../src/wire/operations.ts'
-import { Status, writeEntryMeta, writeErrorResult, writeResult } from '../../../src/wire/results.ts'
+import { Status, writeErrorResult, writeResult } from '../../../src/wire/results.ts'
 import type { FrameHandler, FrameStream, StreamService } from '../../../src/wire/transport.ts'
+import { writeEntryMeta } from './entry-meta.ts'
 
 /** The bucket number that marks the end of a partition's scan. */
 const SCAN_END = 64

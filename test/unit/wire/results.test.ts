@@ -7,10 +7,10 @@ import {
   readEntryMeta,
   readErrorResult,
   Status,
-  writeEntryMeta,
   writeErrorResult,
   writeResult,
 } from '../../../src/wire/results.ts'
+import { writeEntryMeta } from '../../support/protocol/entry-meta.ts'
 
 describe('a result', () => {
   it('begins with the id of its request and a status', () => {
