@@ -47,7 +47,7 @@ import type { Entry } from './operations/entry.ts'
 import { setMany } from './operations/many-entries.ts'
 import { deleteMany, getMany } from './operations/many-keys.ts'
 import { type RateLimitResult, rateLimit } from './operations/rate-limit.ts'
-import { getTimed, getWithoutOptions, read } from './operations/reads.ts'
+import { getTimed, getWithoutOptions, read, withFallback } from './operations/reads.ts'
 import { changeAndReturn } from './operations/returned-values.ts'
 import { setMutation } from './operations/set.ts'
 import type { Stats } from './operations/stats.ts'
@@ -72,7 +72,6 @@ import {
   type WriteOptions,
 } from './options/client-options.ts'
 import { openKeys } from './options/encryption.ts'
-import { withFallback } from './options/fallback.ts'
 import type {
   InvalidateTagsOptions,
   LockOptions,

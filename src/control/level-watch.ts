@@ -3,7 +3,7 @@
  * process of the cluster has announced it, and the announcements have not changed for `RAISE_DELAY_MS`. In that time an
  * operator can still roll back. The level does not rise while the rebalance is paused.
  *
- * The proposal lists the processes that announced the level. When it is applied, raise-level.ts checks that the list
+ * The proposal lists the processes that announced the level. When it is applied, apply-cluster.ts checks that the list
  * still covers the whole cluster.
  */
 

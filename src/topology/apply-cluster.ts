@@ -1,15 +1,25 @@
-/** Applies changes to the cluster-wide parts of the topology: voters, the ring, placement groups and regions. */
+/**
+ * Applies changes to the cluster-wide parts of the topology: voters, the ring, the feature level, placement groups and
+ * regions.
+ */
 
 import type { RegionId } from '../kernel/ids.ts'
 import { alterGroup, createGroup } from './apply-groups.ts'
 import type { TopologyChange } from './changes.ts'
-import { raiseLevel } from './feature-levels/raise-level.ts'
+import { levelOf } from './feature-levels/features.ts'
 import { type ChangeOutcome, refuse } from './outcome.ts'
 import { withFailover } from './placement/failovers.ts'
 import { isSameRing, nextPlacement } from './placement/placement.ts'
 import { isWeight, REGION_ID_END, REGIONS_MAX, VOTERS_MAX } from './record-codec.ts'
 import { FIXED_SETTINGS, settingOf, withSettings } from './region-settings.ts'
-import type { Failover, RegionRecord, RingNode, Topology, VoterRecord } from './topology.ts'
+import {
+  type Failover,
+  isUp,
+  type RegionRecord,
+  type RingNode,
+  type Topology,
+  type VoterRecord,
+} from './topology.ts'
 
 export type ClusterChange = Extract<
   TopologyChange,
@@ -143,4 +153,29 @@ function createRegion(topology: Topology, created: Omit<RegionRecord, 'regionId'
   if (nextRegionId >= REGION_ID_END) return refuse('all region ids are used up')
   const region: RegionRecord = { ...created, regionId: nextRegionId as RegionId }
   return { ...topology, regions: [...regions, region], nextRegionId: nextRegionId + 1 }
+}
+
+/**
+ * Raises the feature level (features.ts). The change lists the processes that have announced the new level, and applies
+ * only if the topology contains no other process. It is therefore refused if a process has since joined or restarted,
+ * or has failed and might return with an older release.
+ */
+function raiseLevel(
+  topology: Topology,
+  { from, to, members }: Extract<TopologyChange, { kind: 'LevelRaised' }>,
+): ChangeOutcome {
+  const level = levelOf(topology)
+  if (level !== from || to <= from) return refuse(`the feature level is ${level}`)
+  if (topology.ring.paused) return refuse('the feature level does not rise while the rebalance is paused')
+  const present = topology.nodes.filter(({ state }) => state !== 'gone')
+  const silent = present.find(
+    ({ nodeId, incarnation, state }) =>
+      !isUp(state) || !members.some((one) => one.nodeId === nodeId && one.incarnation === incarnation),
+  )
+  if (silent !== undefined) return refuse(`${silent.nodeId} does not announce feature level ${to}`)
+  const voter = topology.voters.find(
+    ({ nodeId, diskId }) => !present.some((node) => node.nodeId === nodeId && node.diskId === diskId),
+  )
+  if (voter !== undefined) return refuse(`the voter ${voter.nodeId} is down`)
+  return { ...topology, featureLevel: to }
 }

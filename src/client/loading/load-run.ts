@@ -18,7 +18,6 @@ import type { Entry } from '../operations/entry.ts'
 import { notFoundMutation, type SetMutation, setMutation } from '../operations/set.ts'
 import { parseTtlMs, type SetOptions } from '../options/client-options.ts'
 import type { Breaker } from './breaker.ts'
-import { addLazySignal } from './lazy-signal.ts'
 import { LeaseCall, type LeaseStep } from './lease-call.ts'
 import {
   copierOf,
@@ -417,4 +416,34 @@ export class LoadRun {
     core.router.submit(call, 0)
     return call.promise
   }
+}
+
+const CONTROLLER = Symbol('controller')
+
+/** The signal is an own, enumerable property, so that a copy of the context has the signal too. */
+const SIGNAL: PropertyDescriptor & ThisType<{ readonly [CONTROLLER]: AbortController }> = {
+  enumerable: true,
+  configurable: true,
+  get() {
+    return this[CONTROLLER].signal
+  },
+  // A loader in JavaScript may replace the signal before it passes the context on.
+  set(value: unknown) {
+    Object.defineProperty(this, 'signal', { value, writable: true })
+  },
+}
+
+/**
+ * Gives a loader's context its `signal`. Node.js creates a signal on first use, which is slow, and most loaders need no
+ * signal.
+ *
+ * All contexts share one pair of accessors. The accessors of an object literal would be allocated in V8's old
+ * generation, and would keep the whole load and its value alive until a full collection.
+ */
+function addLazySignal(
+  context: object,
+  controller: AbortController,
+): asserts context is { signal: AbortSignal } {
+  Object.defineProperty(context, CONTROLLER, { value: controller, configurable: true })
+  Object.defineProperty(context, 'signal', SIGNAL)
 }

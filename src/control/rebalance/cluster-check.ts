@@ -6,7 +6,7 @@
  * safe cluster can lose any one node without losing data. A rolling restart waits for this state after each node.
  */
 
-import { dataNodesOf } from '../../topology/placement/groups.ts'
+import { dataNodesOf, ownDataNodesOf } from '../../topology/placement/groups.ts'
 import { EXCESS_MAX, partitionCountFor, roundingExcess } from '../../topology/placement/partition-count.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
@@ -172,4 +172,25 @@ function checkVoters({ nodes, voters }: Topology): Finding[] {
     return findingIfAny('voters-tight', 1, `${share} are up`, 'one more failure and nothing can be changed')
   const clusterText = voters.length === 1 ? 'a cluster of one node' : 'two nodes'
   return findingIfAny('voters-tight', 1, `${clusterText} cannot fail over automatically`, 'run three or more')
+}
+
+/** Returns the findings of `cluster check` about placement groups that lack nodes. */
+export function checkGroups({ groups, ring }: Topology): Finding[] {
+  return groups.flatMap((group): Finding[] => {
+    const { name, nodes, replicationFactor } = group
+    const usableNodes = ownDataNodesOf(ring.nodes, group)
+    if (nodes !== undefined && usableNodes.length === 0) {
+      const cause = `none of the nodes of the group ${name} (${nodes.join(', ')}) takes data, so others hold it`
+      const advice = `bring them back, or name others with \`ringcache group alter ${name} --nodes ID,ID\``
+      return findingIfAny('group-displaced', 1, cause, advice)
+    }
+    if (usableNodes.length >= replicationFactor) return []
+    const cause = `the group ${name} has nodes for ${usableNodes.length} of its ${replicationFactor} copies`
+    return findingIfAny(
+      'group-short',
+      1,
+      cause,
+      `add nodes, or accept fewer copies with \`ringcache group alter ${name} --factor ${Math.max(1, usableNodes.length)}\`, unless a region has a higher minInSync`,
+    )
+  })
 }

@@ -9,6 +9,7 @@ import type { ClusterControl } from '../../control/cluster-control.ts'
 import {
   type CopyCounts,
   checkCluster,
+  checkGroups,
   countPartitions,
   fewestCopies,
   type PartitionCounts,
@@ -19,7 +20,6 @@ import {
   sortedBySeverity,
   startCommand,
 } from '../../control/rebalance/findings.ts'
-import { checkGroups } from '../../control/rebalance/group-check.ts'
 import {
   isUp,
   majorityOf,

@@ -8,18 +8,19 @@
 
 import type { CacheClient } from '../../client/cache-client.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
+import { literalStart } from '../../client/searches/literal-start.ts'
 import { abortedError, CacheError, toCacheError } from '../../kernel/errors.ts'
 import { everyAligned, type Scheduler } from '../../kernel/scheduler.ts'
-import type { AccessTable } from '../../security/access.ts'
+import { type AccessTable, May } from '../../security/access.ts'
 import type { Audit } from '../../security/audit.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import type { Callers } from '../../security/callers.ts'
-import type { CacheStreams, StreamContext } from '../../wire/cache-streams.ts'
+import type { Identity } from '../../security/identity.ts'
+import type { CacheStreams, StreamContext, StreamRequests } from '../../wire/cache-streams.ts'
 import type { CallerGateways } from './caller-gateways.ts'
 import { Outbox, type WaitingBytes } from './outbox.ts'
 import { callOptions } from './request-options.ts'
 import { FEEDS } from './stream-feeds.ts'
-import { streamRefusal } from './stream-permission.ts'
 
 /**
  * How often the credentials and the permission of a stream are checked. The credentials are also checked before each
@@ -125,4 +126,29 @@ function regionIdOf({ core, handle }: CacheClient<RawValue>): number | undefined
 
 function stoppingError(): CacheError {
   return new CacheError('UNAVAILABLE', 'this node is stopping: open the stream at another one')
+}
+
+/**
+ * Checks whether the caller may read any of the keys or channels of a Watch or Subscribe stream. If not, the stream
+ * must fail: the nodes silently filter out what the caller may not read, which would look as if nothing happened.
+ * For a pattern, only the text before the first wildcard counts.
+ * @returns the error that ends the stream, if any
+ */
+function streamRefusal(
+  table: AccessTable | undefined,
+  identity: Identity,
+  regionId: number,
+  method: keyof StreamRequests,
+  { key, channel, pattern }: Partial<StreamRequests['watch'] & StreamRequests['subscribe']>,
+): CacheError | undefined {
+  const access = table?.of(identity)
+  const { prefix, isWhole } =
+    pattern === undefined ? { prefix: key ?? channel, isWhole: true } : literalStart(pattern)
+  // A request without a key, channel or pattern passes here, because stream-feeds.ts rejects it with a better error.
+  if (access === undefined || prefix === undefined || (isWhole && prefix === '')) return undefined
+  const kind = method === 'watch' ? 'key' : 'channel'
+  const grants = kind === 'key' ? access.keys(regionId) : access.channels(regionId)
+  const name = Buffer.from(prefix)
+  const isAllowed = grants[isWhole ? 'allow' : 'allowSome'](May.read, name, 0, name.length)
+  return isAllowed ? undefined : table?.refusal(identity, May.read, kind, regionId, name)
 }

@@ -35,7 +35,6 @@ import type { SnapshotStore } from '../../snapshot/snapshot-store.ts'
 import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { LoadedPosition } from '../../wire/control-frames.ts'
 import type { NodeModule } from '../node-module.ts'
-import { withProgress } from './disk-progress.ts'
 import { HandoffReceiver, OFFER_TOPIC, type Offer } from './handoff-targets.ts'
 import { STOP_TIMEOUT_MS, waitWhileProgressing } from './last-snapshot.ts'
 import { ShutdownHandoff, type ShutdownHandoffPorts } from './shutdown-handoff.ts'
@@ -524,4 +523,26 @@ function countToKeep(snapshots: readonly SnapshotManifest[], fulls: number): num
     if (kind === 'full' && --fulls <= 0) break
   }
   return Math.max(1, kept)
+}
+
+/**
+ * Wraps the store so that it calls `onProgress` after each access. These calls distinguish a slow disk from a disk that
+ * hangs.
+ */
+function withProgress(store: SnapshotStore, onProgress: () => void): SnapshotStore {
+  return {
+    get: (key) => store.get(key).finally(onProgress),
+    firstKey: (from, to) => store.firstKey(from, to).finally(onProgress),
+    async *read(from, to) {
+      for await (const entry of store.read(from, to)) {
+        onProgress()
+        yield entry
+      }
+    },
+    write: (changes, options) => store.write(changes, options).finally(onProgress),
+    checkRoom: () => store.checkRoom(),
+    clear: (from, to) => store.clear(from, to).finally(onProgress),
+    compact: (from, to) => store.compact(from, to).finally(onProgress),
+    close: () => store.close(),
+  }
 }

@@ -1,8 +1,10 @@
 /** `ringcache cert`: creates a certificate authority for development, and issues node and client certificates. */
 
+import { hostname, networkInterfaces } from 'node:os'
 import { relative } from 'node:path'
 import { InvalidArgumentError, Option } from 'commander'
 import { name as nameKind } from '../../../config/kinds.ts'
+import { isWildcard } from '../../../kernel/address.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import { ADMIN_ROLE } from '../../../security/identity.ts'
 import { listed } from '../../arguments/listed.ts'
@@ -11,7 +13,6 @@ import { Command } from '../../command.ts'
 import { ADMIN } from '../../connection/tls.ts'
 import { shownText } from '../../terminal/shown-text.ts'
 import { CertificateStore, type Issued } from './certificate-store.ts'
-import { hostsOf } from './node-hosts.ts'
 import { type SecureConfig, secureConfig } from './secure-config.ts'
 
 interface CertOptions {
@@ -33,6 +34,10 @@ interface IssueOptions extends CertOptions {
 
 const DAYS = 365
 const ROLE_LENGTH_MAX = 64
+/**
+ * The loopback names that every node certificate includes, so that the node can also be reached from its own machine.
+ */
+const LOOPBACK_HOSTS = ['localhost', '127.0.0.1', '::1']
 
 export function certCommand(): Command {
   return new Command('cert')
@@ -193,4 +198,19 @@ function roles(text: string, before: readonly string[] | undefined): readonly st
   if (all.some((role) => role.length > ROLE_LENGTH_MAX))
     throw new InvalidArgumentError(`A role must have at most ${ROLE_LENGTH_MAX} characters.`)
   return all
+}
+
+/**
+ * Returns the names and IP addresses for which the certificate of a node is valid.
+ * @param host the host of the node's address. A wildcard such as 0.0.0.0 expands to this machine's host name and
+ * addresses.
+ */
+function hostsOf(host: string): readonly string[] {
+  const own = isWildcard(host)
+    ? [
+        hostname(),
+        ...Object.values(networkInterfaces()).flatMap((some = []) => some.map(({ address }) => address)),
+      ]
+    : [host]
+  return [...new Set([...own.map((one) => one.replace(/%.*$/, '').toLowerCase()), ...LOOPBACK_HOSTS])]
 }
