@@ -17,10 +17,10 @@ import type { Caller } from '../../../src/security/audited-admin.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { Opcode, Operation } from '../../../src/wire/operations.ts'
-import { hotKeysOf, mitigate, topKeysFound } from '../../harness/hot-keys.ts'
 import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
 import { GuardedCluster } from '../../support/clusters/guarded-cluster.ts'
 import { sized } from '../../support/runner/test-size.ts'
+import { hotKeysOf, mitigate, topKeysFound } from '../../support/workloads/hot-keys.ts'
 import { lockState } from '../harness/lock-state.ts'
 
 const ALL = { region: '', limit: 0 }

@@ -6,9 +6,9 @@ import { sleep } from '../../../src/kernel/sleep.ts'
 import type { MetricSample } from '../../../src/observability/metric-families.ts'
 import type { MetricName } from '../../../src/observability/metrics.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/index.ts'
-import { hotKeysOf } from '../../harness/hot-keys.ts'
 import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
 import { WatchedStore } from '../../support/databases/watched-store.ts'
+import { hotKeysOf } from '../../support/workloads/hot-keys.ts'
 
 const times = <T>(count: number, make: (i: number) => T): T[] =>
   Array.from({ length: count }, (_, i) => make(i))

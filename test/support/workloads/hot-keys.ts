@@ -1,12 +1,12 @@
 /** Workloads with hot keys on a simulated cluster. Their results are counts, which do not depend on the machine. */
 
-import type { Cache } from '../../src/client/cache.ts'
-import { SeededRandom, uniform } from '../../src/kernel/random.ts'
-import { sleep } from '../../src/kernel/sleep.ts'
-import { InspectionAdmin } from '../../src/node/admin/inspection-admin.ts'
-import { mergedHotKeys } from '../../src/observability/cluster/merged-inspection.ts'
-import { OWN_PROCESS } from '../../src/security/identity.ts'
-import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
+import type { Cache } from '../../../src/client/cache.ts'
+import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
+import { InspectionAdmin } from '../../../src/node/admin/inspection-admin.ts'
+import { mergedHotKeys } from '../../../src/observability/cluster/merged-inspection.ts'
+import { OWN_PROCESS } from '../../../src/security/identity.ts'
+import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 
 const NETWORK = { latencyMinMs: 0.25, latencyMaxMs: 0.75 }
 
