@@ -1,7 +1,7 @@
 /**
  * Tracks when this node last had contact with a majority of the voters. A voter counts only if it has accepted no later
  * epoch than this node knows. A node that lacks such contact for a long time is partitioned, and the other nodes may
- * decide without it (docs/internals/replication.md, "Consensus").
+ * decide without it (docs/internals/replication/consensus.md).
  *
  * The node polls the voters in rounds. Contact counts from the time when a round was sent, because a voter may learn of
  * a later epoch at any time after that. An answer that names a later epoch counts once this node knows that epoch.

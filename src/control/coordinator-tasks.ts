@@ -4,8 +4,9 @@
  * - It keeps the number of voters at its target.
  * - It moves partitions to where the ring places them (rebalance-driver.ts).
  * - It removes members that are down from in-sync sets that have become valid without them.
- * - It restarts partitions that have lost too many replicas, if the policy allows it (docs/internals/replication.md,
- *   "Loss of a majority"). Such a start-over continues from the best copy that is left.
+ * - It restarts partitions that have lost too many replicas, if the policy allows it
+ *   (docs/internals/replication/recovery.md, "Loss of a majority"). Such a start-over continues from the best copy that
+ *   is left.
  * - It raises the feature level once all nodes support a higher one.
  *
  * An in-sync set is *valid* if it has enough members left to be sure to hold every acknowledged write

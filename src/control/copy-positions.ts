@@ -1,7 +1,8 @@
 /**
  * A partition that has lost all its in-sync replicas starts over from the newest copy that any node still holds
- * (docs/internals/replication.md, "Loss of a majority"). This class collects the log positions of those copies, so that
- * the coordinator can choose. It also informs each node which of its copies lack no write (complete-logs.ts).
+ * (docs/internals/replication/recovery.md, "Loss of a majority"). This class collects the log positions of those
+ * copies, so that the coordinator can choose. It also informs each node which of its copies lack no write
+ * (complete-logs.ts).
  *
  * The positions have two sources. Each node *announces* its positions when it has loaded its snapshots. Copies can
  * change afterwards, so the coordinator also *surveys* all nodes just before it chooses. If a node does not answer the

@@ -1,7 +1,7 @@
 /**
  * Tracks which nodes are stopping in an orderly way, and whether any node is still loading its snapshots. The topology
  * shows neither phase. The coordinator needs to know them, because restarting a partition from another copy at such a
- * time would lose that node's data (docs/internals/replication.md, "Orderly stops").
+ * time would lose that node's data (docs/internals/replication/recovery.md, "Orderly stops").
  *
  * A node announces its phase repeatedly to all others, so a new coordinator learns it soon. Memory is bounded: only the
  * last announcement of each node in the topology is stored.

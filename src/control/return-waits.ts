@@ -1,7 +1,7 @@
 /**
  * A node may shut down with partitions that no other node could take. The topology lists them in the node's `kept`
  * field, and they wait for its return. This class ends that wait when it has lasted too long
- * (docs/internals/replication.md, R161).
+ * (docs/internals/replication/recovery.md, R161).
  *
  * Every node measures the wait on its own monotonic clock, from when it first sees the stopped node as failed. The wait
  * therefore never ends early, and a change of coordinator does not prolong it.

@@ -1,7 +1,7 @@
 /**
  * Records when each tag was last invalidated. The table handles the cases that a partition's log cannot decide: loads
- * in progress, and reads that name tags which the entry does not carry (docs/internals/replication.md, "Invalidation
- * stamps").
+ * in progress, and reads that name tags which the entry does not carry (docs/internals/replication/tags.md,
+ * "Invalidation stamps").
  *
  * When a tag is invalidated, the node gives it an *invalidation stamp* higher than all stamps that the node knows. Each
  * entry has a *write stamp*: the highest invalidation stamp that its primary knew at the time of the write. An entry

@@ -1,4 +1,4 @@
-/** Options of membership (docs/internals/replication.md, "Membership"). Durations are in milliseconds. */
+/** Options of membership (docs/internals/replication/membership.md). Durations are in milliseconds. */
 
 import { CacheError } from '../kernel/errors.ts'
 

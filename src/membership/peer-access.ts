@@ -1,6 +1,6 @@
 /**
- * Authenticates the nodes of a cluster to each other by a shared secret (docs/internals/replication.md, "Who may take
- * part").
+ * Authenticates the nodes of a cluster to each other by a shared secret (docs/internals/replication/streams.md, "Who
+ * may take part").
  *
  * ```
  * opening node                              accepting node

@@ -1,6 +1,6 @@
 /**
  * Tracks the ranges of a partition's log that were abandoned when the partition started over, that is, restarted from
- * an incomplete copy (docs/internals/replication.md, R165).
+ * an incomplete copy (docs/internals/replication/recovery.md, R165).
  *
  * A copy whose log ends in such a range has entries that the partition has lacked since, and that may have been
  * deleted. No later start-over uses such a copy. The copy from which a start-over began stays usable, and so do its

@@ -1,6 +1,6 @@
 /**
- * Applies changes to the replicas, in-sync sets and primaries of individual partitions (docs/internals/replication.md,
- * "Changes").
+ * Applies changes to the replicas, in-sync sets and primaries of individual partitions
+ * (docs/internals/replication/topology.md, "Changes").
  */
 
 import type { Epoch, PartitionEpoch } from '../kernel/ids.ts'

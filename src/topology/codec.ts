@@ -1,5 +1,5 @@
 /**
- * Encodes the topology record (docs/internals/replication.md, "Topology record"). Nodes exchange the whole record.
+ * Encodes the topology record (docs/internals/replication/topology.md). Nodes exchange the whole record.
  * Clients get the part they need to route requests, without the hash key, the voters, the ring and the state of
  * replicas.
  *

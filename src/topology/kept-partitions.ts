@@ -1,6 +1,6 @@
 /**
  * Tracks *kept* partitions, whose only copy is in the snapshot of a node that has stopped gracefully
- * (docs/internals/replication.md, R160).
+ * (docs/internals/replication/recovery.md, R160).
  *
  * The node's record lists these partitions. While the node is marked as failed, they wait for it instead of starting
  * over without its data. A partition leaves the list when it starts over, with or without that snapshot, so it never

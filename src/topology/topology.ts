@@ -125,7 +125,7 @@ export interface RegionRecord extends RegionSettings {
   readonly sites?: RegionSites
 }
 
-/** An earlier in-sync set that may have acknowledged writes; see docs/internals/replication.md, R28. */
+/** An earlier in-sync set that may have acknowledged writes; see docs/internals/replication/failover.md, R28. */
 export interface UnsettledSet {
   readonly primary: NodeIndex
   readonly members: readonly NodeIndex[]

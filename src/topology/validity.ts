@@ -1,5 +1,5 @@
 /**
- * Determines which in-sync sets may take over a partition (docs/internals/replication.md, R28).
+ * Determines which in-sync sets may take over a partition (docs/internals/replication/failover.md, R28).
  *
  * A write is acknowledged once a majority of the in-sync set holds it, including the primary. A new set therefore holds
  * all acknowledged writes of an old set if it contains the old primary, or enough old members to intersect every
@@ -57,7 +57,7 @@ export function isBlocked(topology: Topology, partition: PartitionRecord): boole
 /**
  * Returns the in-sync set that takes over when some members are down. The surviving members are used if they certainly
  * hold all acknowledged writes. Otherwise, members of unsettled earlier sets are added, since these nodes retain their
- * data (docs/internals/replication.md, "Failover").
+ * data (docs/internals/replication/failover.md).
  * @returns undefined if even all these nodes together may lack acknowledged writes
  */
 export function takeoverSet(

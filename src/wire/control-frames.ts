@@ -1,7 +1,7 @@
 /**
- * Frames of the lane `control` of `cluster` streams (docs/internals/replication.md, "Consensus"): the register that decides each
- * next topology, its decisions, and the founding of a cluster. The node that opened the stream sends requests; the
- * accepting node answers.
+ * Frames of the lane `control` of `cluster` streams (docs/internals/replication/consensus.md): the register that
+ * decides each next topology, its decisions, and the founding of a cluster. The node that opened the stream sends
+ * requests; the accepting node answers.
  *
  * ```
  * PREPARE    := type(0x30) slot:varint ballot
@@ -161,8 +161,8 @@ const POSITIONS = list(
 
 /**
  * The layouts of all control messages. A new message also needs a case in `ControlDispatcher`, a feature level in
- * control/links/message-level.ts, a line in docs/internals/replication.md, and golden bytes in the tests. The tests
- * report any missing item.
+ * control/links/message-level.ts, a line on a page of docs/internals/replication/, and golden bytes in the tests. The
+ * tests report any missing item.
  */
 const MESSAGE = union<ControlMessage, 'kind'>('kind', 'control frame', {
   prepare: [FrameType.prepare, { slot: varint, ballot: BALLOT }],

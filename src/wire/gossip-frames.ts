@@ -1,5 +1,5 @@
 /**
- * The frames of the gossip lane (docs/internals/replication.md, "Membership"), with which nodes share who is alive.
+ * The frames of the gossip lane (docs/internals/replication/membership.md), with which nodes share who is alive.
  *
  * Each node opens one gossip stream to every other node and sends its requests on it. The accepting node answers on the
  * same stream. Every message begins with the epoch and hash of the sender's topology, so that a node notices when its

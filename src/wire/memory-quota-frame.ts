@@ -1,6 +1,6 @@
 /**
  * The frame with which a node announces how much of its memory a primary's partitions may fill
- * (docs/internals/replication.md, "Memory"). The node sends it on the `operations` stream that the primary has opened,
+ * (docs/internals/replication/memory.md). The node sends it on the `operations` stream that the primary has opened,
  * from feature level 7 on.
  *
  * ```

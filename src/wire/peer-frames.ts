@@ -1,6 +1,7 @@
 /**
- * Frames between nodes, on `cluster` streams (docs/internals/replication.md, "Streams", "Log"). The node that opens a stream
- * sends the log of its primaries; the accepting node answers with acknowledgements.
+ * Frames between nodes, on `cluster` streams (docs/internals/replication/streams.md and
+ * docs/internals/replication/log.md). The node that opens a stream sends the log of its primaries; the accepting node
+ * answers with acknowledgements.
  *
  * ```
  * REPLICATE := type(0x22) frameNumber:u32 senderWallMs:f64 watermarks records

@@ -1,6 +1,6 @@
 /**
- * The frames with which two nodes prove that they know the secret of the cluster (docs/internals/replication.md, "Who may take
- * part").
+ * The frames with which two nodes prove that they know the secret of the cluster
+ * (docs/internals/replication/streams.md, "Who may take part").
  *
  * ```
  * PEER_CHALLENGE := type(0xa5) nonce:blob                             answers a PEER_HELLO with a nonce

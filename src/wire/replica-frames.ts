@@ -1,7 +1,7 @@
 /**
- * Frames for takeovers and for synchronizing learners, on the `operations` streams between nodes (docs/internals/replication.md,
- * "Failover", "Learners"). As with the log, the node that opened the stream sends requests and data; the other node
- * answers.
+ * Frames for takeovers and for synchronizing learners, on the `operations` streams between nodes
+ * (docs/internals/replication/failover.md and docs/internals/replication/learners.md). As with the log, the node that
+ * opened the stream sends requests and data; the other node answers.
  *
  * ```
  * ASK        := type(0x28) count:varint (partition:varint partitionEpoch:varint session:varint)*

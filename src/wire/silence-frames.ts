@@ -1,6 +1,7 @@
 /**
- * Frames with which members of an in-sync set ask each other whether they still hear a process (docs/internals/replication.md,
- * "Silent processes"), on the `operations` streams between nodes. From feature level 4 on.
+ * Frames with which members of an in-sync set ask each other whether they still hear a process
+ * (docs/internals/replication/failover.md, "Silent processes"), on the `operations` streams between nodes. From feature
+ * level 4 on.
  *
  * ```
  * SILENCE := type(0x2f) round:varint count:varint incarnation:text*      the processes that the sender does not hear

@@ -1,6 +1,6 @@
 /**
  * Chooses the nodes to ask in a round of contact, by which a node checks that it still reaches a majority of the voters
- * (docs/internals/replication.md, "Consensus").
+ * (docs/internals/replication/consensus.md).
  */
 
 import type { Liveness } from '../../membership/liveness.ts'

@@ -1,6 +1,6 @@
 /**
  * Computes the topology record with which survivors continue after the majority of the voters is lost
- * (docs/internals/replication.md, "Forced recovery"). It is the only record that no majority has decided. The
+ * (docs/internals/replication/recovery.md, "Forced recovery"). It is the only record that no majority has decided. The
  * computation is deterministic, so that each survivor computes the same record from the plan.
  *
  * The lost nodes may still run elsewhere, and may have changed the topology. The old record therefore cannot be trusted

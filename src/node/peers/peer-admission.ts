@@ -1,7 +1,7 @@
 /**
  * Decides whether the other end of an accepted stream is a node that may take part in the cluster
- * (docs/internals/replication.md, "Who may take part"). Until it is admitted, only its handshake frames are processed.
- * A refused peer must learn nothing, so the error messages here name neither the cluster nor its nodes.
+ * (docs/internals/replication/streams.md, "Who may take part"). Until it is admitted, only its handshake frames are
+ * processed. A refused peer must learn nothing, so the error messages here name neither the cluster nor its nodes.
  */
 
 import { parseAddress } from '../../kernel/address.ts'

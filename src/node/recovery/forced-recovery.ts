@@ -1,6 +1,6 @@
 /**
- * Recovers a cluster whose majority is lost, from the nodes that still answer (docs/internals/replication.md, "Forced
- * recovery"). The node that the operator asks does three things:
+ * Recovers a cluster whose majority is lost, from the nodes that still answer (docs/internals/replication/recovery.md,
+ * "Forced recovery"). The node that the operator asks does three things:
  *
  * 1. It asks every node in its topology record where that node's logs end, and chooses the longest log of each
  *    partition. Each node that answers tests its disk, because a node that fails to write the new record stops, and

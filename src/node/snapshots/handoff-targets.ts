@@ -1,6 +1,6 @@
 /**
  * A node that stops may hold the last copy of a partition. This file finds a *handoff target*, another node that takes
- * the partition (docs/internals/replication.md, "Orderly stops").
+ * the partition (docs/internals/replication/recovery.md, "Orderly stops").
  *
  * The stopping node offers the partition to a node that stays. The receiver accepts only if it has enough free memory,
  * so that a handoff evicts nothing. The receiver also reserves that memory, because other nodes may be stopping at the

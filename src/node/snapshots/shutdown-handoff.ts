@@ -1,6 +1,6 @@
 /**
- * Makes sure that the remaining cluster loses no data when a node stops (docs/internals/replication.md, "Orderly
- * stops").
+ * Makes sure that the remaining cluster loses no data when a node stops (docs/internals/replication/recovery.md,
+ * "Orderly stops").
  *
  * A partition is *passed on* if enough of its in-sync replicas stay for it to continue. Otherwise it would start over
  * without this node's entries, which also makes the node's snapshot obsolete. So the node notifies all others that it

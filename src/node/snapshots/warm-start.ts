@@ -2,8 +2,8 @@
  * Loads the node's partitions from its snapshots before it joins the cluster (docs/reference/storage.md, "Snapshots").
  *
  * - Loaded data is unconfirmed. As a learner, the node keeps what equals the primary's data and copies the rest. It
- *   never serves the data before that, unless the partition starts over with it (docs/internals/replication.md, "Loss
- *   of a majority").
+ *   never serves the data before that, unless the partition starts over with it
+ *   (docs/internals/replication/recovery.md, "Loss of a majority").
  * - Each partition comes from the newest intact snapshot that has it. After damage, the partition is therefore older or
  *   missing. A saved state is skipped as *abandoned* if the stored topology shows that the partition has since started
  *   over without it (R165).

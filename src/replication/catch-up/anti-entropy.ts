@@ -1,8 +1,8 @@
 /**
- * Checks in the background that the replicas of each partition hold the same entries (docs/internals/replication.md,
- * "Anti-entropy"). About every 30 seconds, the primary has its followers compare their digests at the same log
- * position. A difference indicates a bug, and is reported. Each replica's answer counts as a vote. Outvoted replicas,
- * even the primary, leave the in-sync set until they have been copied again (R147).
+ * Checks in the background that the replicas of each partition hold the same entries
+ * (docs/internals/replication/anti-entropy.md). About every 30 seconds, the primary has its followers compare their
+ * digests at the same log position. A difference indicates a bug, and is reported. Each replica's answer counts as a
+ * vote. Outvoted replicas, even the primary, leave the in-sync set until they have been copied again (R147).
  */
 
 import type { PartitionEpoch } from '../../kernel/ids.ts'

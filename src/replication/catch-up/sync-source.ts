@@ -1,6 +1,6 @@
 /**
  * The sending side of sync sessions. In a session, a primary copies a partition to a learner: a replica that is not in
- * sync yet (docs/internals/replication.md, "Learners").
+ * sync yet (docs/internals/replication/learners.md).
  *
  * It decides when each session makes an attempt (sync-attempt.ts), shares time and bandwidth among the attempts, and
  * proposes caught-up learners for promotion to the in-sync set.

@@ -1,6 +1,6 @@
 /**
  * The receiving side of a sync session, in which a primary copies a partition to a learner: a replica that is not in
- * sync yet (docs/internals/replication.md, "Learners"). A session makes attempts until one succeeds. Each frame carries
+ * sync yet (docs/internals/replication/learners.md). A session makes attempts until one succeeds. Each frame carries
  * a `SyncName`, which identifies its partition, session and attempt.
  *
  * The data that the learner had before is unverified. Hash buckets whose digest equals the primary's are verified at

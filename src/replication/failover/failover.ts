@@ -1,5 +1,5 @@
 /**
- * Runs a primary's side of failover (docs/internals/replication.md, "Failover"):
+ * Runs a primary's side of failover (docs/internals/replication/failover.md):
  * - It takes over the partitions of which the topology makes this node primary.
  * - It *settles* earlier in-sync sets: once the present set holds all their writes, the topology may forget them.
  * - It proposes to remove members that lag or do not answer.

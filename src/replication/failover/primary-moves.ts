@@ -1,6 +1,6 @@
 /**
  * Hands the primary role of a partition over to another member of its in-sync set, as a planned move that takes
- * milliseconds (docs/internals/replication.md, "Failover").
+ * milliseconds (docs/internals/replication/failover.md).
  *
  * ```
  * freezing ─► proposed ─► (the topology names the new primary)

@@ -1,7 +1,7 @@
 /**
  * A frozen or unreachable process blocks its partitions long before the cluster declares it dead. This class has such a
  * *silent* process removed from their in-sync sets, by the topology change SilentRemoved
- * (docs/internals/replication.md, "Silent processes").
+ * (docs/internals/replication/failover.md, "Silent processes").
  *
  * A member that receives nothing from its primary asks the other members whether they do. So does a new primary that
  * waits for a member's answer (R63). Once enough members agree that the silent process cannot have a majority (R60),

@@ -1,5 +1,5 @@
 /**
- * Two idle nodes alternate in sending heartbeats, which halves their messages (docs/internals/replication.md, "Idle
+ * Two idle nodes alternate in sending heartbeats, which halves their messages (docs/internals/replication/log.md, "Idle
  * nodes"). A heartbeat and its ACK show each node that the other is alive, so one exchange per interval is enough.
  *
  * Invariants:

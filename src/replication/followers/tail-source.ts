@@ -1,7 +1,7 @@
 /**
  * A node that takes over as primary may lack the newest log records of the partition: the *tail* of the log. This class
- * sends them from this node's backlog, its buffer of recent records (docs/internals/replication.md, R31). The new
- * primary requests one frame at a time, so nothing is queued here.
+ * sends them from this node's backlog, its buffer of recent records (docs/internals/replication/failover.md, R31). The
+ * new primary requests one frame at a time, so nothing is queued here.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'

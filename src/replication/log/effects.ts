@@ -1,5 +1,5 @@
 /**
- * Encodes and decodes the effects in the log (docs/internals/replication.md, "Log", "Effects"). An effect is the result
+ * Encodes and decodes the effects in the log (docs/internals/replication/log.md, "Effects"). An effect is the result
  * of an operation, not the request: a conditional set becomes a set, an increment the sum, and a touch an absolute
  * expiry. So followers apply effects without deciding anything (R11).
  *

@@ -1,7 +1,7 @@
 /**
  * Only the primary of a partition may evict its entries, so a node that fills up needs the help of other nodes. This
  * file measures the *room*, the memory that this node has for entries, and divides it among the primaries of its
- * replicas, this node included (docs/internals/replication.md, "Memory"). Each primary is sent a memory quota, and
+ * replicas, this node included (docs/internals/replication/memory.md). Each primary is sent a memory quota, and
  * evicts entries to stay within it (memory-quotas.ts).
  *
  * - The room is the high watermark of memory minus all other memory in use. Garbage counts as free (R105).

@@ -1,6 +1,6 @@
 /**
  * Removing all entries of a large region at once would block the event loop. So a clear only hides them, and this file
- * removes them in steps (docs/internals/replication.md, "Clearing"). Each step covers a range of key hashes in one
+ * removes them in steps (docs/internals/replication/log.md, "Clearing"). Each step covers a range of key hashes in one
  * partition, and is logged if that range contains hidden entries.
  *
  * The log record of a step is small, but takes long to apply. So each follower may have only a few unacknowledged

@@ -1,7 +1,7 @@
 /**
  * A primary may have been replaced without knowing it, and would then answer with outdated data. This file delays the
  * answers for which that must not happen: linearizable and majority reads, and writes that change nothing but reveal
- * the state of an entry (docs/internals/replication.md, "Leases and reads").
+ * the state of an entry (docs/internals/replication/leases.md).
  *
  * The value has already been read. Before it is sent, two conditions must hold:
  * - No other node was primary when it was read: a quorum acknowledges a frame that was sent after the request arrived

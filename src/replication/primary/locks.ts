@@ -1,5 +1,5 @@
 /**
- * Grants locks at the primary (docs/internals/replication.md, "Locks").
+ * Grants locks at the primary (docs/internals/replication/locks.md).
  *
  * - A grant is logged as an entry of a hidden region. The fencing token is the version of that entry, offset by the
  *   founding time of the cluster (R85). The client is answered once a quorum holds the entry (R86).

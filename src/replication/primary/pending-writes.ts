@@ -1,5 +1,5 @@
 /**
- * Executes writes in regions that have a database behind them (docs/internals/replication.md, "Stores"). Nodes never
+ * Executes writes in regions that have a database behind them (docs/internals/replication/stores.md). Nodes never
  * talk to the database. STORE and AMEND (a partial update) therefore leave a *pending record*, a hidden entry with the
  * write that the database may still lack. Clients list the records, write them to the database, and report the result
  * with SETTLE.

@@ -1,7 +1,7 @@
 /**
  * Executes writes at the primary. A write is checked, decided (write-decider.ts), logged and applied in one event-loop
  * turn. Its outcome, the pending response, then waits until enough replicas hold the write
- * (docs/internals/replication.md, "Writes").
+ * (docs/internals/replication/log.md, "Writes").
  *
  * - Nothing is logged before every check has passed, so a rejection means that nothing happened (R10).
  * - A logged write is never rejected: it completes, or its outcome is unknown (R14).

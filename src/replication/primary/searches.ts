@@ -1,6 +1,6 @@
 /**
  * Runs searches: requests that visit many partitions of this node, for example to find keys or to invalidate tags
- * (docs/internals/replication.md, "Searches").
+ * (docs/internals/replication/tags.md, "Searches").
  *
  * - A search visits only partitions that this node serves under the epoch that the client has named (R121). It leaves
  *   the others out, and the client asks for them again. It fails only if it covers no partition.

@@ -1,5 +1,5 @@
 /**
- * Invalidates tags in many partitions of this node (docs/internals/replication.md, "Tags").
+ * Invalidates tags in many partitions of this node (docs/internals/replication/tags.md).
  *
  * It first gives the tags a new invalidation stamp (a Lamport timestamp), which outdates running loads with these tags
  * and hides older entries from reads that name them (R122). Then it visits the partitions whose tag filters may contain

@@ -1,6 +1,6 @@
 /**
  * A primary tracks the keys that clients hold in their near caches, and notifies them of changes
- * (docs/internals/replication.md, "Near caches"). Each response implies that the client has missed no notification.
+ * (docs/internals/replication/near-caches.md). Each response implies that the client has missed no notification.
  *
  * This node can promise that only while its lease on a partition rules out another primary. So before a response is
  * sent, it stops tracking the keys of partitions whose lease has ended (R72). All leases are checked together when the

@@ -1,5 +1,5 @@
 /**
- * Implements publish and subscribe on one node (docs/internals/replication.md, "Messages").
+ * Implements publish and subscribe on one node (docs/internals/replication/messages.md).
  *
  * A channel belongs to a partition like a key, and only the partition's primary delivers its messages. So all
  * subscribers see the same order, without coordination between nodes. Nothing is stored: a message exists only until it

@@ -1,6 +1,7 @@
 /**
- * Checks that docs/internals/wire-format.md and docs/internals/replication.md match the code. The examples are sent to
- * a node, and the tables are compared with the constants. Every section and rule that the code cites must exist.
+ * Checks that docs/internals/wire-format.md and the pages in docs/internals/replication/ match the code. The examples
+ * are sent to a node, and the tables are compared with the constants. Every section and rule that the code cites must
+ * exist on the cited page.
  */
 
 import { readdirSync, readFileSync } from 'node:fs'
@@ -29,9 +30,23 @@ import { Status } from '../../../src/wire/results.ts'
 const ROOT = join(import.meta.dirname, '../../..')
 const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8')
 const WIRE_FORMAT = read('docs/internals/wire-format.md')
-const REPLICATION = read('docs/internals/replication.md')
-/** Matches a citation such as `docs/internals/replication.md, "Log", R17`. */
-const CITATION = /docs\/internals\/(wire-format|replication)\.md((?:, (?:"[^"]+"|R\d+))+)/g
+const OVERVIEW = read('docs/internals/replication.md')
+const LOG = read('docs/internals/replication/log.md')
+/** The text of each page about replication, by its path below docs/internals. */
+const TOPICS = new Map<string, string>(
+  readdirSync(join(ROOT, 'docs/internals/replication')).map((file) => [
+    `replication/${file}`,
+    read(`docs/internals/replication/${file}`),
+  ]),
+)
+const PAGES = new Map<string, string>([
+  ['wire-format.md', WIRE_FORMAT],
+  ['replication.md', OVERVIEW],
+  ...TOPICS,
+])
+const REPLICATION = [OVERVIEW, ...TOPICS.values()].join('\n')
+/** Matches a citation such as `docs/internals/replication/log.md, "Followers", R17`, or the path of a page alone. */
+const CITATION = /docs\/internals\/((?:wire-format|replication(?:\/[\w-]+)?)\.md)((?:, (?:"[^"]+"|R\d+))*)/g
 
 /**
  * Returns the bytes of the code block in wire-format.md that is labelled `hex NAME`. In the block, "#" begins a
@@ -209,18 +224,34 @@ it('the documented error numbers match the code', () => {
 it('the documented flags, effects, rejections and limits match the code', () => {
   const flags = [...section('Flags').matchAll(/^\| `(0x[0-9a-f]{2})` \|/gm)].map(([, flag]) => Number(flag))
   expect(new Set(flags)).toEqual(new Set(Object.values(Flag)))
-  const effects = [...section('Effects', REPLICATION).matchAll(/`(\d+)` ([a-zA-Z]+)/g)]
+  const effects = [...section('Effects', LOG).matchAll(/`(\d+)` ([a-zA-Z]+)/g)]
   expect(Object.fromEntries(effects.map(([, number, name]) => [name, Number(number)]))).toEqual(EffectKind)
   const rejections =
     /rejected: 1 epoch, 2 gap, 3 value not staged, 4 memory full, 5 no role, 6 region not known yet/
-  expect(section('Followers', REPLICATION).replace(/\s+/g, ' ')).toMatch(rejections)
+  expect(section('Followers', LOG).replace(/\s+/g, ' ')).toMatch(rejections)
   expect(Object.values(Rejection)).toEqual([1, 2, 3, 4, 5, 6])
   for (const limit of [FRAME_BYTES_MAX, INLINE_VALUE_BYTES_MAX, TTL_MS_MAX]) {
     expect(WIRE_FORMAT).toContain(limit.toLocaleString('en'))
   }
 })
 
-const RULES = [...REPLICATION.matchAll(/\*\*(R\d+)(?:\.\*\*|\*\*\))/g)].map(([, rule]) => rule)
+/** Returns the numbers of the rules that a text defines, such as "R17". */
+const rulesIn = (text: string): string[] =>
+  [...text.matchAll(/\*\*(R\d+)(?:\.\*\*|\*\*\))/g)].map(([, rule = '']) => rule)
+const RULES = rulesIn(REPLICATION)
+
+/** Expands a list such as "R2–R4, R9" to single rule numbers. */
+const expandRanges = (list: string): string[] =>
+  [...list.matchAll(/R(\d+)(?:–R(\d+))?/g)].flatMap(([, first, last]) =>
+    Array.from({ length: Number(last ?? first) - Number(first) + 1 }, (_, i) => `R${Number(first) + i}`),
+  )
+
+it('the overview lists every page about replication with exactly the rules that the page defines', () => {
+  const rows = section('Pages and rules', OVERVIEW).matchAll(/^\| \[.+\]\((.+)\) \| .+ \| (.+) \|$/gm)
+  const listed = [...rows].map(([, page, list = '']) => [page, expandRanges(list).sort()])
+  const defined = [...TOPICS].map(([page, text]) => [page, rulesIn(text).sort()])
+  expect(Object.fromEntries(listed)).toEqual(Object.fromEntries(defined))
+})
 
 it('rule numbers are unique, and each switch that disables a rule cites an existing rule number', () => {
   expect(RULES.length).toBeGreaterThan(40)
@@ -244,15 +275,16 @@ it('the sections and rules that the code cites exist', () => {
   for (const file of files) {
     // Joins the lines of each comment, because a citation may continue on the next line.
     const text = read(file).replace(/\n *(?:\*|\/\/) ?/g, ' ')
-    for (const [, page, cited] of text.matchAll(CITATION)) {
-      const document = page === 'replication' ? REPLICATION : WIRE_FORMAT
+    for (const [, page = '', cited] of text.matchAll(CITATION)) {
+      const document = PAGES.get(page) ?? ''
+      if (document === '') missing.push(`${file}: docs/internals/${page} does not exist`)
       for (const [what, heading] of (cited ?? '').matchAll(/"([^"]+)"|R\d+/g)) {
         citations++
         const exists =
           heading === undefined
-            ? RULES.includes(what)
+            ? rulesIn(document).includes(what)
             : document.includes(`# ${heading.replace(/\s+/g, ' ')}\n`)
-        if (!exists) missing.push(`${file}: docs/internals/${page}.md has no ${what}`)
+        if (!exists) missing.push(`${file}: docs/internals/${page} has no ${what}`)
       }
     }
   }

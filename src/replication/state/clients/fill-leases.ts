@@ -1,6 +1,6 @@
 /**
  * When many clients miss the same key, only one should load it from the data source. The primary grants that client a
- * *fill lease*, which is identified by a token, and the other clients wait (docs/internals/replication.md, "Loading").
+ * *fill lease*, which is identified by a token, and the other clients wait (docs/internals/replication/loading.md).
  *
  * - The lease ends when the value is stored, when its holder gives it up or loses its stream, and at the time limit of
  *   the load. Another client may take the lease once the holder has been silent for `RENEW_WITHIN_MS`.

@@ -1,6 +1,5 @@
 /**
- * Tracks at the primary which clients hold which keys in their near caches (docs/internals/replication.md, "Near
- * caches").
+ * Tracks at the primary which clients hold which keys in their near caches (docs/internals/replication/near-caches.md).
  *
  * A *record* stands for one tracked key, and lists the clients that hold its *answer*: the entry, or the fact that
  * there is none. It is made in the event-loop turn of the read, so that no change is missed (R70). The first change of

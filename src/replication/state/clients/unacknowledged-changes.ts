@@ -1,7 +1,7 @@
 /**
  * In a coherent region, a client's near cache must never return an outdated answer. So the primary notifies clients of
  * each change, and this class tracks the notifications that they have not acknowledged yet
- * (docs/internals/replication.md, "Coherent regions").
+ * (docs/internals/replication/near-caches.md, "Coherent regions").
  *
  * A change is *acknowledged* once each client that held the former answer in its near cache has dropped it, or can't
  * use it any more because its lease is over. Until then nobody else sees the change either: the write gets no response,

@@ -1,7 +1,6 @@
 /**
  * Records the leases that this node, as a follower, grants to primaries. While a primary holds a lease, no other node
- * can take over, so it may answer reads without asking its followers (docs/internals/replication.md, "Leases and
- * reads").
+ * can take over, so it may answer reads without asking its followers (docs/internals/replication/leases.md).
  *
  * Each ACK grants the primary a lease of `leaseMs` on every partition whose epoch both hold (R20). The holder counts it
  * from when it *sent* the acknowledged frame and ends it a tenth early (R21); the grantor counts from its ACK. So if

@@ -1,5 +1,5 @@
 /**
- * The state of a learner, a replica that is being copied from its primary (docs/internals/replication.md, "Learners").
+ * The state of a learner, a replica that is being copied from its primary (docs/internals/replication/learners.md).
  * The copying is a *session* of one or more *attempts*, each of which sends ranges of key hashes. The learner's old
  * data is *unverified* until it has been compared with the primary's. A learner is in one of these phases:
  *

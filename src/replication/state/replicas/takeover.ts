@@ -1,6 +1,6 @@
 /**
  * Before a new primary may serve a partition, it must hold all acknowledged writes, and no earlier primary may still be
- * serving. This state machine ensures both (docs/internals/replication.md, "Failover"). It receives the members'
+ * serving. This state machine ensures both (docs/internals/replication/failover.md). It receives the members'
  * answers and the time, and returns the next step.
  *
  * 1. `asking`: every member of the new in-sync set adopts the epoch and reports its log position (R29, R30).
