@@ -5,6 +5,7 @@
  * The reader checks every bound: reading past the end throws PROTOCOL_ERROR.
  */
 
+import { unboxed } from './small-integer.ts'
 import { CacheError } from './errors.ts'
 import { OWN_BUFFER_BYTES_MAX, type SpareBuffers } from './spare-buffers.ts'
 
@@ -261,7 +262,7 @@ export class ByteReader {
 
   uint48(): number {
     const at = this.skip(6)
-    return uint32At(this.bytes, at) + uint16At(this.bytes, at + 4) * TWO_32
+    return unboxed(uint32At(this.bytes, at) + uint16At(this.bytes, at + 4) * TWO_32)
   }
 
   float64(): number {

@@ -92,7 +92,7 @@ export class PrimaryMoves {
 
   /** Proposes the move once the target has the whole log and near caches have confirmed. Call it after each ACK. */
   advanced(replica: Replica): void {
-    const move = this.#moves.get(replica)
+    const move = this.#moves.size === 0 ? undefined : this.#moves.get(replica)
     if (move === undefined || move.phase !== 'freezing') return
     if (move.partitionEpoch !== replica.partitionEpoch || move.target.state !== 'replicating') {
       this.end(replica)

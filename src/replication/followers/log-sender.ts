@@ -17,6 +17,7 @@
  *   invalidation (R125).
  */
 
+import { unboxed } from '../../kernel/small-integer.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { RoundTrips } from '../../kernel/round-trips.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
@@ -388,7 +389,7 @@ export class LogSender {
         if (replica === undefined || member === undefined) continue
         // Acknowledgements under an older epoch do not count (R18).
         if (!this.#countsEpoch(frame.epochs[i] as number, replica)) continue
-        const sequence = frame.sequences[i] as number
+        const sequence = unboxed(frame.sequences[i] as number)
         if (sequence > member.acked) {
           member.acked = sequence
           advancedReplicas.add(replica)
@@ -581,7 +582,7 @@ export class LogSender {
     if (this.#backlogCursor < backlog.first) this.#backlogCursor = backlog.first
     while (this.#backlogCursor < backlog.end && this.#hasRoom(frame)) {
       const record = this.#backlogCursor++
-      const replica = this.#parts.replicas.get(backlog.partition(record))
+      const replica = this.#parts.replicas.getIfLed(backlog.partition(record))
       const member = replica?.follower(this.node)
       if (replica === undefined || member === undefined || member.state !== 'replicating') continue
       // Older records belong to a log that this replica has abandoned.

@@ -293,7 +293,7 @@ export class ReplicationLog {
   /** A record is about to leave the backlog. Followers that lack it can no longer catch up from there. */
   #onRecordDropped(record: number): void {
     const { backlog } = this
-    this.#stageIdByRecord.delete(record)
+    if (this.#stageIdByRecord.size > 0) this.#stageIdByRecord.delete(record)
     const replica = this.#parts.replicas.get(backlog.partition(record))
     // The record may belong to an earlier log of the partition that was abandoned. No follower needs it then.
     if (replica === undefined || replica.firstRecord !== record) return

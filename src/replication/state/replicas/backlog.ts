@@ -14,6 +14,7 @@
  * that still lacks it can be marked as lagging.
  */
 
+import { unboxed } from '../../../kernel/small-integer.ts'
 import { copyBytes } from '../../../engine/record.ts'
 import type { ByteWriter } from '../../../kernel/bytes.ts'
 import { type BufferAllocator, HEAP_ALLOCATOR } from '../../../kernel/process-memory.ts'
@@ -134,14 +135,14 @@ export class Backlog {
     return this.#epoch[record & this.#mask] as number
   }
   sequence(record: number): number {
-    return this.#sequence[record & this.#mask] as number
+    return unboxed(this.#sequence[record & this.#mask] as number)
   }
   effectBytes(record: number): number {
     return this.#length[record & this.#mask] as number
   }
   /** The partition's next record, or NO_RECORD. */
   next(record: number): number {
-    return this.#next[record & this.#mask] as number
+    return unboxed(this.#next[record & this.#mask] as number)
   }
   pinned(record: number): PinnedValue | undefined {
     return this.#pinned.get(record)
@@ -184,7 +185,7 @@ export class Backlog {
     const record = this.first
     const slot = record & this.#mask
     this.#onDropped(record)
-    const pinned = this.#pinned.get(record)
+    const pinned = this.#pinned.size === 0 ? undefined : this.#pinned.get(record)
     if (pinned !== undefined) {
       this.#pinned.delete(record)
       this.#heldBytes -= pinned.byteLength

@@ -21,6 +21,7 @@ export class ReplicaTable implements ReplicaObserver {
   readonly #regions: RegionTable
   readonly #scheduler: Scheduler
   readonly #replicas: (Replica | undefined)[] = []
+  readonly #isLed: boolean[] = []
   #primaries: Replica[] = []
   #led: Replica[] = []
   readonly #possiblyAhead = new Set<Replica>()
@@ -36,6 +37,11 @@ export class ReplicaTable implements ReplicaObserver {
 
   get(partition: number): Replica | undefined {
     return this.#replicas[partition]
+  }
+
+  /** Returns the replica if this node leads it. Other replicas are not touched, which saves a cache miss for each. */
+  getIfLed(partition: number): Replica | undefined {
+    return this.#isLed[partition] === true ? this.#replicas[partition] : undefined
   }
 
   set(partition: number, replica: Replica | undefined): void {
@@ -60,14 +66,18 @@ export class ReplicaTable implements ReplicaObserver {
   }
 
   mayBeAhead(replica: Replica): void {
+    const { partition, role } = replica
     this.#possiblyAhead.add(replica)
+    replica.isListedAsAhead = true
+    if (this.#replicas[partition] === replica) this.#isLed[partition] = role === 'primary' || role === 'taking-over'
   }
 
   /** The primaries with records that a member of their in-sync set may lack. */
   primariesAhead(): ReadonlySet<Replica> {
-    for (const replica of this.#possiblyAhead)
-      if (replica.role !== 'primary' || replica.allSequence >= replica.lastSequence)
-        this.#possiblyAhead.delete(replica)
+    for (const replica of this.#possiblyAhead) {
+      replica.isListedAsAhead = replica.role === 'primary' && replica.allSequence < replica.lastSequence
+      if (!replica.isListedAsAhead) this.#possiblyAhead.delete(replica)
+    }
     return this.#possiblyAhead
   }
 

@@ -78,36 +78,37 @@ export class FollowerProgress {
 export interface ReplicaObserver {
   /** Called when the role, the epoch or the `groupingKey` of a replica may have changed. */
   standingChanged(): void
-  /** Called when the replica may be a primary with records that a member lacks. */
+  /** Called when the replica may be a primary with records that a member lacks, and after each change of its role. */
   mayBeAhead(replica: Replica): void
 }
 
 export class Replica {
+  // The fields that each write uses come first, so that they share few cache lines.
   readonly partition: number
-  /** This node. */
-  readonly self: NodeIndex
   #partitionEpoch: number
   #role: Role
   #primary: NodeIndex
-  #members: readonly FollowerProgress[]
-  #learners: readonly FollowerProgress[] = NO_MEMBERS
-  #quorum: number
   /** Epoch in which the last record was ordered; 0 for an empty log. */
   lastEpoch = 0
   lastSequence = 0
+  #epochBeforeLast = 0
+  /** Oldest and newest record of this partition in the backlog. */
+  firstRecord: number = NO_RECORD
+  lastRecord: number = NO_RECORD
+  /** The epoch of the record before the oldest one in the backlog. */
+  epochBeforeFirst = 0
+  /** The clock by which the entries expire. It is shared with the engine's partition. */
+  readonly clock: PartitionClock
+  #members: readonly FollowerProgress[]
+  #learners: readonly FollowerProgress[] = NO_MEMBERS
+  #quorum: number
+  /** Subtracted from the size of a quorum. It is 0 except in tests that break the majority rule. */
+  quorumReduction = 0
+  /** True only in tests that break R13: acknowledgements of learners then count for the quorum. */
+  countsLearners = false
   commitSequence = 0
   /** Every member of the in-sync set holds the log up to this sequence. */
   allSequence = 0
-  /**
-   * The end of the log when the primary began to serve this epoch. Once a quorum holds it, earlier in-sync sets are no
-   * longer needed and can be settled, which removes them from the topology (R37).
-   */
-  settleSequence: number = NOTHING_TO_SETTLE
-  /** The epoch in which this node began to serve as primary (the start of its term), and the end of its log then. */
-  termEpoch = 0
-  termSequence = 0
-  /** Monotonic time at which this node began to serve as the successor of another primary. */
-  servesSinceMs: number = Number.NEGATIVE_INFINITY
   /**
    * The sequence of this primary's first record. Earlier records are committed only once a quorum holds this record too
    * (R36). Until then, a takeover could discard them in favour of another log that ends in a later epoch.
@@ -115,14 +116,29 @@ export class Replica {
   barrierSequence = 0
   /** Highest sequence that a quorum acknowledged under this epoch. */
   quorumAckedSequence = 0
+  /**
+   * The end of the log when the primary began to serve this epoch. Once a quorum holds it, earlier in-sync sets are no
+   * longer needed and can be settled, which removes them from the topology (R37).
+   */
+  settleSequence: number = NOTHING_TO_SETTLE
+  /** The responses (outcomes) that wait for `commitSequence` and for `allSequence`, ordered by sequence. */
+  readonly #quorumWaiters: Outcome[] = []
+  readonly #allWaiters: Outcome[] = []
+  #frozen = false
+  /** Set by the observer while it lists this replica as possibly ahead, so that further records need not report it. */
+  isListedAsAhead = false
+  /** Set at the primary while a member's entries differ from its own, until a vote decides which are right (R147). */
+  isDisputed = false
   /** Monotonic time at which leases granted to earlier primaries end at the latest. */
   leaseUntilMs: number = Number.NEGATIVE_INFINITY
-  /** Oldest and newest record of this partition in the backlog. */
-  firstRecord: number = NO_RECORD
-  lastRecord: number = NO_RECORD
-  /** The epoch of the record before the oldest one in the backlog. */
-  epochBeforeFirst = 0
-  #epochBeforeLast = 0
+
+  /** This node. */
+  readonly self: NodeIndex
+  /** The epoch in which this node began to serve as primary (the start of its term), and the end of its log then. */
+  termEpoch = 0
+  termSequence = 0
+  /** Monotonic time at which this node began to serve as the successor of another primary. */
+  servesSinceMs: number = Number.NEGATIVE_INFINITY
   /** The position that the last `restart` set. Undefined if the replica has followed the log from its beginning. */
   restartedAt: Position | undefined
   /** For regions with other sites: which changes the backlog no longer holds. The keys come from `horizonKey`. */
@@ -137,19 +153,7 @@ export class Replica {
   lastWatchedMs: number = Number.NEGATIVE_INFINITY
   /** Monotonic time at which the present epoch was entered. */
   enteredMs = 0
-  /** The clock by which the entries expire. It is shared with the engine's partition. */
-  readonly clock: PartitionClock
-  /** True only in tests that break R13: acknowledgements of learners then count for the quorum. */
-  countsLearners = false
-  /** Subtracted from the size of a quorum. It is 0 except in tests that break the majority rule. */
-  quorumReduction = 0
   observer: ReplicaObserver | undefined
-  #frozen = false
-  /** Set at the primary while a member's entries differ from its own, until a vote decides which are right (R147). */
-  isDisputed = false
-  /** The responses (outcomes) that wait for `commitSequence` and for `allSequence`, ordered by sequence. */
-  readonly #quorumWaiters: Outcome[] = []
-  readonly #allWaiters: Outcome[] = []
 
   /** Creates the replica of a new partition. Its log is empty everywhere, so the primary serves at once. */
   constructor(
@@ -319,7 +323,7 @@ export class Replica {
     this.#epochBeforeLast = this.lastEpoch
     this.lastEpoch = epoch
     this.lastSequence++
-    if (this.#role.kind === 'primary') this.observer?.mayBeAhead(this)
+    if (this.#role.kind === 'primary' && !this.isListedAsAhead) this.observer?.mayBeAhead(this)
   }
 
   /**
@@ -463,8 +467,9 @@ function completeUpTo(queue: Outcome[], reachedSequence: number): void {
   let count = 0
   while (count < queue.length && (queue[count] as Outcome).waitSequence <= reachedSequence) count++
   if (count === 0) return
-  const done = queue.splice(0, count)
-  for (const outcome of done) outcome.complete()
+  // A single waiter is the usual case. Unlike `splice`, `pop` keeps the array's storage for the next write.
+  if (queue.length === 1) queue.pop()?.complete()
+  else for (const outcome of queue.splice(0, count)) outcome.complete()
 }
 
 function expireIn(queue: Outcome[], nowMs: number): void {
