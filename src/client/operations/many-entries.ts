@@ -173,7 +173,7 @@ class SetManyCall {
   ): Promise<number> {
     const results = await Promise.all(writes)
     await previousPortion
-    for (const { key, outcome } of results.flat())
+    for (const result of results) for (const { key, outcome } of result)
       this.#recordOutcome(key, versionOf(outcome as WriteOutcome | CacheError))
     if (this.#stopReason !== undefined) throw this.#stopReason
     return 0
