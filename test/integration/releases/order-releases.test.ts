@@ -7,7 +7,7 @@ import * as ownCluster from '../../../src/testing/test-cluster.ts'
 import { fromDist } from '../../harness/dist.ts'
 import { buildRelease, hasCommit, RELEASES } from '../../support/processes/earlier-release.ts'
 
-const earlier = <T>(module: string): Promise<T> => fromDist<T>(buildRelease(RELEASES.last), module)
+const earlier = <T>(module: string): Promise<T> => fromDist<T>(buildRelease(RELEASES.atLevel8), module)
 
 async function start(old: 'client' | 'nodes') {
   const { createTestCluster } =
@@ -26,7 +26,7 @@ async function start(old: 'client' | 'nodes') {
   return { cluster, cache }
 }
 
-describe.runIf(hasCommit(RELEASES.last)).each(['client', 'nodes'] as const)(
+describe.runIf(hasCommit(RELEASES.atLevel8)).each(['client', 'nodes'] as const)(
   'with the %s of version 1.0.0',
   (old) => {
     it('a burst of reads and writes keeps its order, although answers are lost', async () => {

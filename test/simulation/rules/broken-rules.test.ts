@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest'
 import { isFull } from '../../support/runner/test-size.ts'
 import { rulesWithoutSchedule, SCHEDULES } from './schedules.ts'
 
-describe.each(SCHEDULES)('$what', (schedule) => {
+describe.each(SCHEDULES.map((schedule) => [schedule.what, schedule] as const))('%s', (_, schedule) => {
   it('holds when all rules are enabled', async () => {
     expect(await schedule.run(undefined)).toBeUndefined()
   })

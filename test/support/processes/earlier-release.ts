@@ -22,8 +22,10 @@ export const RELEASES = {
   atLevel7: '69b17bb',
   /** A release without the direct path, the transport that bypasses node:http2. */
   withoutDirectPath: '1e9fb64',
-  /** Version 1.0.0, from which users upgrade. */
-  last: '1b9b76b',
+  /** Version 1.0.0, which has the previous protocol version. */
+  atLevel8: '1b9b76b',
+  /** Version 1.1.0, from which users upgrade. */
+  last: '5583ecd',
 } as const
 
 export type Release = (typeof RELEASES)[keyof typeof RELEASES]

@@ -257,7 +257,7 @@ it('rule numbers are unique, and each switch that disables a rule cites an exist
   expect(RULES.length).toBeGreaterThan(40)
   expect(new Set(RULES).size).toBe(RULES.length)
   const source = read('src/kernel/rule-switch.ts')
-  const switches = [...source.matchAll(/\(([RX]\d+(?:, R\d+)*)\)\. \*\/\n {2}'([a-z-]+)'/g)]
+  const switches = [...source.matchAll(/\(([RX]\d+(?:, R\d+)*)\)\.\s+\*\/\n {2}'([a-z-]+)'/g)]
   expect(switches.map(([, , name]) => name)).toEqual([...SWITCHES])
   const ofSites = [...read('docs/internals/sites.md').matchAll(/\*\*(X\d+)\./g)].map(([, rule]) => rule)
   for (const [, numbered] of switches)
