@@ -70,12 +70,15 @@ export class TopologyConsensus {
   #finish: Timer | undefined
   #diskRetry: Timer | undefined
   #patience: Timer | undefined
-  /** The time from the latest commit until the `#patience` timer fires, which delays an attempt to collect changes. */
+  /**
+   * The delay for which the `#patience` timer is set, counted from the latest commit. That timer postpones the next
+   * proposal, so that more changes can be batched into it.
+   */
   #patienceMs = 0
   #adoptedMs = Number.NEGATIVE_INFINITY
   #isScheduled = false
   #closed = false
-  /** Resolves when all disk writes begun so far have ended. The result is true if their state is on disk. */
+  /** Resolves when all disk writes begun so far have ended. The result is true if the acceptor state is on disk. */
   #written: Promise<boolean> = Promise.resolve(true)
   #diskFailed = false
 
@@ -119,7 +122,8 @@ export class TopologyConsensus {
   }
 
   /**
-   * Processes the message of a proposer. `answer` is called once the vote is durable, and never while the disk fails.
+   * Votes on a proposer's prepare or accept message. `answer` is called once the vote is durable, so no vote is sent
+   * while disk writes fail.
    */
   ask(question: Question, answer: (vote: Vote) => void): void {
     const { vote, persist } =
@@ -165,8 +169,8 @@ export class TopologyConsensus {
       this.#agenda.set(changeKey(change), change)
       if (topology !== undefined) leastMs = Math.min(leastMs, pauseMs(topology, change))
     }
-    // Reschedule a delayed attempt only if a new change needs a shorter delay. While the steps of partition moves are
-    // being collected, most new changes do not affect the time of the next attempt.
+    // If the next proposal is being delayed to batch changes, reschedule it only if a new change needs a shorter delay.
+    // This is rare during a rebalance, where most new changes can wait as long as the queued changes.
     if (this.#patience === undefined || leastMs < this.#patienceMs) this.#schedule()
   }
 

@@ -1,11 +1,13 @@
 /**
- * Tracks when this node last had contact with a majority of the voters. A voter counts only if it has accepted no later
- * epoch than this node knows. A node that lacks such contact for a long time is partitioned, and the other nodes may
- * decide without it (docs/internals/replication/consensus.md).
+ * Tracks when this node last had contact with a majority of the voters. A node that lacks such contact for a long time
+ * is cut off, and the other nodes may decide without it (docs/internals/replication/consensus.md).
  *
- * The node polls the voters in rounds. Contact counts from the time when a round was sent, because a voter may learn of
- * a later epoch at any time after that. An answer that names a later epoch counts once this node knows that epoch.
- * Otherwise a long rebalance, in which the next epoch is always being decided, would cut off a healthy node.
+ * The node polls the voters in rounds, and each voter answers with the highest epoch that it has accepted. Contact is
+ * dated to the time when the round was sent, because a voter may learn of a later epoch at any time after that.
+ *
+ * An answer counts only if this node knows the epoch in the answer. Other answers are kept until the node has learned
+ * their epoch. Discarding them would cut off a healthy node during a long rebalance, in which the next epoch is always
+ * being decided.
  */
 
 import { majorityOf } from '../topology/topology.ts'
@@ -74,8 +76,8 @@ export class VoterContact {
   }
 
   /**
-   * Records the latest round that a majority of `voters` has answered without having accepted anything beyond `epoch`,
-   * the epoch that this node knows now.
+   * Updates the time of the last contact from the latest round that a majority of `voters` has answered. A voter counts
+   * only if it had accepted nothing beyond `epoch`, the epoch that this node knows now.
    */
   review(epoch: number, voters: readonly string[]): void {
     // A voter that has accepted a later epoch does not count, because that epoch may already be decided.

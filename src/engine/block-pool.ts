@@ -21,7 +21,7 @@ export interface BufferSource<B extends Buffered> {
 interface Slab<B extends Buffered> {
   readonly buffer: B
   readonly free: Block<B>[]
-  /** The slab's index in the pool's list, or Infinity once the slab is retired. */
+  /** The slab's index in the pool's list, or Infinity once the pool no longer allocates from this slab. */
   at: number
 }
 
@@ -76,7 +76,10 @@ export class BlockPool<B extends Buffered> implements BufferSource<Block<B>> {
     return copy
   }
 
-  /** Stops allocating from the slab. Its used blocks then count as surplus, so that compaction moves them. */
+  /**
+   * Stops allocating from the slab. `isSurplus` is then true for the slab's used blocks, so compaction moves them to
+   * other slabs.
+   */
   retire(slab: Slab<B>): void {
     if (slab.at === Number.POSITIVE_INFINITY) return
     const last = this.#slabs.pop() as Slab<B>

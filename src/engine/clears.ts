@@ -1,7 +1,7 @@
 /**
- * Implements clears, which remove a region's entries with a given key prefix from one partition. A small clear removes
- * its entries immediately. A large clear first hides its entries, and the primary then finds and removes them one hash
- * range at a time.
+ * Implements the clear operation, which removes a region's entries with a given key prefix from one partition. If few
+ * entries are affected, they are removed immediately. Otherwise they are first hidden from reads, and the primary then
+ * finds and removes them, one range of key hashes at a time.
  */
 
 import type { RoleTags } from '../kernel/role-tags.ts'
@@ -52,7 +52,7 @@ export class Clears {
   }
 
   /**
-   * Hides the entries that the clear covers until `remove` has removed them.
+   * Starts a clear operation. The affected entries are hidden from reads until `remove` deletes them.
    * @returns the number of hidden entries, or 0 if counting them would need a scan
    */
   begin(partition: number, clear: PendingClear): number {

@@ -1,7 +1,10 @@
 /**
- * Computes the digest of a partition's content, which has 64 buckets of 64 bits. The top six bits of an entry's key
- * hash select its bucket, and each bucket is the XOR of a hash of (key hash, version) over its entries. Replicas that
- * hold the same versions of the same keys have equal digests. Buckets that differ show which parts to compare.
+ * Computes the digest of a partition's content. Replicas that hold the same versions of the same keys have equal
+ * digests.
+ *
+ * A digest has 64 buckets of 64 bits. The top six bits of an entry's key hash select a bucket, and a hash of (key hash,
+ * version) is XORed into that bucket. If two digests differ, only the entries of the differing buckets need to be
+ * compared.
  */
 
 import { mix32 } from '../kernel/hash.ts'
@@ -25,7 +28,7 @@ export function toggleDigest(
   digest[at + 1] = (digest[at + 1] as number) ^ highWord(hash, when, epoch)
 }
 
-/** Writes the 64 bits that one entry contributes to its digest bucket to `into`, as two unsigned words. */
+/** Computes the 64 bits that one entry contributes to its digest bucket. `into` receives them as two unsigned words. */
 export function digestTerm(hash: number, epoch: number, sequence: number, into: Uint32Array): void {
   const when = versionHash(epoch, sequence >>> 0, Math.floor(sequence / 0x1_0000_0000))
   into[0] = lowWord(hash, when)

@@ -1,4 +1,7 @@
-/** Shows the benefit of more memory: the estimated hit ratio at four sizes for each region that receives reads. */
+/**
+ * Shows the benefit of more memory. For each region that receives reads, the panel lists the estimated hit ratio at
+ * four memory sizes.
+ */
 
 import type { JSX } from 'preact'
 import { countText, percentText, sizeText } from '../../kernel/figures.ts'

@@ -11,7 +11,7 @@ import { colourOf, Panel } from '../parts/elements.tsx'
 const RADIUS = 84
 /** The gap between two arcs. All angles in this file are fractions of a full circle. */
 const GAP = 0.012
-/** The size of the arc of a node without partitions, as a fraction of an average node's arc. */
+/** The arc size for a node that has no partitions, as a fraction of the average arc size. */
 const EMPTY_SHARE = 0.35
 const LABEL_LENGTH_MAX = 11
 

@@ -1,4 +1,4 @@
-/** The load of the cluster: its totals, the last hour by region, and the table of regions. */
+/** Shows the load of the cluster: the totals, charts of the last hour for each region, and the table of regions. */
 
 import type { JSX } from 'preact'
 import { useMemo, useState } from 'preact/hooks'

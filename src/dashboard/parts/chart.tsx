@@ -98,8 +98,8 @@ function optionsOf({ names, text, scale }: ChartProps, width: number): Plot.Opti
 }
 
 /**
- * Returns the range of the time axis. A single point gets the preceding minute, because uPlot would extend the axis
- * into the future.
+ * Returns the range of the time axis. If there is only one data point, the axis shows the minute before that point. By
+ * default, uPlot would extend the axis into the future.
  */
 function timeRange({ data: [times] }: Plot, minMs: number, maxMs: number): Plot.Range.MinMax {
   const [only] = times.length === 1 ? times : []
