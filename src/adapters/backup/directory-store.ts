@@ -30,8 +30,8 @@ export interface DirectoryStoreOptions {
   /** Time limit of one step (opening, reading or writing a piece), in milliseconds. Default 30,000. */
   readonly timeoutMs?: number
   /**
-   * An existing worker, which the store uses if the worker serves this folder. The caller must close the worker. By
-   * default, the open stores of a folder share one worker.
+   * An existing FolderWorker, which manages the child process for file operations. The store uses the worker only if it
+   * belongs to the same folder, and never closes it. By default, all open stores of a folder share one worker.
    */
   readonly worker?: FolderWorker | undefined
 }
@@ -176,8 +176,8 @@ export class DirectoryStore implements BackupStore {
   }
 
   /**
-   * Begins a call of the store. Returns a function that runs file operations, and a number for the file that the call
-   * opens. The caller must call `#worker.end()` afterwards.
+   * Prepares one store operation, such as `put` or `get`. Returns `step`, which runs file operations in the child
+   * process, and `file`, an id for the file to open. The caller must call `#worker.end()` afterwards.
    */
   async #begin(): Promise<{ readonly step: Step; readonly file: number }> {
     const process = await this.#worker.begin()

@@ -65,7 +65,7 @@ export class FolderFiles {
     }
   }
 
-  /** Turns the written file into the object `name`. */
+  /** Completes an object: syncs and closes the temporary file, and renames the file to `name`. */
   async finish(file: number, name: string): Promise<void> {
     const { handle, partial = '' } = this.#fileOf(file)
     await handle.sync()

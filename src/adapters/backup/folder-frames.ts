@@ -17,7 +17,9 @@ export const PIPE_FD = 3
 
 export type FolderCall = keyof FolderFiles
 
-/** A request to the process. The last argument may be sent as the body. */
+/**
+ * A request from the node to the child process. If the last argument is binary data, it is sent as the frame's body.
+ */
 export interface FolderRequest {
   /** The id that matches the request to its answer. Ids start at 1. */
   readonly id: number
@@ -25,7 +27,10 @@ export interface FolderRequest {
   readonly args: readonly unknown[]
 }
 
-/** An answer of the process. The result is in `value`, or in the body if it is bytes. */
+/**
+ * The child process's answer to a request. A binary result is sent as the frame's body, and any other result in
+ * `value`.
+ */
 export interface FolderAnswer {
   /** The id of the answered request. An id of 0 announces that the process has started. */
   readonly id: number

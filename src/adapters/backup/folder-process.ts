@@ -115,7 +115,7 @@ export class FolderProcess {
     try {
       return new FolderProcess(folder)
     } catch (error) {
-      // spawn throws some errors and emits others as events.
+      // Convert the errors that `spawn` throws synchronously. Its other errors arrive as `error` events.
       throw error instanceof CacheError ? error : notStarted(folder, error)
     }
   }

@@ -36,7 +36,10 @@ export class FolderWorker {
     this.#idleMs = idleMs
   }
 
-  /** Returns the one worker that all users of the folder share, because each process takes 10 MB of `memory.limit`. */
+  /**
+   * Registers `user` and returns the folder's shared worker. Workers are shared because each worker's child process
+   * takes 10 MB of `memory.limit`.
+   */
   static share(path: string, user: object): FolderWorker {
     const worker = FolderWorker.#shared.get(resolve(path)) ?? new FolderWorker(path)
     FolderWorker.#shared.set(worker.folder, worker)

@@ -138,7 +138,7 @@ export class S3Store implements BackupStore {
       } catch (error) {
         const { code, message } = storeError('the request', Bucket, error as SdkError)
         if (code === 'PERMISSION_DENIED') return [{ Key, Code: 'AccessDenied', Message: message }]
-        // Some servers report an error for an object that does not exist.
+        // Ignore the error that some servers return when the object to delete does not exist.
         if (code !== 'INVALID_ARGUMENT') throw error
       }
       return []

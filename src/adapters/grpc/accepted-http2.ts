@@ -1,4 +1,6 @@
-/** The accepting end of an Exchange stream on node:http2. */
+/**
+ * The server side of an Exchange stream (the gRPC call that carries ringcache's frames), implemented with node:http2.
+ */
 
 import type { Http2Session, ServerHttp2Stream } from 'node:http2'
 import type { AcceptedCarrier } from './carrier.ts'
@@ -8,8 +10,8 @@ import { Status } from './status.ts'
 
 const RESPONSE_HEADERS = { ':status': 200, 'content-type': 'application/grpc' }
 /**
- * The interval for sending a pong while data keeps arriving. The interval is much shorter than the ping timeout of the
- * dialling end.
+ * The interval at which the server sends unrequested pongs while data keeps arriving. The interval is much shorter than
+ * the client's ping timeout.
  */
 const PONG_AFTER_MS = 1_000
 
@@ -21,7 +23,7 @@ export class AcceptedHttp2 extends Http2Carrier implements AcceptedCarrier {
 
   /**
    * @param isAlone returns whether this stream is the only stream that its connection has ever had
-   * @param knowsPings whether the peer has sent PINGS_HEADER
+   * @param knowsPings whether the peer has announced support for pings, by sending PINGS_HEADER
    */
   constructor(stream: ServerHttp2Stream, isAlone: () => boolean, knowsPings: boolean) {
     super(stream, isAlone, knowsPings ? PONG_AFTER_MS : undefined)

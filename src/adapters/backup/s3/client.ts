@@ -1,6 +1,6 @@
 /**
  * Configures the S3 client of the AWS SDK. The SDK finds credentials, signs requests, corrects clock skew and retries
- * transient failures. The middleware here adds what it lacks for S3-compatible servers and long-running processes.
+ * transient failures. This module adds the middleware that S3-compatible servers and long-running processes also need.
  */
 
 import { createHash } from 'node:crypto'
@@ -140,8 +140,8 @@ function addCorrections(client: sdk.S3, learned: Learned, credentialsTimeoutMs: 
   }
   client.middlewareStack.add((next) => async (args) => {
     for (let corrections = 0; ; corrections++) {
-      // Remember the settings of this attempt for the comparison below, because a concurrent request may correct
-      // `learned` first.
+      // Record the settings that this attempt uses. A failed attempt is retried if the settings have changed since,
+      // even if a concurrent request changed them.
       const used = { accessKeyId: await accessKeyId(false), ...learned }
       try {
         return await next(args)

@@ -36,7 +36,7 @@ export async function* download(
     })
     if (response === undefined) return
     IfMatch = response.ETag
-    // A server without support for ranges sends the whole object.
+    // If the server ignores the Range header and sends the whole object, skip the bytes before the range.
     let skip = response.ContentRange === undefined ? at : 0
     try {
       for await (const piece of response.Body as AsyncIterable<Uint8Array>) {

@@ -1,6 +1,6 @@
 /**
- * Converts errors of the AWS SDK into errors that say what to do. The originals are dropped: they hold the request and
- * the response, and with them signatures and session tokens.
+ * Converts errors of the AWS SDK into errors that tell the user what to do. The original error is not attached, because
+ * its request and response contain signatures and session tokens.
  */
 
 import { CacheError, type ErrorCode } from '../../../kernel/errors.ts'

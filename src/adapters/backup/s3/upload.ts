@@ -12,7 +12,9 @@ import type { SdkError } from './store-error.ts'
 /** All parts but the last have exactly this size, which some servers require. S3 allows no smaller parts. */
 const PART_BYTES = 5 * 1024 * 1024
 const CONCURRENT_PARTS = 2
-/** How long aborting the multipart upload may delay the error. */
+/**
+ * The time limit for aborting a failed multipart upload. The caller gets the upload's error only after this cleanup.
+ */
 const CLEANUP_MS_MAX = 5000
 
 /**
@@ -62,7 +64,8 @@ export async function upload(
     }
     const request = { ...object, UploadId, MultipartUpload: { Parts: await Promise.all(uploads) } }
     await client.completeMultipartUpload(request, { abortSignal }).catch(async (error: SdkError) => {
-      // An earlier attempt may have succeeded although its response was lost.
+      // If a retry fails with NoSuchUpload, an earlier attempt may have completed the upload and its response was lost.
+      // Treat the upload as successful if the object has the expected size.
       const isRetry = error.name === 'NoSuchUpload' && (error.$metadata?.attempts ?? 1) > 1
       if (!isRetry || (await client.headObject(object, { abortSignal })).ContentLength !== bytes) throw error
     })
@@ -99,7 +102,10 @@ function unreadable(error: unknown): never {
     : new CacheError('UNAVAILABLE', `the data to upload could not be read: ${String(error)}`)
 }
 
-/** Yields the full parts, and returns the last part. The memory of a part is reused CONCURRENT_PARTS parts later. */
+/**
+ * Splits `content` into upload parts. Yields each full part, and returns the last part. A part's buffer is overwritten
+ * CONCURRENT_PARTS parts later.
+ */
 async function* partsOf(
   content: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
