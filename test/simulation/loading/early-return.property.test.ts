@@ -28,7 +28,7 @@ interface Value {
 
 class Run {
   readonly complaints: string[] = []
-  /** The number of reads that were required to return the value which their client had just loaded. */
+  /** The number of reads for which the test has checked that a client gets the value that it has just loaded. */
   ownReads = 0
   readonly #cluster: TestCluster
   readonly #random: SeededRandom

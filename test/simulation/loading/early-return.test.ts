@@ -20,8 +20,8 @@ import { openEmbedded } from '../../support/clients/embedded-client.ts'
 const ONE_WAY_MS = 10
 const EARLY = { returnEarly: true } as const
 /**
- * A value that travels on the bulk stream, where other calls can overtake it. It uses that stream because these nodes
- * have `mediumBytesMax: 0`.
+ * A value that travels on the separate stream for bulk data, so that later calls can overtake it. The nodes are started
+ * with `mediumBytesMax: 0` to force a value of this size onto that stream.
  */
 const LARGE = 'v'.repeat(40_000)
 
@@ -71,8 +71,8 @@ async function duringStore<T>(call: () => Promise<T>): Promise<T> {
   return run(call())
 }
 
-describe('a miss', () => {
-  it('takes one round trip instead of three, and is stored', async () => {
+describe('getOrSet with returnEarly', () => {
+  it('takes one round trip instead of three on a miss, and still stores the value', async () => {
     await start()
     expect(await roundTrips(() => cache.getOrSet('waits', () => 1))).toBe(3)
     const wrapped = cache.wrap(() => 1, { ...EARLY, key: 'wrapped' })
@@ -95,7 +95,7 @@ describe('a miss', () => {
     expect((await run(other.keys())).sort()).toEqual(['a', 'b', 'large', 'row', 'small', 'wrapped'])
   })
 
-  it('is loaded only once, even if other callers ask for the key while the value is being stored', async () => {
+  it('loads only once, even if other callers ask for the key while the value is being stored', async () => {
     await start()
     const load = vi.fn(() => 'second')
     const ask = () => Promise.all([cache, other, cache].map((client) => client.getOrSet('k', load, EARLY)))
@@ -103,7 +103,7 @@ describe('a miss', () => {
     expect(load).not.toHaveBeenCalled()
   })
 
-  it('in a coherent region is read by its client only once other near caches have dropped the old value', async () => {
+  it("delays its client's reads in a coherent region until other near caches have dropped the old value", async () => {
     await start({}, { regions: [{ coherent: true }] })
     const near = await cluster.connect({ nearCache: true }, 'near')
     // Let time pass, because a new primary of a coherent region first waits for the leases of earlier primaries to
@@ -130,7 +130,7 @@ describe('a miss', () => {
     },
   )
 
-  it('is read at once from a node in the same process', async () => {
+  it('makes the value readable at once in an embedded cache', async () => {
     const embedded = await openEmbedded({ compression: false })
     const read = () => Promise.all([embedded.cache.get('k'), embedded.cache.has('k')])
     expect(await embedded.run(embedded.cache.getOrSet('k', () => LARGE, EARLY).then(read))).toEqual([
@@ -183,16 +183,17 @@ describe('while the loaded value is being stored in the background', () => {
     expect(await roundTrips(() => cache.invalidateTags('t'))).toBeLessThan(5)
   })
 
-  it('calls that wait keep their order', async () => {
+  it('calls that wait for the background write keep their order', async () => {
     await start({ nearCache: true })
     await run(cache.get('j'))
     const calls = () => [cache.mset({ k: 1, j: 1 }), cache.get('j'), cache.delete('j'), cache.clear()]
     const [, found, wasDeleted, cleared] = await duringStore(() => Promise.all(calls()))
-    // The clear is not ordered with the delete, so either may remove `j`. The set of `k` is dropped.
+    // The clear and the delete may run in either order, so either may remove `j`. No key remains afterwards, not even
+    // `k`, which the `mset` has set.
     expect([found, Number(wasDeleted) + Number(cleared), await run(cache.keys())]).toEqual([1, 1, []])
   })
 
-  it('a read that waited for one background write leaves no cached miss that hides a later write', async () => {
+  it('a miss from a delayed mget does not stay in the near cache and hide the value', async () => {
     await start({ nearCache: true })
     const loaded = cache.getOrSet('k', () => slowly(100, LARGE), EARLY)
     await run(cache.getOrSet('j', () => 1, EARLY))
@@ -223,7 +224,7 @@ describe('while the loaded value is being stored in the background', () => {
     expect(ends).toMatchObject([{ reason: { operation: 'mget' } }, { value: true }])
   })
 
-  it('no more calls wait than maxPending allows', async () => {
+  it('a call fails with OVERLOADED instead of waiting once maxPending is reached', async () => {
     await start({ maxPending: 4 })
     const ends = await duringStore(() => Promise.all([1, 2, 3, 4].map(() => codeOf(cache.has('k')))))
     expect(ends).toEqual([undefined, undefined, undefined, 'OVERLOADED'])
@@ -278,7 +279,7 @@ describe('while the loaded value is being stored in the background', () => {
 })
 
 describe('a background write that fails', () => {
-  it('is reported, and waiting calls continue after cacheTimeout', async () => {
+  it('emits notStored, and blocks calls for the same key only until cacheTimeout', async () => {
     await start()
     holdLarge()
     await run(cache.getOrSet('k', () => LARGE, EARLY))
@@ -291,7 +292,7 @@ describe('a background write that fails', () => {
     // The node rejects this value, after `getOrSet` has already returned.
     ['VALUE_TOO_LARGE', () => ({ text: LARGE.repeat(10), seenBy: [] as number[] })],
   ])(
-    'with %s is reported, and each waiting caller gets its own copy of the value loaded once',
+    'emits loaderError (%s), and each caller still gets its own copy of the loaded value',
     async (code, make) => {
       await start({}, { regions: [{ sizeBytes: 100_000 }] })
       const errors: unknown[] = []

@@ -67,7 +67,7 @@ it.each([
   expect(await cluster.run(cache.get('k:1', { allowStale: true }))).toBeUndefined()
 })
 
-it('callers get copies of a value that can not be stored', async () => {
+it('concurrent callers each get their own copy of a loaded value that cannot be stored', async () => {
   cache.on('loaderError', () => {})
   const value = { method: () => 1 }
   const load = vi.fn(() => after(200, value))
@@ -81,7 +81,7 @@ it.each([
   ['t', 'new'],
   ['other', undefined],
 ])(
-  'the empty result of a load is shared with a later caller unless its tag is invalidated (%s)',
+  "a later caller shares a load that finds nothing, unless the load's tag is invalidated (invalidated: %s)",
   async (tag, expected) => {
     void cache.getOrSet('k', () => after(400, undefined), { tags: 't' })
     await cluster.time.advance(100)
@@ -98,7 +98,7 @@ it('a load may take its whole hardTimeout', async () => {
   expect(load).toHaveBeenCalledOnce()
 })
 
-it('with a short cacheTimeout, other callers still wait for a load, and one late renewal keeps the lease', async () => {
+it('a short cacheTimeout does not cut off a slow load, even if one renewal of its lease is late', async () => {
   cluster.close()
   cluster = await createTestCluster({ network: { slowShare: 0 } })
   cache = await cluster.connect()
@@ -122,7 +122,7 @@ it('an entry without expiry stays readable for its grace period after it is mark
   expect(await cluster.run(cache.get('k', { allowStale: true }))).toBeUndefined()
 })
 
-it('a read that passes an invalidated tag sees the entry as stale, and as absent after expireAfter', async () => {
+it('a read whose tags option names an invalidated tag sees the entry as stale, and as absent after expireAfter', async () => {
   const read = () => cluster.run(cache.getEntry('k', { tags: 't', allowStale: true }))
   await cluster.run(cache.set('k', 'old'))
   await cluster.run(cache.invalidateTags('t', { mode: 'stale', expireAfter: '2s' }))
@@ -239,7 +239,7 @@ describe('callers in 4 processes that ask for one missing key', () => {
     expect(loaders).toHaveLength(2)
   })
 
-  it('cause at most three loads and keep their time limit if the loader and then the primary are killed', async () => {
+  it('get a value in time, from at most three loads, if the loading process and then the primary are killed', async () => {
     const startMs = cluster.time.monotonicMs()
     const { loaders, answers } = await askAll()
     killApplication(loaders[0] as string, answers)

@@ -57,8 +57,8 @@ async function instance(cluster: TestCluster, name: string, load: () => Promise<
 
   /**
    * Simulates a 'use cache' call. If the same call is already being read, rendered or written, the caller shares its
-   * result. A stale hit is used only by a dynamic request that made the read itself, and is then renewed in the
-   * background.
+   * result. Otherwise the caller reads the cache. On a stale hit, a dynamic request uses the stale value and renews it
+   * in the background, while any other request renders again.
    */
   function call(key: string, softTags: string[], render: () => Promise<Outcome>, isDynamic = false) {
     const joined = pending.get(key)
@@ -104,7 +104,7 @@ async function instance(cluster: TestCluster, name: string, load: () => Promise<
 
 const seeds = Array.from({ length: 16 }, (_, i) => i + 1)
 
-it.runIf(isFull).each(seeds)('no cached page is older than an invalidation, seed %i', async (seed) => {
+it.runIf(isFull).each(seeds)('no page is served from the cache with data that was already invalidated (seed %i)', async (seed) => {
   const cluster = await createTestCluster({ seed })
   const random = new SeededRandom(seed)
   const pick = <T>(items: readonly T[]) => items[integerBetween(random, 0, items.length - 1)] as T

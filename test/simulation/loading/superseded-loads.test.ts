@@ -1,6 +1,6 @@
 /**
- * Tests that a caller of `getOrSet` waits for a bounded number of loads and gets no outdated value, however often
- * changes to the key supersede the loads.
+ * Tests `getOrSet` on a key that keeps changing, so that each running load is outdated (superseded) before it ends. A
+ * caller must wait for only a bounded number of loads, and must not get an outdated value.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -13,8 +13,8 @@ const LOAD_MS = 300
 
 interface Traffic {
   /**
-   * A change that supersedes the running load. It is made every 100 ms, by the first client (`own`) or by another
-   * client (`other`).
+   * A change that makes the result of the running load outdated. The change is made every 100 ms, by the first client
+   * (`own`) or by another client (`other`).
    */
   readonly supersede?: (own: Cache, other: Cache) => Promise<unknown>
   readonly options?: GetOrSetOptions
@@ -81,7 +81,7 @@ it('an ordinary miss causes a single load across all processes', async () => {
   expect((await run(6, {})).loads).toBe(1)
 })
 
-it('callers share the failure of a load that is new enough, even if it was superseded', async () => {
+it('callers get the error of a failing loader within two loads, even if the key keeps being deleted', async () => {
   const { cluster, cache, connect, steadily } = await timedCluster()
   const other = await connect('other')
   const load = () => new Promise((_, reject) => cluster.time.after(LOAD_MS, () => reject(new Error('down'))))
@@ -148,7 +148,7 @@ describe.each<[string, Loader<unknown>]>([
     return { cluster, cache, other, loadNew: slowly(() => 'new') }
   }
 
-  it("is not shared with a call that began after a delete, while the load's confirmation was in flight", async () => {
+  it("is not shared with a call that began after a delete, even if the node's replies are delayed", async () => {
     const { cluster, cache, other, loadNew } = await startLoad()
     for (const { nodeId } of cluster.nodes) cluster.network.delay(nodeId, 'client', 4 * ROUND_TRIP_MS)
     await cluster.time.advance(LOAD_MS)
@@ -179,7 +179,7 @@ it.each([
   ['returns a value', 'old'],
   ['finds nothing and removes the entry', undefined],
 ])(
-  'a load with too many tags that %s does not answer a call that began after an invalidation',
+  'a later call does not reuse an invalidated load that sets too many tags and %s',
   async (_, value) => {
     const { cluster, cache, connect } = await timedCluster({ node: { partitionCount: 4 } })
     const other = await connect('other')

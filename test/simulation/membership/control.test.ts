@@ -36,7 +36,7 @@ describe('the control plane', () => {
     cluster.nodes.forEach((node, i) => {
       if (i !== last) cluster.startNode(node)
     })
-    // After this time, the backoff of the other nodes has grown to one second between attempts.
+    // Wait until the other nodes have backed off to one connection attempt per second.
     await cluster.time.advance(20_000)
     const startedMs = cluster.time.monotonicMs()
     cluster.startNode(cluster.nodes[last] as TestNode)

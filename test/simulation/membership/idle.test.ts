@@ -10,8 +10,8 @@ import { FrameType } from '../../../src/wire/frames.ts'
 
 const SECONDS = 30
 /**
- * The limit on the messages that an idle node sends per second. Most are the heartbeats that tell the other nodes four
- * times a second that this node is alive, and their ACKs.
+ * The maximum number of messages that an idle node may send per second. Most messages are heartbeats and their ACKs,
+ * which show the other nodes four times a second that this node is alive.
  */
 const MESSAGES_MAX = 18
 let cluster: TestCluster
@@ -51,7 +51,9 @@ async function startCountingCluster(): Promise<() => Figures> {
   return () => ({ timers, messages })
 }
 
-/** Measures the timers and messages per node and second, after the activity of startup has ended. */
+/**
+ * Measures how many timers a node runs and how many messages it sends each second, once the startup activity has ended.
+ */
 async function perSecond(counts: () => Figures): Promise<Figures> {
   await cluster.time.advance(20_000)
   const before = counts()
@@ -106,7 +108,7 @@ async function receiversOf(node: TestNode, type: number, work: () => Promise<unk
   return receivers
 }
 
-test('idle nodes take turns sending heartbeats and keep their leases, but a node with clients skips no heartbeat', async () => {
+test('idle nodes keep their leases with half as many heartbeats as a node with clients sends', async () => {
   const [first] = await idleCluster()
   const replicator = first.core?.dataPlane?.replicator
   const idle = await receiversOf(first, FrameType.replicate, async () => {

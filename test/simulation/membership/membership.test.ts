@@ -1,6 +1,6 @@
 /**
- * Tests failure detection by gossip on virtual time: how quickly a node is declared dead, whether its death is proven,
- * and that no healthy node is declared dead.
+ * Tests failure detection by gossip on virtual time: how quickly a failed node is declared dead, and that no healthy
+ * node is. A node is "proven dead" if there is evidence that its process has ended, rather than only a timeout.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -34,7 +34,7 @@ describe('a killed process', () => {
     expect(cluster.losses).toMatchObject([{ nodeId: 'n2', verdict: 'dead', proven: false }])
   })
 
-  it('that is restarted at once is proven dead by its new incarnation, which counts as alive', async () => {
+  it('is proven dead when its node restarts at once, and the new process counts as alive', async () => {
     for (let seed = 1; seed <= 5; seed++) {
       const cluster = await GossipCluster.started(3, seed)
       const victim = cluster.node(3)
@@ -53,7 +53,7 @@ describe('a killed process', () => {
     }
   })
 
-  it('on a machine that lost power is declared dead in about three seconds, and proven dead by its restart', async () => {
+  it('is declared dead about three seconds after a power loss, and is proven dead once its node restarts', async () => {
     const cluster = await GossipCluster.started(3)
     const victim = cluster.node(3)
     const first = victim.incarnation
@@ -111,7 +111,7 @@ describe('a hung process', () => {
   })
 
   it.each(SIZES)(
-    'among %i nodes that resumes after two seconds suspects no other node and is not declared dead',
+    'is not declared dead and suspects no other node if it resumes after two seconds (%i nodes)',
     async (size) => {
       for (let seed = 1; seed <= 6; seed++) {
         const cluster = await GossipCluster.started(size, seed)
@@ -130,7 +130,7 @@ describe('a hung process', () => {
     },
   )
 
-  it('is not declared dead by a briefly stalled node that has received its refutation but not yet read it', async () => {
+  it('is not declared dead if its refutation waits unread in the socket of a briefly stalled peer', async () => {
     const cluster = await GossipCluster.started(3)
     const [judge, accused] = [cluster.node(1), cluster.node(2)]
     accused.host.pause()
@@ -163,7 +163,7 @@ describe('a hung process', () => {
 
 describe('a network cut', () => {
   it.each([3, 5])(
-    'between two of %i nodes gets neither node suspected while both reach the other nodes',
+    'between two of %i nodes causes no suspicion as long as both can reach the other nodes',
     async (size) => {
       for (let seed = 1; seed <= 4; seed++) {
         const cluster = await GossipCluster.started(size, seed)
@@ -174,7 +174,7 @@ describe('a network cut', () => {
     },
   )
 
-  it('in only one direction gets neither node suspected', async () => {
+  it('in only one direction causes no node to be suspected', async () => {
     const cluster = await GossipCluster.started(3)
     cluster.network.cut('n1', 'n2')
     await cluster.time.advance(20_000)
@@ -216,7 +216,7 @@ describe('a node that leaves', () => {
     for (const node of cluster.nodes) cluster.expectAlive(node, leaver)
   })
 
-  it('does not wait for a node that was removed while its stream was open', async () => {
+  it('does not wait for an acknowledgement from a removed peer that is still connected', async () => {
     const cluster = await GossipCluster.started(3)
     await cluster.time.until(cluster.node(3).gossip?.leave() ?? Promise.reject(new Error('not running')))
     const { gossip } = cluster.node(1)
@@ -248,8 +248,8 @@ describe('a bad network', () => {
   })
 })
 
-describe('other uses and the cost of gossip', () => {
-  it('a node learns which peers have a newer topology, or a different topology with the same epoch', async () => {
+describe('gossip', () => {
+  it('tells a node which peers have a newer topology, or a different topology with the same epoch', async () => {
     const cluster = await GossipCluster.started(3)
     cluster.node(2).gossip?.setTopology(7, 0xabc)
     await cluster.time.advance(2000)
@@ -264,7 +264,7 @@ describe('other uses and the cost of gossip', () => {
     expect(cluster.node(1).ahead.length).toBeGreaterThan(0)
   })
 
-  it('a process that is listed in the topology but has never answered is declared dead', async () => {
+  it('declares a process dead that is listed in the topology but has never answered', async () => {
     const cluster = new GossipCluster(3)
     cluster.startNode(cluster.node(1))
     cluster.startNode(cluster.node(2))
@@ -283,7 +283,7 @@ describe('other uses and the cost of gossip', () => {
     })
   })
 
-  it('an idle cluster sends only one probe and one ack per node and interval', async () => {
+  it('costs each idle node only one probe and one ack per interval', async () => {
     const cluster = await GossipCluster.started(3)
     let frames = 0
     await cluster.time.advance(10_000)

@@ -17,8 +17,8 @@ function setLink(cluster: ScriptedCluster, how: 'cut' | 'heal', a: TestNode, b: 
   cluster.network[how](b.nodeId, a.nodeId)
 }
 
-describe('the voters', () => {
-  it('keep a long-absent node among their three, so that its return restores the majority after another crash', async () => {
+describe('the set of voters', () => {
+  it('keeps a long-absent node, whose return then restores the majority after another crash', async () => {
     const cluster = await ScriptedCluster.start()
     await cluster.fill(['key'], 'value')
     cluster.killNode(cluster.node(0))
@@ -29,14 +29,14 @@ describe('the voters', () => {
     expect(await cluster.read(['key'])).toEqual(['value'])
   })
 
-  it('add a fourth node before they remove a voter that stays down', async () => {
+  it('gains a fourth node before a voter that stays down is removed', async () => {
     const cluster = await ScriptedCluster.start({ nodes: 4 })
     cluster.killNode(cluster.node(0))
     await cluster.waitFor(() => !votersOf(cluster).includes('node-1'), 45_000)
     expect(votersOf(cluster)).toEqual(['node-2', 'node-3', 'node-4'])
   })
 
-  it('ignore an outdated proposal that would reduce them from three to two', async () => {
+  it('does not shrink from three to two because of an outdated proposal', async () => {
     const cluster = await ScriptedCluster.start()
     for (const { nodeId, diskId } of cluster.record.voters)
       cluster.node(2).core?.control.propose({ kind: 'VoterRemoved', nodeId, diskId })
@@ -61,7 +61,7 @@ describe('a link that stays cut', () => {
     expect(cluster.content(follower).size).toBe(1)
   })
 
-  it('makes a primary drop its only follower only if the primary could reach the voters the whole time', async () => {
+  it('does not make a primary drop its only follower if the primary was also unable to reach the voters', async () => {
     const cluster = await ScriptedCluster.start(two)
     const [primary, follower] = cluster.replicas()
     const third = cluster.nodes.find((node) => node !== primary && node !== follower) as TestNode

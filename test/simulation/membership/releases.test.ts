@@ -28,8 +28,8 @@ import { unhealed } from '../harness/healing.ts'
 const SEEDS = 8
 const STEPS = 14
 /**
- * The time allowed for raising the feature level. It is longer than the cluster waits for the last node to announce
- * that level.
+ * The time that the test allows for raising the feature level. It exceeds the time that the cluster waits for the last
+ * node to announce support for the new level.
  */
 const SETTLE_MS = 15_000
 
