@@ -1,6 +1,6 @@
 /**
- * Tests that a full node lends the memory of its replication backlog to entries, unless the backlog's records are still
- * needed (R166).
+ * Tests that a full node shrinks its replication backlog and uses ("lends") the freed memory for cache entries, unless
+ * the backlog's records are still needed (R166).
  */
 
 import { afterEach, expect, it } from 'vitest'
@@ -35,7 +35,7 @@ async function write(mebibytes: number, { pauseMs = 100, prefix = 'page' } = {})
 const planes = () => cluster.nodes.flatMap(({ core }) => core?.dataPlane ?? [])
 const backlogMib = () => planes().map(({ replicator }) => Math.round(replicator.backlog.ringBytes / MIB))
 
-it('a node shrinks its backlog only when full, and then holds more entries than with lending disabled', async () => {
+it('a node shrinks its backlog only when memory is full, and uses the freed memory for more entries', async () => {
   await start(false)
   await write(35)
   const { entries } = await cluster.run(cache.stats())
@@ -93,7 +93,7 @@ it('nodes keep their whole backlog while another node runs an older release', as
   expect(backlogMib().slice(1)).toEqual([8, 8])
 })
 
-it('a log that ends just before the oldest record of the backlog is recognized as a prefix', async () => {
+it('a node recognizes a log as a prefix of its own if that log ends just before the oldest backlog record', async () => {
   await start()
   await write(10)
   for (const { replicator } of planes())

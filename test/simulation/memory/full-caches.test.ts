@@ -131,13 +131,13 @@ describe.each(CASES)('$nodes nodes of $limitMib MiB, full of values of $fillerBy
     const { cluster, cache } = await start(given)
     const value = new Uint8Array(Math.min(VALUE_BYTES_MAX - KIB, 0.4 * given.limitMib * MIB))
     await cluster.run(cache.set('large', value, { durability: 'all', timeout: 10_000 }))
-    // Only a single node must keep the value. With several primaries, the value may exceed the memory share of its
-    // primary, which then evicts it (R103).
+    // Check that the value was kept only in a one-node cluster. With several primaries, the value may exceed the memory
+    // share of its primary, which then evicts the value (R103).
     if (given.nodes === 1) expect(await cluster.run(cache.has('large'))).toBe(true)
     cluster.close()
   })
 
-  it('keep the entry of a write-through', async () => {
+  it('cache a value that is written through to the database', async () => {
     const { cluster, cache } = await start(given)
     let loads = 0
     const rows = memoryStore<unknown>()
@@ -182,7 +182,7 @@ describe('a full node of 16 MiB', () => {
     cluster.close()
   })
 
-  it('lets entries reuse the memory freed for a refused value if that write is not retried', async () => {
+  it('reuses the memory that it freed for a large value if the client aborts that write', async () => {
     const { cluster, cache, fill } = await start(SMALL)
     const heldBytes = (): number => cluster.nodes[0]?.core?.dataPlane?.engine.entriesBytes ?? 0
     const before = heldBytes()

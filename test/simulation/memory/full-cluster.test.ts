@@ -133,7 +133,7 @@ describe('a full cluster keeps its sessions and its newest pages', () => {
 })
 
 describe('a cluster whose region budgets exceed its memory', () => {
-  it('is reported, and evicts evenly from regions with a budget once the other regions are empty', async () => {
+  it('gets a warning from the memory check, and evicts from regions without a budget first', async () => {
     await start({
       regions: [{ sizeBytes: 12 * MIB }, { name: 'sessions', sizeBytes: MIB }, { name: 'spare' }],
     })
@@ -167,7 +167,7 @@ describe('a region that is close to its size limit', () => {
 })
 
 describe('keys with one hash tag', () => {
-  it('may use all the memory that is free, and are reported', async () => {
+  it('may use all free memory, and the memory check reports the uneven distribution', async () => {
     await start({})
     await write(440, '{one}')
     expect((await cluster.run(cache.stats())).entries).toBe(440)
@@ -189,7 +189,7 @@ it('fragmentation left by evicted large values causes no evictions in a region w
   expect(await cluster.run(cache.region('kept').mget(kept))).toEqual(kept.map(() => large))
 })
 
-it('a replication backlog that grows at the memory limit gets its memory by compacting dead records', async () => {
+it('a node at its memory limit compacts dead records to let its replication backlog grow', async () => {
   await start({ node: { ...SMALL, memoryLimitBytes: 64 * MIB, backlogBytes: 16 * MIB } })
   await write(220)
   await cluster.run(

@@ -75,7 +75,7 @@ describe('a follower that runs out of memory in the middle of a batch', () => {
   const order = (cache: Cache, i: number) =>
     cache.atomic().set(`{o}:${i}:state`, 'paid').set(`{o}:${i}:items`, PAGE).execute({ timeout: 500 })
 
-  it('holds all of an atomic group or nothing, and exceeds its limit only once', async () => {
+  it('never holds only part of an atomic group, and exceeds its memory limit only slightly', async () => {
     const cluster = await ScriptedCluster.start({ node: PAIR })
     const [primary, backup] = cluster.replicas()
     const [held, applied] = await exhaust(cluster, (i) => order(cluster.cache, i))
@@ -96,13 +96,14 @@ describe('a follower that runs out of memory in the middle of a batch', () => {
       regions: [{}, { name: 'users', write: 'behind' }],
     })
     const users = cluster.cache.region('users', { store: memoryStore(), flushInterval: '1h' })
-    // This value shifts the later values in memory, so that a segment ends between a pending record and its entry.
+    // This value shifts the later values in memory, so that a memory segment fills up between a pending write-behind
+    // record and the matching cache entry.
     await cluster.run(cluster.cache.set('shift', new Uint8Array(10_000)))
     const [held, applied] = await exhaust(cluster, (i) => users.set(`user:${i}`, PAGE, { timeout: 500 }))
     expect(held).toBe(applied)
   })
 
-  it("never holds the cursor of another site without the changes at the cursor's position", async () => {
+  it("never stores its position in another site's changes without the changes at that position", async () => {
     const { eu, us } = await linkedSites(['eu', 'us'], {
       cluster: { nodes: 3, node: PAIR },
       client: { compression: false },
@@ -149,7 +150,7 @@ describe('a node without free memory', () => {
     expect(cluster.plane(primary).replicator.counters.lagging).toBe(0)
   })
 
-  it('is sent the log record of a large value that it accepted, although it refused another large value', async () => {
+  it('keeps replicating a large value that it accepted, even after refusing another large value', async () => {
     const cluster = await ScriptedCluster.start({ node: { partitionCount: 6 } })
     const [primary, full] = cluster.replicas()
     const [refused, taken] = cluster.plane(primary).replicator.primaries
@@ -202,7 +203,7 @@ describe('a node without free memory', () => {
   })
 
   it.each([1, 300_000])(
-    'for the last logged value of %i bytes hands the partition to the replica that has the value',
+    'gives up a takeover to the replica that holds the last value if that value (%i bytes) does not fit',
     async (bytes) => {
       const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
       const [primary, full, holder] = cluster.replicas()
@@ -219,7 +220,7 @@ describe('a node without free memory', () => {
     },
   )
 
-  it('leaves no staged large value on the primary when it refuses a write', async () => {
+  it('does not cause the primary to leak a large value whose write has failed', async () => {
     const cluster = await ScriptedCluster.start({ node: PAIR })
     const [primary, full] = cluster.replicas()
     useUpMemory(full)

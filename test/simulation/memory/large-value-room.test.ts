@@ -28,10 +28,10 @@ async function afterLargeWrite(region: string) {
   return { share: entries() / before, budgeted: await cluster.run(cache.mget(KEYS)) }
 }
 
-it('evicts nothing for a value above the budget of its region', async () => {
+it('a full node evicts nothing for a value that exceeds the budget of its region', async () => {
   expect((await afterLargeWrite('default')).share).toBeGreaterThan(0.95)
 })
 
-it('does not evict from a region with a budget to make room for a large value', async () => {
+it('a full node does not evict from a region with a budget to make room for a large value', async () => {
   expect((await afterLargeWrite('pages')).budgeted).toEqual(KEYS.map(() => 1))
 })

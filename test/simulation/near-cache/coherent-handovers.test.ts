@@ -1,6 +1,6 @@
 /**
- * Tests planned changes of the primary of a coherent region. Calls wait for a lease to expire only if a near cache may
- * still use that lease.
+ * Tests planned changes of the primary in a coherent region, where near caches may serve reads only while they hold a
+ * lease. Calls wait for a lease to expire only if a near cache may still use that lease.
  */
 
 import { expect, it, onTestFinished } from 'vitest'

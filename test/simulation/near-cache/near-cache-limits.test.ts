@@ -36,8 +36,8 @@ describe('near caches at their limits', () => {
   })
 
   it('keep the entries that a client reads, however often these entries change', async () => {
-    // Disable slow frames, because the near cache is emptied by design if the client's confirmation lags 64 KiB of
-    // changes behind.
+    // Disable random network delays, because a near cache is emptied by design once its client is 64 KiB behind in
+    // confirming changes.
     cluster = await createTestCluster({ nodes: 1, network: { slowShare: 0 } })
     const near = await cluster.connect({ nearCache: { mode: 'update' }, compression: false })
     const other = await cluster.connect({ compression: false }, 'other')
@@ -53,7 +53,7 @@ describe('near caches at their limits', () => {
     expect(events).not.toContain('flush')
   })
 
-  it('report all keys that are read, so that the nodes do not evict these keys', async () => {
+  it('report every locally read key to the nodes, so that the nodes do not evict the key', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 3, regions: [{ maxEntries: 2000 }] })
     const near = await cluster.connect({ nearCache: true })
     const other = await cluster.connect({}, 'other')

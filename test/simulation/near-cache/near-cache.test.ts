@@ -387,7 +387,7 @@ describe('a near cache of a coherent region', () => {
   })
 
   it.each(['has no lease', 'has a lease and hangs'])(
-    'delays no write when a non-coherent region is cleared that is cached by a client that %s',
+    'does not delay writes when another, non-coherent region is cleared (client %s)',
     async (state) => {
       const regions = [{ coherent: true }, { name: 'plain' }]
       cluster = await createTestCluster({ nodes: 3, seed: 25, node: { partitionCount: 1 }, regions })

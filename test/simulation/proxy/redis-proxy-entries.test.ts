@@ -26,7 +26,7 @@ function times<T>(length: number, make: (i: number) => T): T[] {
 }
 
 describe('a hash', () => {
-  it('is read as an object by a Node.js client, but an object written by that client is not a hash', async () => {
+  it('is read as an object by a Node.js client, and becomes a Redis string if that client writes it back', async () => {
     const { cluster, ask } = await start()
     const cache = await cluster.connect()
     await ask('HSET h \xc3\xa9 \xe2\x82\xac bytes \xff n 1', `HSET large a ${LARGE}`)
@@ -122,7 +122,7 @@ describe('RENAME without an atomic group', () => {
     const mover = (await simulatedProxy(cluster, 'mover')).connect()
     await ask(...times(60, (i) => `HSET old${i} n ${i}`))
     await cluster.run(mover.all(...times(60, (i) => `HLEN old${i}`)))
-    // Start the renames one after the other, so that the failure hits some of them in each phase.
+    // Stagger the renames, so that every phase of a rename is in progress for some key when the failure occurs.
     const replies = []
     for (let i = 0; i < 60; i++) {
       replies.push(mover.send(i % 2 ? 'RENAME' : 'RENAMENX', `old${i}`, `new${i}`))

@@ -70,7 +70,7 @@ it('KEYS sees the earlier writes of its script, even inside pcall', async () => 
   expect(await run(script, 'a:0', 'a:new', 'b')).toEqual(['*', '$a:new'])
 })
 
-it('scanning scripts on two proxies lose no increment, and a script that skips its SCAN stays atomic', async () => {
+it('concurrent scripts on two proxies lose no increment, whether or not they reach their SCAN call', async () => {
   const { cluster, redis, run } = await start(5)
   const clients = [redis, (await simulatedProxy(cluster, 'other')).connect()]
   const add =

@@ -136,7 +136,7 @@ describe('increments mixed with other commands', () => {
     },
   )
 
-  it('GETEX does not conflict with SET, and does not change the expiry of a hash', async () => {
+  it('cause no conflict between GETEX and SET, and GETEX leaves the expiry of a hash unchanged', async () => {
     expect(await compete('SET n a', ['GETEX n EX 60', 'SET n b'])).toEqual({
       conflicts: [0, 0, 0],
       value: '$b',
@@ -290,7 +290,7 @@ it('without a cluster, commands fail, subscribers are disconnected, and the prox
   expect(await proxy.core.isReady()).toBe(false)
 })
 
-it('a client that reads no replies is paused and then closed', async () => {
+it('the proxy pauses and then disconnects a client that reads no replies', async () => {
   const { cluster, proxy, ask } = await start()
   await ask(`SET k ${'x'.repeat(1 << 20)}`)
   const deaf = proxy.connect(false)

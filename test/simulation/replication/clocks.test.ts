@@ -173,7 +173,7 @@ describe('nodes whose wall clocks are hours apart', () => {
 })
 
 describe('a follower that takes over', () => {
-  it('just after receiving delayed log records expires no entry late', async () => {
+  it('expires no entry late, even if it has just received delayed log records', async () => {
     await start([0, 0, 0])
     const keys = Array.from({ length: KEYS }, (_, i) => `late-${i}`)
     const entries = await Entries.write('late', 60_000)
