@@ -1,6 +1,6 @@
 /**
- * A test cluster of three members, a spare node and one node of another site, each in its own memory cgroup. The
- * cluster also cleans up the clients and commands that are started through it.
+ * A test cluster of three members, a spare node and one node of another site. Each node runs in its own memory cgroup.
+ * Disposing of the cluster also closes the clients from `connect` and kills the commands from `launch`.
  */
 
 import assert from 'node:assert/strict'
@@ -56,9 +56,10 @@ export class LimitedCluster implements AsyncDisposable {
   }
 
   /**
-   * The number of partitions. Odd seeds use the few, large partitions that a new cluster gets by default. Seeds with
-   * the operation `join` do too, because nodes under load hand over only a few partitions per second, so 1,024
-   * partitions would take minutes.
+   * The number of partitions. Even seeds use 1,024, and odd seeds use the much smaller default of a new cluster.
+   *
+   * A run that includes the operation `join` always uses the default. Nodes under load hand over only a few partitions
+   * per second, so a join with 1,024 partitions would take minutes.
    */
   get partitionCount(): number {
     const { seed, operations } = this.#plan
@@ -123,7 +124,8 @@ export class LimitedCluster implements AsyncDisposable {
       retry: (attempt, error) => this.refusals.retry(attempt, error),
       ...(this.ca === undefined ? {} : { tls: { ca: this.ca } }),
       compression: this.#plan.content === 'compressed',
-      // Commands get these encryption keys in the opposite order, so that `key reencrypt` has entries to re-encrypt.
+      // Clients encrypt with the key `old`. CLI commands get the key `new` first (see `launch`), so that `key
+      // reencrypt` finds entries to re-encrypt.
       encryption: { keys: keysText('old', 'new'), enabled: this.#plan.isEncrypted },
       ...options,
     })
@@ -162,7 +164,8 @@ export class LimitedCluster implements AsyncDisposable {
   }
 
   async untilSafe(): Promise<void> {
-    // Connect a client first, because a client waits for a cluster that is still starting and the command does not.
+    // Connect a client first, to wait until the cluster has started. The command `cluster safe` does not wait for a
+    // cluster to start.
     await (await this.connect()).close()
     await this.run('cluster safe --wait')
   }
@@ -226,8 +229,8 @@ export class LimitedCluster implements AsyncDisposable {
       memory: { limit: limitBytes },
       replication: { ...PATIENT_REPLICATION, partitions: this.partitionCount },
       regions: { budgeted: { size: '16mb' }, behind: { write: 'behind' } },
-      // No command triggers a snapshot, so a seed that tests snapshots takes them every few seconds during all its
-      // operations.
+      // No command can trigger a snapshot. A run that tests snapshots therefore configures a short interval, which
+      // applies during all operations of the run.
       snapshots: { interval: operations.includes('snapshots') ? '4s' : '1h' },
       maintenance: {
         tasks: [

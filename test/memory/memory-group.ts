@@ -63,9 +63,9 @@ export class MemoryGroup implements AsyncDisposable {
 }
 
 /**
- * Returns the folder in which new cgroups are created, which is normally this process's own cgroup. In version 2, a
- * cgroup that contains processes cannot limit the memory of its children, so the nearest ancestor that can is returned
- * instead.
+ * Returns the folder in which new cgroups are created, which is normally this process's own cgroup. With cgroup version
+ * 2, a cgroup that contains processes cannot limit the memory of its children. In that case, the function returns the
+ * nearest ancestor that can set such limits.
  */
 function parentFolder(): string {
   const pattern = IS_VERSION_2 ? /^0::(.*)$/m : /^\d+:memory:(.*)$/m

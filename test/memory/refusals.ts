@@ -33,7 +33,10 @@ export class Refusals {
     this.#add(code)
   }
 
-  /** A retry policy with the usual delays, which counts the refusals that a client hides by trying again. */
+  /**
+   * The clients' retry policy. Returns the usual backoff delay, and counts OVERLOADED errors, which a successful retry
+   * would otherwise hide from the test.
+   */
   retry(attempt: number, error: unknown): number {
     if (codeOf(error) === 'OVERLOADED') this.#add('retries after OVERLOADED')
     return backoffMs({ firstMs: 10, maxMs: 500 }, attempt - 1, this.#random)

@@ -1,4 +1,7 @@
-/** Runs the background reads and writes that accompany all operations, and checks the guarantees about their data. */
+/**
+ * Runs background reads and writes during every operation of the memory test, and checks that the written data is
+ * neither lost nor damaged.
+ */
 
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -48,7 +51,8 @@ export class Workload {
   }
 
   /**
-   * Reads and writes until `work` has ended and each writer has succeeded once more, and then checks all ledgers.
+   * Runs background reads and writes until `work` has ended and each writer has succeeded once more. Then checks that
+   * the tracked keys still hold their acknowledged writes.
    * @param addsPages whether to also write filler entries. Pass false if `work` counts the entries.
    * @returns the longest time for which any writer made no progress, in milliseconds
    */

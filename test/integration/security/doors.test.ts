@@ -191,7 +191,7 @@ describe('every entry point of a node', () => {
     ]
     for (const [permission, proto, service, method, request] of CALLS) {
       it.each(KINDS)(
-        `requires for ${method} the permission ${permission} (credentials: %s)`,
+        `allows ${method} only with the permission ${permission} (credentials: %s)`,
         async (kind) => {
           for (const address of all) {
             const stub = stubOf(address, proto, service)
@@ -296,8 +296,8 @@ describe('an embedded member without its own TLS or authentication settings', ()
       access: [{ pattern: '*', permissions: ['read'], roles: ['reader', 'leaver'] }],
     })
     member = await connect({ ...PATIENT, embedded: { join: cluster.addresses, address, nodeId: 'app' } })
-    // Use the token once before revoking it. The member caches the other nodes' verdict on a token, and that cached
-    // verdict must not outlive the revocation.
+    // Use the token once before revoking it, so that the member caches the token as valid. The tests then show that the
+    // revocation also clears this cached result.
     await using leaver = await openWith(tokenNamed('leaver'))
     expect(await leaver.get('key')).toBeUndefined()
     await revoke('leaver')
@@ -342,7 +342,7 @@ describe('an embedded member without its own TLS or authentication settings', ()
     },
   )
 
-  it('lets the client in its own process do everything', async () => {
+  it("grants full access to the client that runs in the member's own process", async () => {
     await member.set('mine', 1)
     expect(await member.get('mine')).toBe(1)
   })

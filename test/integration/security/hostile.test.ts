@@ -67,7 +67,7 @@ describe('a node among hostile clients', () => {
     return one
   }
 
-  it('answers invalid protobuf messages and invalid frames with PROTOCOL_ERROR on the offending stream only', async () => {
+  it('ends only the offending stream with PROTOCOL_ERROR when a protobuf message or frame is invalid', async () => {
     const random = new SeededRandom(1)
     const one = client()
     const maker = new RequestMaker(random, { keys: 20, partitions: 64, regions: 1 })
@@ -118,7 +118,7 @@ describe('a node among hostile clients', () => {
     for (const status of statuses) expect([3, 5, 9, 12, 13]).toContain(status)
   })
 
-  it('buffers little memory for a client that requests much data and never reads it', async () => {
+  it('uses little buffer memory for a client that requests gigabytes and never reads the responses', async () => {
     const value = new Uint8Array(60_000).fill(1)
     expect(setResultOf(await honest.set('large', value))).toBeGreaterThan(0)
     const before = process.memoryUsage().arrayBuffers
@@ -146,8 +146,8 @@ describe('a node among hostile clients', () => {
       highest = Math.max(highest, process.memoryUsage().arrayBuffers)
       await sleep(20)
     }
-    // Wait until each client has received one response. That nearly fills its flow-control window, so the node has to
-    // hold back all later responses.
+    // Wait until each client has received one response. One response nearly fills a client's flow-control window, so
+    // the node has to hold back all later responses.
     await until(async () => {
       await served()
       return sessions.every(({ socket }) => socket.bytesRead > value.length)

@@ -89,10 +89,9 @@ describe('a cluster with TLS', () => {
   })
 
   it.runIf(isFull)(
-    "makes connect fail at once with the reason if the client's TLS settings do not match",
+    'rejects a client with mismatched TLS settings at once, and the error names the cause',
     async () => {
-      // This timeout exceeds the test's own time limit, so the test passes only if `connect` fails without waiting for
-      // it.
+      // This timeout exceeds the test's own time limit, so the test passes only if `connect` fails before the timeout.
       const connectTimeout = 1_000_000
       const refused = async (nodes: readonly string[], own?: TlsOptions): Promise<unknown> =>
         connect({ nodes, connectTimeout, ...(own && { tls: own }) }).catch((error: unknown) => error)
@@ -139,7 +138,7 @@ describe('a cluster with TLS', () => {
     expect(await near.get('x')).toBe(1)
   })
 
-  it.runIf(isFull)('loses no call while the authority and all certificates are replaced', async () => {
+  it.runIf(isFull)('serves every call while the certificate authority and all certificates are replaced', async () => {
     await using cluster = await startNodeCluster(FIRST_PORT, 3, { tls })
     const load = new Load(client)
     try {
@@ -147,7 +146,7 @@ describe('a cluster with TLS', () => {
       const former = await certificateSerials(cluster.addresses)
 
       await store.renewAuthority('test')
-      // The nodes trust the new authority once they accept a client that it has signed.
+      // Wait until every node trusts the new authority, by connecting with a client certificate from that authority.
       await store.issue({ name: 'probe' }, 30)
       for (const address of cluster.addresses)
         await until(() => isAccepted(address, certificatesOf(tls, 'probe')), 100)

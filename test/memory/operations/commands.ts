@@ -6,8 +6,8 @@ import { until } from '../../support/runner/patience.ts'
 import type { OperationContext, Operations } from './operation.ts'
 
 /**
- * Options that restrict an export or a restore to the filler entries. The ledger keys are excluded, because their old
- * revisions must not come back.
+ * Options that restrict an export or a restore to the filler entries. The keys whose writes the test tracks (see
+ * `Ledger`) are excluded, because a restored old value would look like a lost write.
  */
 const ONLY_PAGES = '--region default --prefix page:'
 
@@ -64,7 +64,8 @@ export const COMMANDS: Operations = {
     phase('warm')
     await pages.writeShareOfLimit(1 / 16, { cache: here })
     const { code, stderr } = await cluster.launch('site warm remote').ended
-    // Code 4 means that the other site has dropped entries, which it may do while changes arrive.
+    // Accept exit code 4, which means that the remote site has dropped some entries. The remote site may drop entries
+    // while it is receiving changes.
     assert(code === 0 || code === 4, `site warm ended with ${code}: ${stderr}`)
     await pages.read(pages.newest(plan.limitBytes / 16), there)
     for (const { child } of synchronizers) assert(child.kill('SIGKILL'), 'a synchronizer ended by itself')

@@ -1,6 +1,7 @@
 /**
- * Types for the operations of the memory test. An operation makes full nodes hold or move many bytes. Each operation
- * must leave the cluster with its three original members, and throws if it fails.
+ * Types for the operations of the memory test. An operation is a scenario that makes nodes hold or transfer much data
+ * while their memory is already full. Each operation must leave the cluster with its three original members, and throws
+ * if it fails.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -22,7 +23,7 @@ export interface OperationContext {
   readonly pages: Pages
   readonly values: Values
   readonly refusals: Refusals
-  /** Begins a part of the operation that has its own line in the output. */
+  /** Begins a new phase of the operation. Each phase gets its own line in the output. */
   phase(name: string): void
 }
 

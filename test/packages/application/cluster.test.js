@@ -45,7 +45,7 @@ after(async () => {
   rmSync(folder, { recursive: true, force: true })
 })
 
-test('three nodes serve a client, also when one of them has died', async () => {
+test('a cluster of three nodes keeps serving a client after one node is killed', async () => {
   const cache = await connect({ nodes: addresses, connectTimeout: '60s', timeout: '30s' })
   const keys = Array.from({ length: 100 }, (_, i) => `user:${i}`)
   await cache.mset(keys.map((key, i) => [key, { name: key, since: new Date(i) }]))
@@ -56,7 +56,7 @@ test('three nodes serve a client, also when one of them has died', async () => {
   await cache.close()
 })
 
-test('the command shows the state of the cluster', async () => {
+test('the ringcache status command shows the state of the cluster', async () => {
   const args = ['status', '-o', 'json', '--address', addresses[0], '--timeout', '30s']
   const { stdout } = await promisify(execFile)(COMMAND, args)
   assert.match(stdout, /"node1"/)

@@ -8,7 +8,7 @@ const { PATIENT, runExample } = await import(
   `${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`
 )
 
-test('the documented example runs, and another process finds the value in the second layer', async () => {
+test('the documented example runs, and a second Cacheable instance finds the value in the secondary store', async () => {
   const { example, address, close } = await runExample('Cacheable', { exports: ['cache'] })
   const { cache } = example
   const secondary = new Keyv({ store: new KeyvRingcache({ nodes: [address], ...PATIENT }) })

@@ -22,7 +22,7 @@ const POINTS = 600
  */
 const DIRECTUS = 'node_modules/@directus/api/dist/cli/run.js'
 
-test('Directus works with only its configuration changed', async (t) => {
+test('unmodified Directus servers work with the ringcache proxy in place of Redis', async (t) => {
   const postgres = await startPostgres(PORT)
   const cluster = await startProxiedCluster()
   const processes = []
