@@ -23,7 +23,7 @@ export interface RedisProxy extends AsyncDisposable {
   readonly url: string
   /** The port on which the proxy listens. */
   readonly port: number
-  /** Answers the commands that have arrived, for at most 10 s, and then closes all connections. */
+  /** Spends at most 10 s on answering the commands that have already arrived, and then closes all connections. */
   close(): Promise<void>
 }
 

@@ -49,8 +49,8 @@ export function withRule(rules: readonly AccessRule[], added: AccessRule): reado
 }
 
 /**
- * Returns `rules` with the permissions of `taken` removed from the roles of `taken`. This affects only rules with the
- * same pattern, regions and channels.
+ * Returns a copy of `rules` in which the roles in `taken.roles` have lost the permissions in `taken.permissions`. A
+ * rule is affected only if it has the same pattern, regions and channels as `taken`.
  */
 export function withoutRule(rules: readonly AccessRule[], taken: AccessRule): readonly AccessRule[] {
   return rules.flatMap((one) => {

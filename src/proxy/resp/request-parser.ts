@@ -31,7 +31,7 @@ export class RequestParser {
   #wordsLeft = 0
   /** The length of the bulk string being read, or INCOMPLETE until its header has been parsed. */
   #wordBytes = INCOMPLETE
-  /** The size of the command that is being read, or else of the command that `next` returned last. */
+  /** The size of the command that is being read. Between commands, this is the size of the previous command. */
   requestBytes = 0
 
   get heldBytes(): number {

@@ -28,7 +28,7 @@ export interface AccountsPorts extends AccountPorts {
   isMajorityMissing?(): Promise<boolean>
 }
 
-/** How long an unused account stays open at least. A login can take this long, and needs its account meanwhile. */
+/** The minimum time for which an unused account stays open, so that the account is not closed during a slow login. */
 const LOGIN_GRACE_MS = 30_000
 
 export class Accounts {
@@ -38,7 +38,7 @@ export class Accounts {
   readonly #opening = new Map<string, Promise<Account>>()
   #contact: Promise<void> | undefined
   #isClosed = false
-  /** Whether the cluster was available, according to the clients' last known status or the last attempt to connect. */
+  /** Whether the cluster was available when last observed, either in a client's status or in an attempt to connect. */
   #hasCluster = true
   needsPassword: boolean
 

@@ -1,12 +1,12 @@
 /**
- * Limits the total number of arguments of the commands that run on all connections, because a running command takes
- * many times the memory of its arguments.
+ * Limits the total number of arguments of all running commands, across all connections. The limit is needed because a
+ * running command uses many times more memory than its arguments alone.
  *
  * Invariants:
  * - When the budget is exhausted, connections wait in a single queue, so a command with many arguments cannot starve.
- * - The connection at the head of the queue starts all commands that fit its pipeline window. Otherwise a pipeline
- *   would have to pass through the queue once per command. The limit can therefore be exceeded by at most one window
- *   (connection.ts).
+ * - The connection at the head of the queue starts as many commands as it may run concurrently (its window, see
+ *   connection.ts). Otherwise a pipeline would have to pass through the queue once per command. The budget can
+ *   therefore be exceeded by at most one window of commands.
  */
 
 import type { Scheduler } from '../../kernel/scheduler.ts'

@@ -87,8 +87,8 @@ export class Connection {
   readonly #dispatcher: Dispatcher
   readonly #slots: Slot[] = []
   /**
-   * In the state `draining`, commands that have already arrived are still started. In `ending`, the connection only
-   * waits for running commands.
+   * The lifecycle state. While `draining`, the connection accepts no new input, but still starts the commands that it
+   * has received. While `ending`, the connection only waits for running commands.
    */
   #state: 'open' | 'draining' | 'ending' | 'closed' = 'open'
   /**
@@ -101,15 +101,15 @@ export class Connection {
   #releaseNext: (() => void) | undefined
   /** The time at which `#next` began to wait for room in the argument budget. */
   #waitingSinceMs: number | undefined
-  /** The total weight of the running commands, by their `Action.order`. */
+  /** The sum of `Action.weight` over the running commands, kept separately for each value of `Action.order`. */
   readonly #running = { keys: 0, message: 0, alone: 0 }
   #window = WINDOW_FIRST
   #requestBytes = 0
   #replyBytes = 0
   #isTurnDue = false
   /**
-   * The last time at which the connection was not waiting for a password. Likewise, `#flowingMs` is the last time at
-   * which it was not waiting for the client to read replies.
+   * The times from which two timeouts are measured. `#admittedMs` stops advancing while the connection waits for a
+   * password. `#flowingMs` stops advancing while the connection waits for the client to read replies.
    */
   #admittedMs: number
   #flowingMs: number
@@ -240,8 +240,8 @@ export class Connection {
       const { queuedBytes } = this.#dispatcher
       const action = this.#dispatcher.prepare(words, requestBytes)
       this.#nextName = words[0] ?? ''
-      // A command queued by MULTI is counted in `queuedBytes` instead of here. EXEC empties that queue, so the queued
-      // bytes are then charged to EXEC.
+      // The change in `queuedBytes` is subtracted so that every byte is counted once. A command queued after MULTI
+      // counts only in `queuedBytes`. When EXEC empties the queue, the queued bytes count as part of the EXEC command.
       this.#nextBytes = requestBytes + queuedBytes - this.#dispatcher.queuedBytes
       this.#requestBytes += this.#nextBytes
       return action

@@ -17,9 +17,10 @@ import { SESSION_COMMANDS } from './session-commands.ts'
 export interface Action {
   /**
    * How the command is ordered relative to the other commands of its connection.
-   * - `keys`: the command starts without waiting, because it immediately takes its place in the order of commands on
-   *   its keys.
-   * - `message`: the command waits for earlier commands on keys, since a message often announces their changes.
+   * - `keys`: the command starts without waiting. This is safe because commands on the same key take effect in the
+   *   order in which they start.
+   * - `message`: the command publishes a message, and first waits for earlier `keys` commands, because a message often
+   *   announces that a key has changed.
    * - `alone`: the command waits for all earlier commands, and later commands wait for it.
    */
   readonly order: 'keys' | 'message' | 'alone'
@@ -53,8 +54,9 @@ export const ARITIES: ReadonlyMap<string, number> = new Map([
 
 const WITHOUT_PASSWORD = ['auth', 'hello', 'quit', 'reset']
 /**
- * Commands that first change the session and only then log in, so that the session remembers a failure. This protects
- * clients that ignore the error and continue to write.
+ * The commands that update the session before the proxy logs in to the cluster. If the login fails, the session thus
+ * remembers that the SELECT or WATCH has failed. A client that ignores the error then cannot write to the wrong
+ * database, or commit without a check for conflicts.
  */
 const REMEMBERING_FAILURE = ['select', 'watch']
 const WHILE_SUBSCRIBED = /^(p?(un)?subscribe|ping|quit|reset)$/

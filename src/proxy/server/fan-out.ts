@@ -32,7 +32,10 @@ import { type Binary, encodeReply, type Protocol } from '../resp/reply.ts'
  */
 export const MESSAGE_DATABASE = 0
 
-/** The prefix of the protocol's words `subscribe` and `message`. It is `p` for patterns and empty for channels. */
+/**
+ * The prefix that turns the Redis words `subscribe` and `message` into `psubscribe` and `pmessage`. The prefix is `p`
+ * for patterns and empty for channels.
+ */
 export type Prefix = '' | 'p'
 
 export type EncodedPush = Readonly<Record<Protocol, Binary>>
@@ -88,8 +91,8 @@ export class FanOut {
   }
 
   /**
-   * Removes a subscriber, which at once stops receiving messages. Never rejects, because an unreachable node learns the
-   * new number of subscribers when it reconnects.
+   * Removes a subscriber, which immediately stops receiving messages. A failure to inform a node is ignored, because
+   * the node learns the new number of subscribers when the connection is restored.
    */
   async leave(prefix: Prefix, name: Binary, subscriber: Subscriber): Promise<void> {
     const topic = this.#topics[prefix].get(name)

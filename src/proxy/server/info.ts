@@ -35,11 +35,12 @@ export async function info({ ports, account }: Session, args: readonly Binary[])
     Clients: [`connected_clients:${metrics.connections}`],
     Memory: [
       ...ifKnown(`used_memory:${sum('bytes')}`, `used_memory_human:${humanBytes(sum('bytes'))}`),
-      // `maxmemory` is reported as 0 (unlimited), because nodes and regions limit the memory for entries, not the
-      // proxy.
+      // `maxmemory` is reported as 0 (unlimited), because the proxy sets no memory limit for entries. The limits belong
+      // to the nodes and regions.
       'maxmemory:0',
       'maxmemory_human:0B',
-      // An evicting policy is reported, because libraries that must not lose keys check this field for `noeviction`.
+      // The reported policy says that keys can be evicted. This warns libraries that must not lose keys, which expect
+      // `noeviction` here.
       'maxmemory_policy:allkeys-lru',
     ],
     Persistence: ['loading:0'],

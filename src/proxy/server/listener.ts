@@ -8,8 +8,8 @@ import type { Address } from '../../kernel/address.ts'
 import { CONNECTIONS_MAX } from '../limits.ts'
 
 /**
- * The number of sockets allowed beyond CONNECTIONS_MAX, for clients that are still in their handshake or are being sent
- * the error about the limit.
+ * The number of extra sockets allowed beyond CONNECTIONS_MAX. They leave room for handshakes in progress, and for
+ * telling rejected clients that the proxy has too many connections.
  */
 const SPARE_CONNECTIONS = 1000
 /** The idle time after which TCP sends keep-alive probes, which detect clients whose machines have disappeared. */

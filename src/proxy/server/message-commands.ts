@@ -67,8 +67,9 @@ async function fanOutOf(session: Session): Promise<FanOut> {
 }
 
 /**
- * Returns whether a pattern seems meant for Redis keyspace notifications: either its first literal part matches their
- * channel prefix, or it matches the channel of a common key event.
+ * Returns whether a PSUBSCRIBE pattern seems intended for Redis keyspace notifications. This is assumed if the start of
+ * the pattern matches `__keyspace@0__` or `__keyevent@0__`, or if the whole pattern matches the channel of a common
+ * event such as `expired`.
  */
 function suggestsNotifications(pattern: Binary): boolean {
   const general = pattern.replace(/@[^_*]+/, '@0')

@@ -1,17 +1,17 @@
 /**
- * Buffers the bytes that a client has yet to read, in a form whose memory use is close to their length.
+ * Buffers the replies that a client has not read yet, with little memory overhead.
  *
- * A full socket queues each write unchanged in a separate record, and a concatenated string remains a tree of its
- * parts. With short replies, that takes many times their length. Data that the socket cannot accept at once is
- * therefore copied into buffers here.
+ * Leaving short replies to a full socket would use many times their size in memory: the socket keeps a separate object
+ * for each write, and V8 stores a concatenated string as a tree of its parts. Data that the socket cannot accept at
+ * once is therefore copied into buffers here.
  */
 
 import type { Duplex } from 'node:stream'
 import type { Binary } from '../resp/reply.ts'
 
 /**
- * The length from which text is copied into a buffer. A socket sends shorter strings from the stack, but keeps two
- * copies of longer strings.
+ * Strings of at least this length are copied into a buffer before they are written. Node.js would keep two copies of
+ * such a long string during the write, whereas it writes shorter strings through temporary stack memory.
  */
 const CHUNK_BYTES = 16 * 1024
 const EMPTY: Buffer = Buffer.alloc(0)

@@ -155,7 +155,7 @@ export class ProxyCore {
     this.#ports.warn(message)
   }
 
-  /** Answers the commands that have arrived, and then closes the connections and the clients. */
+  /** Answers the commands that have arrived, and then closes the Redis connections and the proxy's cluster clients. */
   async close(): Promise<void> {
     this.#isStopping = true
     for (const timer of this.#timers) timer.cancel()

@@ -18,8 +18,8 @@ const NAME = /^[a-z][a-z0-9._-]{0,31}$/
 const REFUSED_BY_CLUSTER =
   /^\w+ ringcache (\w+_TOO_\w+|INVALID_ARGUMENT|OVERLOADED|PERMISSION_DENIED|UNSUPPORTED):/
 /**
- * Matches the keys and sizes in an error message. They are removed before comparing messages, because they vary for the
- * same reason of refusal.
+ * Matches the keys and sizes in an error message. These details are removed before messages are compared, so that two
+ * refusals with the same cause count as duplicates.
  */
 const DETAILS = /(?<!support )'[^' ]*'|"[^"]*"|\d+/g
 const TEXT_BYTES_MAX = 512
@@ -54,7 +54,10 @@ export class RefusalLog {
     )
   }
 
-  /** Clears the reasons logged under OTHER, so that commands beyond the limit on tracked names can be logged again. */
+  /**
+   * Forgets which refusals were logged under the catch-all name OTHER, so that such refusals can be logged again.
+   * Commands get that name once the log tracks too many distinct names.
+   */
   forgetOthers(): void {
     this.#logged.get(OTHER)?.clear()
   }

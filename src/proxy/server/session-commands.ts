@@ -13,8 +13,8 @@ import type { Session } from './session.ts'
 export interface SessionCommand {
   readonly arity: number
   /**
-   * Whether the command is allowed inside MULTI. Such a command runs after the commit, so it must not depend on the
-   * entries.
+   * Whether the command is allowed inside MULTI. Such a command runs only after the transaction has committed, so its
+   * result must not depend on the cached data.
    */
   readonly isQueued?: boolean
   run(session: Session, args: readonly Binary[]): Reply | Promise<Reply>
@@ -108,8 +108,8 @@ async function hello(
 }
 
 function client(session: Session, [word = '', ...args]: readonly Binary[]): Reply {
-  // This subcommand gets a plain error instead of a logged `Refusal`, because current clients try it on every
-  // connection and Redis 7.0 lacks it too.
+  // CLIENT MAINT_NOTIFICATIONS gets a plain error, as in Redis 7.0. A `Refusal` would log a needless warning, because
+  // current clients try this subcommand on every connection.
   if (word.toLowerCase() === 'maint_notifications')
     throw new ReplyError(`ERR unknown subcommand ${quoted(word)}`)
   switch (`${word.toLowerCase()} ${args.length}`) {

@@ -44,8 +44,8 @@ export class Subscriptions {
       await Promise.all(fresh.map((name) => fanOut.join(prefix, name, this.#subscriber)))
     } catch (error) {
       await this.remove(prefix, fresh)
-      // The connection is closed if messages are already queued after the error reply, because a client without
-      // subscriptions would mistake them for replies.
+      // Published messages may already be queued behind the error reply. A client that has no subscriptions would
+      // mistake these messages for command replies, so the connection is closed in that case.
       if (this.count === 0 && this.#received > received) this.#subscriber.disconnected()
       throw error
     }

@@ -1,6 +1,6 @@
 /**
- * Fetches the statistics of a token's databases for INFO. Many clients send INFO whenever they connect, so fetching
- * never fails or waits for a failover, and connections share the requests to the nodes.
+ * Fetches the database statistics that INFO shows to the connections of one token. Many clients send INFO whenever they
+ * connect. A fetch therefore never rejects and never waits for a failover, and several connections can share one fetch.
  */
 
 import type { Stats } from '../../client/operations/stats.ts'
@@ -12,7 +12,10 @@ import type { Database } from '../data/database.ts'
 export type DatabaseStats = ReadonlyMap<number, Stats>
 
 const TIMEOUT_MS = 500
-/** How long a database's statistics are not requested after PERMISSION_DENIED, because nodes audit each refusal. */
+/**
+ * How long the proxy waits after PERMISSION_DENIED before it requests a database's statistics again. The pause is
+ * needed because the nodes record refused requests in their audit log.
+ */
 const REFUSED_MS = 60_000
 
 export class Usage {
