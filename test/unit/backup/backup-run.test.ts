@@ -27,7 +27,7 @@ function keepChanging(world: BackupWorld, changes = 300): void {
 
 describe('a backup of a cluster', () => {
   it.each(SEEDS)(
-    'contains each partition as it was at the end of its scan, despite concurrent writes (seed %i)',
+    "contains each partition's state at the end of that partition's scan, despite concurrent writes (seed %i)",
     async (seed) => {
       const world = new BackupWorld(seed)
       keepChanging(world)
@@ -64,7 +64,7 @@ describe('a backup of a cluster', () => {
     expect((await world.verify()).isGood).toBe(true)
   })
 
-  it('fails if a partition loses its data before it is saved, and replaces no earlier backup', async () => {
+  it('fails if a partition loses its data before being saved, and does not replace an earlier backup', async () => {
     const world = new BackupWorld(11)
     const { clusterId } = await world.create({ name: 'earlier' })
     const run = world.begin({ bytesPerSecond: 100_000 })
@@ -91,7 +91,7 @@ describe('a backup of a cluster', () => {
     expect((await world.verify()).isGood).toBe(true)
   })
 
-  it('accepts no data from a node that was no longer the primary when the backup began', async () => {
+  it('accepts no data from a former primary that was replaced before the backup began', async () => {
     const world = new BackupWorld(13, sized({ keys: 10, largePerMille: 0 }, {}))
     const { snapshots } = world
     const run = world.begin({ bytesPerSecond: 100_000 })
@@ -224,8 +224,8 @@ describe('damage to a backup', () => {
         expect(await states(world)).toEqual({ one: 'unusable' })
       } else {
         const { isGood, problems } = await world.verify()
-        // A data file ends with the writer's summary of the part, after the last partition. The summary is never read,
-        // so damage there is not detected.
+        // After the last partition, a data file holds a summary of its content. Verification never reads this summary,
+        // so damage to the summary is not detected.
         const isRead = name.endsWith('.json') || at < endOfLastPartition(world, name)
         expect([isGood, name, at]).toEqual([!isRead, name, at])
         if (isRead) expect(problems[0]).toContain(name.replace(/\.(data|json)$/, ''))

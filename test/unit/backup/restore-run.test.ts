@@ -167,7 +167,7 @@ describe('a restore', () => {
     })
   })
 
-  it('counts existing entries that are kept and entries that are refused, and continues', async () => {
+  it('continues when an entry already exists or is refused, and counts both cases in its report', async () => {
     const world = await backedUp(4)
     const target = new RecordingTarget([...world.snapshots.source.regions()])
     target.answer = async (n) => {

@@ -27,7 +27,7 @@ async function restore(
   return { ...(await restoreSecurity(BACKUP, target, { dryRun, nowMs: 10 })), given }
 }
 
-it('a cluster without rules gets the rules and revocations, except in a dry run or without authentication', async () => {
+it('a restore applies access rules and revocations to a cluster without rules, unless it is a dry run or auth is off', async () => {
   expect(await restore([])).toMatchObject({ given: { rules: [WEB], revoked: [MALLORY] }, differences: [] })
   expect(await restore([], { dryRun: true })).toMatchObject({ given: undefined, applied: { length: 2 } })
   const open = await restore([], { obstacle: 'it is open' })
@@ -35,7 +35,7 @@ it('a cluster without rules gets the rules and revocations, except in a dry run 
   expect(open.differences[0]).toBe('not applied, because it is open: access rules: 1')
 })
 
-it('a new cluster with the same rules gets the revocations, but the original cluster that undid one does not', async () => {
+it('a restore applies saved revocations to a new cluster with the same rules, but not to the original cluster', async () => {
   expect((await restore([WEB])).given).toEqual({ rules: [], revoked: [MALLORY] })
   expect(await restore([WEB], { clusterId: 'old' })).toMatchObject({
     given: undefined,
@@ -43,7 +43,7 @@ it('a new cluster with the same rules gets the revocations, but the original clu
   })
 })
 
-it('a cluster with different rules keeps them, and the differences are reported', async () => {
+it("a restore keeps the cluster's access rules if they differ from the backup, and lists the differences", async () => {
   expect(await restore([OPS])).toEqual({
     given: undefined,
     applied: [],

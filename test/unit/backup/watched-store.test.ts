@@ -5,7 +5,7 @@ import { WatchedStore } from '../../../src/backup/watched-store.ts'
 import type { BackupStore } from '../../../src/snapshot/backup-store.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
-it('a long read does not keep delivered chunks in memory', async () => {
+it('a long read from a backup store does not keep already delivered chunks in memory', async () => {
   const endless: Partial<BackupStore> = {
     async *get() {
       for (;;) yield new Uint8Array(1024)

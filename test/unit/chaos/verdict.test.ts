@@ -21,7 +21,7 @@ const stale = history(
   { op: 'get', input: {}, output: { value: 'a' }, at: 20 },
 )
 
-describe('the verdict on a history', () => {
+describe('the consistency check of an operation history', () => {
   it('counts a read of an overwritten value as a violation in the read mode `linearizable`', () => {
     expect(judge(stale, 'linearizable')).toMatchObject({ verdict: 'violation', staleReads: 1 })
   })

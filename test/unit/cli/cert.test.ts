@@ -81,7 +81,7 @@ describe('ringcache cert', () => {
     expect(readFileSync(join(folder, 'certs', '.gitignore'), 'utf8')).toContain('*.key')
   })
 
-  it('refuses to replace files without --force, before it writes anything', async () => {
+  it('fails before writing any file if a file already exists and --force is not given', async () => {
     await run('issue', 'shop').catch(() => {})
     await run('init', '--no-config')
     expect(readFileSync(config, 'utf8')).toBe(CONFIG)
@@ -123,13 +123,13 @@ describe('ringcache cert', () => {
     expect(certificate('ca').serialNumber).toBe(next.serialNumber)
   })
 
-  it("issues a certificate for this machine's host name to a node that listens on 0.0.0.0", async () => {
+  it("uses this machine's host name in the certificate of a node that listens on 0.0.0.0", async () => {
     writeFileSync(config, "insecure: true\nnodes: [{ id: a, address: '0.0.0.0:7401' }]\n")
     expect(await run('init')).toContain('Remove `insecure: true`')
     expect(certificate('a').checkHost(hostname().toLowerCase())).toBeDefined()
   })
 
-  it('appends the `tls` section only if appended text becomes part of the YAML document', () => {
+  it('does not append the `tls` section to a file in JSON style or with a YAML end-of-document marker', () => {
     expect(withTlsSection('name: a', 'required')).toMatch(/^name: a\n\n#.*\ntls:\n/)
     expect(withTlsSection('name: a\r\n', 'required')).toMatch(/^name: a\r\n\r\n#.*\r\ntls:\r\n/)
     expect(withTlsSection('{ "name": "a" }', 'required')).toBeUndefined()

@@ -1,4 +1,4 @@
-/** The help of every command fits 80 columns and has examples that the command accepts. */
+/** Tests that the help of every command fits 80 columns and has examples that the command accepts. */
 
 import { describe, expect, it } from 'vitest'
 import type { Command } from '../../../src/cli/command.ts'
@@ -38,11 +38,11 @@ it.each([
   ['ringcache region create a --ttl soon', 'is invalid'],
   ['ringcache start', 'required option'],
   ['ringcache key list user:*', 'needs quotes'],
-])('the check of examples rejects %s', async (example, reason) => {
+])('the test helper that validates help examples rejects %s', async (example, reason) => {
   await expect(commandRunBy(example)).rejects.toThrow(reason)
 })
 
-it('wraps descriptions at the width of a narrow terminal', () => {
+it('the help wraps descriptions at the width of a narrow terminal', () => {
   const command = commands.find(({ fullName }) => fullName === 'ringcache region create') as Command
   expect(helpOf(command, 60).filter((line) => line.length > 60)).toEqual([])
 })

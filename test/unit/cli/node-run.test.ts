@@ -3,7 +3,7 @@ import { NodeRun, RESTART_DELAY_MS, type RunningNode } from '../../../src/cli/no
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
-/** A fake node that fails or finishes closing only when the test triggers it. */
+/** A fake node. The test decides when the node fails and when the node finishes closing. */
 class SteppedNode implements RunningNode {
   closes = 0
   fail: (code: ErrorCode) => void = () => {}
@@ -48,7 +48,7 @@ describe('NodeRun, which keeps a node running,', () => {
     await time.advance(1)
   })
 
-  it('exits at once when it is stopped while the node starts', () => {
+  it('exits at once on a stop signal while the node is starting', () => {
     run.stop()
     expect(exits).toEqual([0])
   })
@@ -67,7 +67,7 @@ describe('NodeRun, which keeps a node running,', () => {
     expect(nodes.map(({ closes }) => closes)).toEqual([1])
   })
 
-  it('restarts a node that was declared dead, and exits at once if it is stopped before the restart', async () => {
+  it('restarts a node that was declared dead, unless a stop signal arrives before the restart', async () => {
     started()
     nodes[0]?.fail('CLOSED')
     nodes[0]?.closed()
@@ -86,7 +86,7 @@ describe('NodeRun, which keeps a node running,', () => {
     expect(nodes.map(({ closes }) => closes)).toEqual([1, 1])
   })
 
-  it('exits without a restart when it is stopped while a failed node closes', async () => {
+  it('exits without restarting the node if a stop signal arrives while the failed node is closing', async () => {
     started()
     nodes[0]?.fail('CLOSED')
     await time.advance(1)

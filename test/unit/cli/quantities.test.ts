@@ -21,7 +21,7 @@ describe('a duration', () => {
     expect(() => duration(text)).toThrow(InvalidArgumentError)
   })
 
-  it('that looks like seconds without a unit is refused with a suggestion', () => {
+  it('is refused if it is a small number without a unit, and the error suggests units', () => {
     expect(() => timeToLive('60')).toThrow('write 60s or 60ms')
   })
 
@@ -30,7 +30,7 @@ describe('a duration', () => {
   })
 
   it.each(['0', '0s', '0.0h'])(
-    "%s is refused as an entry's time to live instead of meaning no expiry",
+    '%s is refused as an entry\'s time to live, and the error suggests "never"',
     (text) => {
       expect(() => entryTimeToLive(text)).toThrow('Write never')
     },

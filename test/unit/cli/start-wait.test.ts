@@ -35,7 +35,7 @@ it('a quick start prints no progress messages', async () => {
   })
 })
 
-it('a slow start prints each phase, and is awaited until all partitions serve', async () => {
+it('during a slow node start, the CLI prints each phase and waits until all partitions are available', async () => {
   const steps: LocalState[] = ['starting', 'waiting', 'joining', 'warming']
   expect(
     await waitFor(
@@ -62,7 +62,7 @@ it.each([
   ['waiting', 2],
   ['joining', 15],
 ] as const)(
-  'the wait for a node that stays %s without progress fails after %i minutes',
+  'the CLI gives up on a node that makes no progress in the state %s for %i minutes',
   async (state, minutes) => {
     expect(await waitFor(() => state)).toMatchObject({
       end: expect.stringMatching(/^Gave up waiting for node1 to .*\nnode1: node1.log$/),
@@ -71,7 +71,7 @@ it.each([
   },
 )
 
-it('the progress message and the final error include the cause that the node reports', async () => {
+it("the CLI prints a node's reason for not starting, both while waiting and in the final error", async () => {
   const cause = expect.stringContaining('node1: no connection to node2')
   expect(
     await waitFor(() => 'waiting', undefined, { kind: 'passing', reason: 'no connection to node2' }),
@@ -82,7 +82,7 @@ it('the progress message and the final error include the cause that the node rep
 })
 
 it.each(['removed', 'refused', 'votes-lost'] as const)(
-  'the wait ends at once when the node reports the obstacle %s',
+  'the CLI stops waiting at once if a node reports that it cannot start (reason: %s)',
   async (kind) => {
     expect(await waitFor(() => 'waiting', undefined, { kind, reason: 'why' })).toMatchObject({
       end: { id: 'node1', kind, reason: 'why' },

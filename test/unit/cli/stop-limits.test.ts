@@ -9,7 +9,7 @@ it('a stopping node without snapshots is killed after 10 s', () => {
   expect(limitsOf(NODES)).toEqual({ limitMs: 10_000 })
 })
 
-it('a stopping node with snapshots is killed 30 s after the timeout of its snapshot', () => {
+it('a stopping node with snapshots is killed 30 s after `snapshots.stopTimeout` has passed', () => {
   expect(limitsOf(`${NODES}snapshots: { stopTimeout: 5s }`)).toMatchObject({
     limitMs: 35_000,
     stillMs: 30_000,

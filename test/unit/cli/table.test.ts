@@ -1,4 +1,4 @@
-/** No line of a table is wider than the terminal, and no cell is cut off. */
+/** Tests that no line of a table is wider than the terminal, and that no cell is cut off. */
 
 import { describe, expect, it } from 'vitest'
 import { namedValues, table } from '../../../src/cli/terminal/table.ts'
@@ -19,7 +19,7 @@ describe('a table', () => {
     ])
   })
 
-  it('that is too wide omits columns that hold only default values, starting with the last column', () => {
+  it('omits columns that hold only default values, last column first, if the terminal is too narrow', () => {
     const head = ['NAME', { title: 'KIND', usual: 'lru' }, { title: 'FAILED', usual: 0 }, 'END']
     const usual = [['a', 'lru', 0, 'z']]
     expect(lines(table(head, usual, 80))[0]).toBe('NAME  KIND  FAILED  END')
@@ -30,7 +30,7 @@ describe('a table', () => {
     for (const part of ['NAME', 'KIND', 'FAILED', 'END', 'fifo', '1']) expect(all).toContain(part)
   })
 
-  it('that is still too wide wraps its widest columns between words', () => {
+  it('wraps its widest columns between words if omitting columns does not make it fit', () => {
     const result = 'node1 has nothing to do and node2 has nothing to do'
     const text = table(['TIME', 'RESULT'], [['2026-12-22T21:29:39Z', result]], 50)
     expect(lines(text)).toEqual([
@@ -49,7 +49,7 @@ describe('a table', () => {
     ])
   })
 
-  it('with too many columns is printed as a list of names and values for each row', () => {
+  it('prints each row as a list of names and values if there are too many columns', () => {
     const head = Array.from({ length: 8 }, (_, i) => `COLUMN ${i}`)
     const text = table(head, [head.map((_, i) => 'x'.repeat(20 + i)), head.map(() => 'y')], 60)
     expect(widest(text)).toBeLessThanOrEqual(60)

@@ -28,7 +28,7 @@ describe('batching', () => {
     expect(node.frames).toEqual([1, 6])
   })
 
-  it('sends a read at once only after the application has made many calls one at a time', async () => {
+  it('is skipped for a read only if the application has just made many sequential calls', async () => {
     const { cache, run, cluster } = await openBench({}, { nodes: 1 })
     const { frames } = cluster.node(0)
     const framesOfBurstAfter = async (singleCalls: number) => {
@@ -42,7 +42,7 @@ describe('batching', () => {
     expect(await framesOfBurstAfter(10)).toEqual([3])
   })
 
-  it('never sends a write that is aborted in the same event-loop turn, even after many single calls', async () => {
+  it('never sends a write that is aborted in the event-loop turn of its call, even after many sequential calls', async () => {
     const { cache, run, failure } = await openBench({}, { nodes: 1 })
     for (let i = 0; i < 20; i++) await run(cache.set('key', 'kept'))
     const controller = new AbortController()
@@ -79,7 +79,7 @@ describe('batching', () => {
     expect(stored.every((value, i) => (value as Buffer).equals(values[i] as Buffer))).toBe(true)
   })
 
-  it('refuses with OVERLOADED beyond maxPending and recovers', async () => {
+  it('rejects calls beyond `maxPending` with OVERLOADED, and accepts calls again later', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ maxPending: 10 }, { nodes: 1 })
     const node = cluster.node(0)
     node.behave = () => 'hold'

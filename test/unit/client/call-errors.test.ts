@@ -37,7 +37,7 @@ const multiKeyCalls: Calls = {
   'atomic.execute': async (cache) => await cache.atomic().set('k', 1).execute(),
 }
 
-/** Whether the stack names the function of `calls` that made the call. */
+/** Returns whether the error's stack trace includes the calling function `name` from this test file. */
 function leadsToCaller(error: unknown, name: string): boolean {
   const frames = (error as CacheError).stack?.split('\n').filter((line) => /^\s+at /.test(line)) ?? []
   return frames.some((frame) => frame.includes('call-errors.test.ts') && frame.includes(name))
@@ -140,7 +140,7 @@ describe('an error', () => {
     }
   })
 
-  it('that nobody handles is reported once, as the rejection of the call', async () => {
+  it('causes exactly one `unhandledRejection` event if the caller does not handle it', async () => {
     const { cache, time } = await openBench()
     const reported: unknown[] = []
     const listeners = process.listeners('unhandledRejection')

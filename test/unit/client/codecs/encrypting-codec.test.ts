@@ -32,7 +32,10 @@ function decrypt(codec: ValueCodec, { codec: kind, bytes }: Stored, key = 'a', r
   return value
 }
 
-/** Returns the header of an encrypted value, which identifies its nonce by the wrapped data key and the counter. */
+/**
+ * Returns the header of an encrypted value. The header holds the wrapped data key and a counter, which together
+ * identify the nonce.
+ */
 function nonceOf(bytes: Uint8Array): string {
   const end = 2 + (bytes[1] as number) + 44
   return Buffer.from(bytes.subarray(0, end)).toString('latin1')
@@ -80,7 +83,7 @@ describe('encrypted values', () => {
   )
 
   it.each([1, 1000])(
-    'of %i words round-trip even if the key provider encodes a value with the same client',
+    'of %i words round-trip even if the key provider re-enters the codec during encryption',
     async (words) => {
       let codec: ValueCodec | undefined
       const keys = await ringOf(() => {
@@ -175,7 +178,7 @@ describe('nonces', () => {
     expect(seen.size).toBe(count)
   })
 
-  it('restart with a new data key after the rotation interval', async () => {
+  it('belong to a new data key once the rotation interval has passed', async () => {
     let nowMs = 0
     const codec = await codecWith(['k1'], { rotationMs: 1000, nowMs: () => nowMs })
     const dataKeyOf = ({ bytes }: Stored): string => nonceOf(bytes).slice(0, -4)
@@ -208,7 +211,7 @@ describe('a client that is migrating to encryption', () => {
 })
 
 describe('a value whose encryption key is not known yet', () => {
-  it('is read once the provider has the key', async () => {
+  it('is decrypted after the client fetches the key from the key provider', async () => {
     let ids = ['k1']
     const codec = await codecWith([], { keys: await ringOf(() => ids.map(keyNamed)) })
     const stored = encrypt(await codecWith(['k2']), { n: 2 })
@@ -219,7 +222,7 @@ describe('a value whose encryption key is not known yet', () => {
     expect(decrypt(codec, stored)).toEqual({ n: 2 })
   })
 
-  it('causes a final error once the provider turns out not to have the key', async () => {
+  it('fails to decrypt, without another key fetch, once the key provider turns out not to have the key', async () => {
     const codec = await codecWith(['k1'])
     const stored = encrypt(await codecWith(['k2']), { n: 2 })
     const late = thrownBy(() => decrypt(codec, stored)) as KeyFetchNeeded

@@ -1,6 +1,6 @@
 /**
- * Tests that every kind of object is either stored correctly or refused with its path. Objects from another realm (VM
- * context) are treated like their equivalents in this realm.
+ * Tests that every kind of object is either stored correctly or refused with an error that names the offending
+ * property. Objects from another realm (VM context) are treated like their equivalents in this realm.
  */
 
 import { deepStrictEqual } from 'node:assert/strict'
@@ -36,7 +36,7 @@ class Compiled {
     _Compiled_text.set(this, 'x')
   }
 }
-// The name that TypeScript gives to a private field for older targets.
+// Imitates the WeakMap into which TypeScript compiles a private field for older JavaScript targets.
 const _Compiled_text = new WeakMap<object, string>()
 class Countdown {
   *[Symbol.iterator](): Generator<number> {
@@ -193,7 +193,7 @@ describe('named properties', () => {
     expect(read.match).toMatchObject({ index: 0, input: 'ab', groups: { first: 'a' } })
   })
 
-  it('of subclasses of Array, Map and Set are stored, without their functions', () => {
+  it('of subclasses of Array, Map and Set are stored, unless the property is a function', () => {
     class Rows extends Array<number> {
       readonly columns = ['id']
       readonly release = (): void => {}
@@ -246,7 +246,7 @@ describe('values from another realm (VM context)', () => {
     deepStrictEqual(roundTrip({ a: [value] }), { a: [expected] })
   })
 
-  it('errors keep their class, cause and properties', () => {
+  it('keep their class, cause and properties if they are errors', () => {
     const code = 'Object.assign(new RangeError("far", { cause: new Error("why") }), { limit: 5 })'
     const read = roundTrip(runInContext(code, realm)) as RangeError & { limit: number }
     expect(read).toBeInstanceOf(RangeError)
@@ -257,12 +257,12 @@ describe('values from another realm (VM context)', () => {
     expect(many.errors[0]).toBeInstanceOf(Error)
   })
 
-  it('an invalid date remains an invalid date', () => {
+  it('round-trip correctly if they are invalid dates', () => {
     const read = roundTrip(runInContext('new Date(NaN)', realm)) as Date
     expect([read instanceof Date, read.getTime()]).toEqual([true, Number.NaN])
   })
 
-  it('promises, weak maps, iterators and other objects without storable content are refused', () => {
+  it('are refused if they have no storable content, such as promises, weak maps and iterators', () => {
     for (const code of ['Promise.resolve()', 'new WeakMap()', '[1].values()', 'new Intl.Collator()']) {
       expect(() => roundTrip({ a: runInContext(code, realm) })).toThrowError(/^the value\.a is an? /)
     }

@@ -124,7 +124,7 @@ describe('PlainReader', () => {
     expect(roundTrip({ id: 1, name: 'n' }, reader)).toStrictEqual({ id: 1, name: 'n' })
   })
 
-  it('reads many rows of varying shape, across the boundaries of the chunks that it decodes as Latin-1', () => {
+  it('reads an array of differently shaped objects that spans several internal text-decoding chunks', () => {
     const rows = Array.from({ length: 4000 }, (_, id) => ({
       id,
       name: `${id % 7 === 0 ? 'Größe' : 'product'} number ${id}`,
