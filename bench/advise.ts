@@ -1,6 +1,6 @@
 /**
- * Compares the hit ratios that `region advise` estimates for several region sizes with replays at those sizes, and
- * measures the cost of sampling.
+ * Checks the hit ratios that `region advise` estimates for several region sizes, by replaying request traces at each
+ * size. Also measures the CPU cost of the key sampling behind the estimates.
  */
 
 import { join } from 'node:path'

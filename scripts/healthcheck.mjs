@@ -1,12 +1,13 @@
 /**
- * `node scripts/healthcheck.mjs HOST:PORT` checks one node as `ringcache health` does. It exits with 0 when the node
- * serves, 3 when it answers but does not serve, and 2 when it does not answer.
+ * `node scripts/healthcheck.mjs HOST:PORT` checks the health of one node, like `ringcache health`. The exit code is 0
+ * if the node serves requests, 3 if the node answers but does not serve requests, and 2 if the node does not answer.
  */
 
 import { realpathSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 
 /**
+ * Asks the node at `address` for its health status.
  * @public
  * @returns {Promise<'serving' | 'starting' | 'unreachable'>}
  */

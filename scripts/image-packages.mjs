@@ -1,6 +1,6 @@
 /**
- * A step of the Dockerfile. It turns the optional packages for `auth.jwt`, Kafka and tracing into dependencies, in the
- * versions of the lockfile, so that `npm prune --omit=dev` keeps them.
+ * The Dockerfile runs this script so that `npm prune --omit=dev` keeps the optional packages for `auth.jwt`, Kafka and
+ * tracing. The script turns these packages into regular dependencies, at the versions in the lockfile.
  */
 
 import fs from 'node:fs'

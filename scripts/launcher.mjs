@@ -1,6 +1,6 @@
 /**
- * Code shared by scripts/start.mjs and scripts/cluster.mjs. The actual work is done by the build of src/cli/launcher in
- * dist.
+ * Code shared by scripts/start.mjs and scripts/cluster.mjs. The actual work is done by src/cli/launcher, whose compiled
+ * code is imported from dist.
  */
 
 import fs from 'node:fs'

@@ -25,7 +25,8 @@ const lockFolder = path.join(root, '.ringcache')
 const lockFile = path.join(lockFolder, 'prepare.lock')
 const compiler = path.join(root, 'node_modules', 'typescript', 'bin', 'tsc')
 /**
- * An environment variable that prevents recursion. This script sets it for `npm ci`, which in turn runs this script.
+ * The name of an environment variable that prevents endless recursion. This script sets the variable when it runs `npm
+ * ci`, because `npm ci` runs this script again.
  */
 const PREPARING = 'RINGCACHE_PREPARING'
 const LOCK_WAIT_MS_MAX = 10 * 60_000
@@ -56,7 +57,8 @@ function preparePackage() {
   if (process.env[PREPARING] !== undefined) return
   if (fs.existsSync(compiler)) return prepare({ packages: false })
   const { NODE_ENV, npm_config_local_prefix: project, npm_config_omit: omitted = '' } = process.env
-  // `npm install FOLDER` in another project links to this folder, but installs nothing in it.
+  // Detect whether another project ran `npm install FOLDER` on this checkout. npm then only links to the checkout, so
+  // this script must install the dependencies.
   const isLinked = project !== undefined && fs.realpathSync(project) !== fs.realpathSync(root)
   if (isLinked || process.env.npm_lifecycle_event === 'prepack') return prepare()
   if (NODE_ENV !== 'production' && !omitted.split(/\s+/).includes('dev')) {
@@ -84,7 +86,7 @@ export function installNeeded() {
 
 function install(log) {
   log('Installing dependencies (npm ci) …')
-  // npm passes its own path to scripts. Without it, npm is looked up in the PATH.
+  // Use the npm executable that started this script. If `npm_execpath` does not point to npm, look npm up in the PATH.
   const npm = process.env.npm_execpath
   const useExecpath = npm !== undefined && /npm-cli\.c?js$/.test(npm)
   const command = useExecpath ? process.execPath : 'npm'

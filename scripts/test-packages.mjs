@@ -25,8 +25,8 @@ const CASE_TIMEOUT_MS = 10 * 60_000
 const INSTALL_FLAGS = ['--include=dev', '--prefer-offline', '--no-audit', '--no-fund']
 
 /**
- * Matches the environment variables that npm sets for this package's script. Child processes do not inherit them,
- * because they would change how npm treats the packages of the test cases.
+ * Matches the environment variables that npm sets when it runs this script. These variables are withheld from child
+ * processes, where they would change how npm treats the packages of the test cases.
  */
 const OWN_VARIABLES =
   /^(npm_(package_|lifecycle_|command$|config_(local_prefix|loglevel)$)|INIT_CWD$|NODE_ENV$)/
@@ -181,7 +181,8 @@ async function main() {
       counts[ok ? 'passed' : 'failed']++
       const seconds = ((performance.now() - startedMs) / 1000).toFixed(1)
       console.log(`${ok ? 'ok    ' : 'FAILED'} ${next.name} from ${next.source} (${seconds} s)`)
-      // This process only waits, so a delay of seconds shows that the machine stalled.
+      // After a failure, print the longest event-loop delay. This process is otherwise idle, so a delay of seconds
+      // shows that the whole machine stalled.
       if (!ok) console.log(`       longest delay of the event loop: ${Math.round(delays.max / 1e6)} ms`)
       const lines = output.trimEnd().split('\n')
       for (const line of lines) if (!ok || line.startsWith('> ')) console.log(`       ${line}`)

@@ -1,4 +1,7 @@
-/** Draws requests from the key popularity and value sizes of CacheLib's `kvcache_reg`. Values are cut at 64 KiB. */
+/**
+ * Generates a random request trace with the key popularity and value sizes of CacheLib's `kvcache_reg` workload. Value
+ * sizes are capped at 64 KiB.
+ */
 
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,4 +1,7 @@
-/** Replays requests on the engines and samplers of some nodes, without a network. A miss stores the key. */
+/**
+ * Replays a request trace directly on the storage engines and hit-ratio samplers of one or more nodes, without a
+ * network. After each miss, the key is stored.
+ */
 
 import { DEFAULT_REGION } from '../../src/control/node-options.ts'
 import { Engine, EntryDraft, NO_ENTRY } from '../../src/engine/engine.ts'
@@ -28,7 +31,7 @@ export interface Replay {
 export interface Replayed {
   readonly hitRatio: number
   readonly advice: RegionAdvice | undefined
-  /** The memory used by the largest sample on any node. */
+  /** The memory that the sampled keys occupy, on the node with the largest sample. */
   readonly sampleBytes: number
   /** The average CPU time per request, excluding the first quarter of the trace as a warm-up. */
   readonly cpuNs: number

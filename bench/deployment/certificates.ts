@@ -1,4 +1,4 @@
-/** The certificates of three nodes and a client, in the form that `tls.folder` expects. */
+/** Creates a folder with certificates for three nodes and a client, in the layout that `tls.folder` expects. */
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'

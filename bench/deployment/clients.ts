@@ -56,7 +56,7 @@ export async function ringcacheClient(
 
 export interface RedisClientSettings {
   readonly ca: string | undefined
-  /** Whether `WAIT 1` follows the writes. */
+  /** Whether Redis has replicas. If so, the client sends `WAIT 1` after writing, to wait for one replica. */
   readonly hasReplicas: boolean
   /**
    * Whether ioredis uses automatic pipelining, which is faster with many calls in flight and slower with a single call.
@@ -65,8 +65,8 @@ export interface RedisClientSettings {
 }
 
 /**
- * Creates an ioredis client with the cheapest possible equivalent of each call. `getOrSet` is cache-aside without a
- * lease, and an invalidation only stores a timestamp for the tag, which no read checks.
+ * Creates an ioredis client that imitates each ringcache call as cheaply as possible. `getOrSet` is plain cache-aside
+ * without a lease. `invalidateTag` only stores a timestamp for the tag, and reads never check that timestamp.
  */
 export function redisClient(address: string, { ca, hasReplicas, isPipelined }: RedisClientSettings): Client {
   const options = ca === undefined ? {} : { tls: { ca } }

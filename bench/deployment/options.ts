@@ -13,7 +13,7 @@ export interface SharedOptions {
   readonly json: string | undefined
 }
 
-/** The rows and default values that are specific to each of the two benchmark commands. */
+/** The workloads (`rows`) and default values that differ between `bench network` and `bench like-for-like`. */
 export interface OwnSettings {
   readonly rows: Readonly<Record<string, Row>>
   readonly seconds: number

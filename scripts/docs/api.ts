@@ -184,8 +184,8 @@ function section(declaration: Declaration, isExported: boolean, linkable: Readon
 }
 
 /**
- * Returns the public members of a declaration. The overload signatures of a method are included, but their
- * implementation is not.
+ * Returns the public members of a declaration. For an overloaded method, the result contains the overload signatures
+ * but not the implementation.
  */
 function membersOf(declaration: Declaration): Member[] {
   if (!('members' in declaration)) return []
@@ -205,8 +205,8 @@ function membersOf(declaration: Declaration): Member[] {
 }
 
 /**
- * Returns whether the declaration belongs to the cache client or the admin client. Their constructors are not
- * documented, because the clients create the instances themselves and the package exports only the types.
+ * Returns whether the declaration belongs to the cache client or the admin client. The API page omits the constructors
+ * of such classes, because the package exports only their types and users cannot instantiate them.
  */
 function isClientDeclaration(declaration: Declaration): boolean {
   return /^src\/(client|admin)\//.test(pathOf(declaration))
