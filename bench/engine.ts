@@ -1,6 +1,7 @@
 /**
- * Measures the storage engine of one node (time per operation, memory per entry, pauses) in comparison with lru-cache
- * and, for memory, redis. Each figure comes from a fresh process; they run one at a time.
+ * Measures the storage engine of one node: the time per operation, the memory per entry and the event-loop pauses. The
+ * engine is compared with lru-cache, and its memory use also with Redis. The measurements run one at a time, each in a
+ * fresh process.
  */
 
 import { execFile } from 'node:child_process'

@@ -43,8 +43,8 @@ export interface Tally {
 
 const TURN_MS = 250
 /**
- * A call rate counts as steady once this many consecutive periods have not exceeded the best earlier period by
- * `STEADY_FACTOR`.
+ * The warm-up considers a call rate steady after this many consecutive periods without improvement. A period is an
+ * improvement if it has more than `STEADY_FACTOR` times the calls of the best earlier period.
  */
 const STEADY_PERIODS = 4
 const STEADY_FACTOR = 1.03
@@ -108,8 +108,8 @@ export class Subjects implements AsyncDisposable {
   }
 
   /**
-   * Selects `row` as the workload for `warmUp` and `measure`. The empty server takes part only in workloads of single
-   * reads, which are all it can imitate.
+   * Selects `row` as the workload for `warmUp` and `measure`. The minimal baseline server (`empty`) can imitate only
+   * single reads, so it is left out of all other workloads.
    */
   async prepare(row: Row): Promise<void> {
     const isSingleRead = row.call === 'get' && row.valueBytes === ANSWER_BYTES && row.pace.calls === 1
@@ -118,9 +118,10 @@ export class Subjects implements AsyncDisposable {
   }
 
   /**
-   * Runs the workload on each subject until its call rate stops rising, or for at most `secondsMax`. Subjects that are
-   * already steady keep running short time slices, because V8 shrinks the heap and discards optimized code after some
-   * idle seconds, which would harm the first subject most.
+   * Runs the workload on each system under test until the call rate stops rising, or for at most `secondsMax`.
+   *
+   * A system that is already warm keeps running in short time slices, because V8 shrinks the heap and discards
+   * optimized code after some idle seconds. Idling would penalize the first system most.
    */
   async warmUp(secondsMax: number): Promise<void> {
     const states = this.#active.map(({ application }) => ({ application, bestCalls: 0, steadyPeriods: 0 }))
@@ -154,8 +155,8 @@ export class Subjects implements AsyncDisposable {
     ])
     const rounds = Math.ceil((1000 * seconds) / TURN_MS)
     for (let round = 0; round < rounds; round++) {
-      // The order is reversed in every other round, so that no subject always follows the same subject. The leftover
-      // work of one subject's servers spills into the next time slice.
+      // Reverse the order of the systems in every other round. The servers of one system finish leftover work during
+      // the next time slice, and that work should not always slow down the same competitor.
       for (const [{ application, pids }, tally] of round % 2 === 0 ? turns : turns.toReversed()) {
         const [cpuUs, writes] = [cpuUsOf(pids), writesOf(pids)]
         const turn = await application.call('turn', (1000 * seconds) / rounds)

@@ -1,6 +1,6 @@
 /**
- * Defines the calls that the application makes for one row of a benchmark, and their timing. Values are random bytes,
- * which do not compress.
+ * Defines which calls the application makes in one benchmark workload, and at what pace. Values are random bytes, which
+ * do not compress.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -22,8 +22,8 @@ export interface Row {
   readonly call: 'get' | 'mget' | 'set' | 'mset' | 'miss' | 'taggedMiss' | 'invalidateTag'
   readonly valueBytes: number
   /**
-   * The number of keys. Single-key calls cycle through the keys, and a batch contains all keys. Misses never repeat a
-   * key. In the invalidation workload, each key is also its own tag.
+   * The number of keys. Single-key calls cycle through the keys, and a batch call uses all keys. The miss workloads
+   * instead use a new key for every call. In the invalidation workload, each entry is tagged with its own key.
    */
   readonly keys: number
   readonly pace: Pace

@@ -1,7 +1,8 @@
 /**
- * The measurements of one child process, which does nothing else. Each batch of 64 operations has its own event-loop
- * turn, as frames have in a node. Eviction, expiry and compaction run in the same slices as in a node. A pause is the
- * longest time between two turns.
+ * The measurements of the engine benchmark, each of which runs in a dedicated child process.
+ *
+ * To imitate how a node handles request frames, 64 operations run per event-loop turn. Eviction, expiry and compaction
+ * also do as much work per turn as in a node. The reported pause is the longest time between two turns.
  */
 
 import {
@@ -87,8 +88,8 @@ async function measureMemory(job: Extract<Job, { kind: 'memory' }>): Promise<Job
 }
 
 /**
- * Measures the longest event-loop pause, in milliseconds, for each kind of work that a node does in slices. An idle
- * loop is measured last, as a baseline.
+ * Measures the longest event-loop pause, in milliseconds, during writes, eviction, compaction and expiry. An idle loop
+ * is measured last, as a baseline.
  */
 async function measurePauses(entries: number): Promise<JobResult> {
   const subject = new EngineSubject()
@@ -119,7 +120,10 @@ async function measurePauses(entries: number): Promise<JobResult> {
 
 interface Pause {
   readonly wallMs: number
-  /** CPU time of this process during the pause, without the time in which other processes had the core. */
+  /**
+   * The CPU time that this process used during the pause. Unlike `wallMs`, this figure excludes the time in which other
+   * processes ran on the core.
+   */
   readonly cpuMs: number
 }
 

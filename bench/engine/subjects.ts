@@ -1,6 +1,6 @@
 /**
- * The caches that run in the measuring process, behind one interface. Entry `i` has a 12-byte key and a value of
- * arbitrary bytes.
+ * A common interface for the caches that the engine benchmark measures in-process. Entries are identified by a number
+ * `i`, and have a 12-byte key and a value of arbitrary bytes.
  */
 
 import { LRUCache } from 'lru-cache'
@@ -95,7 +95,10 @@ export class EngineSubject implements Subject {
     if (e !== NO_ENTRY) this.engine.remove(e)
   }
 
-  /** Evicts up to `count` entries above `entriesMax`. @returns whether more must be evicted. */
+  /**
+   * Evicts entries until at most `entriesMax` remain, but evicts no more than `count` per call.
+   * @returns whether more entries must be evicted
+   */
   evict(entriesMax: number, count: number): boolean {
     const { engine } = this
     engine.setBudget(REGION, 0, entriesMax)

@@ -1,4 +1,7 @@
-/** Evaluates the driver's samples of each fault, and summarizes all faults of a kind. */
+/**
+ * Computes outage statistics from the calls recorded during each injected fault, and summarizes them over all faults of
+ * the same kind.
+ */
 
 import type { Samples } from '../../test/harness/open-loop.ts'
 import { type Episode, type Span, windowIn } from '../../test/harness/outage-windows.ts'

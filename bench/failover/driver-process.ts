@@ -90,8 +90,8 @@ class Driver {
   #next(): OpenLoopCall {
     const { keys } = this.#require(this.#settings)
     const number = this.#calls++
-    // Each key is set and then read. The stride is about the golden section of the key count, so that consecutive keys
-    // are far apart.
+    // Each key is set and then read. The key index advances by 127, roughly the key count divided by the golden ratio,
+    // so that consecutive keys are far apart.
     const at = (Math.floor(number / 2) * 127) % keys.length
     return { group: at, run: (note) => this.#call(number, keys[at] as string, note) }
   }

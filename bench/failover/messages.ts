@@ -7,7 +7,7 @@ export type DriverKind = 'ringcache' | 'redis-cluster'
 export interface DriverSettings {
   readonly kind: DriverKind
   readonly addresses: readonly string[]
-  /** The folder that contains dist. */
+  /** The ringcache checkout whose built client (in dist) is used. */
   readonly build: string
   /** The timeout of each ringcache call. Redis clients use their own defaults. */
   readonly timeoutMs: number

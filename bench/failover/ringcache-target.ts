@@ -9,7 +9,9 @@ import type { FailoverOptions } from './options.ts'
 import type { FailoverTarget } from './target.ts'
 
 const NODES = 3
-/** The share of the memory limit per entry, chosen so that the entries fill about half of a node. */
+/**
+ * A node's memory limit is this many bytes times the number of entries. The entries then fill about half of the limit.
+ */
 const MEMORY_PER_ENTRY_BYTES = 430
 const MEMORY_BYTES_MIN = 512 * 2 ** 20
 
@@ -26,7 +28,10 @@ export class RingcacheTarget implements FailoverTarget {
     this.#view = view
   }
 
-  /** @param view returns the topology as the driver's client knows it. */
+  /**
+   * Starts the cluster.
+   * @param view returns the topology as the load-generating client knows it
+   */
   static async start(
     network: Network,
     folder: string,

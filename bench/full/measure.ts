@@ -1,4 +1,4 @@
-/** One run of the benchmark `full`. */
+/** Performs one run of `npm run bench -- full`, which writes more data than a cluster can hold. */
 
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
@@ -24,8 +24,8 @@ const ROUNDS = 10
 const SAMPLE_MS = 100
 const IMBALANCE_MAX = 1.25
 /**
- * The total size of the values in flight, which determines the concurrency. The size is enough to fill the frames, but
- * stays within a node's limit for uploads.
+ * The total size of the values in flight, from which the number of concurrent calls is derived. The size is large
+ * enough to fill the client's request frames, but stays within a node's limit for uploads.
  */
 const BYTES_UNDER_WAY = 1_000_000
 const CALLS_MIN = 8
@@ -43,8 +43,8 @@ export async function measure({ limitsBytes, valueBytes, fills, firstPort }: Ful
   await sessions.mset(ids.map((id) => [id, 'a session'] as const))
 
   const limitBytes = Math.min(...limitsBytes)
-  // The theoretical capacity of the cluster for one copy of all entries, if the smallest node used its whole limit for
-  // entries.
+  // An upper bound on the data that the cluster can hold, not counting replicas. The bound assumes that each node
+  // stores as many bytes as the smallest memory limit allows.
   const memoryBytes = (limitBytes * limitsBytes.length) / COPIES
   const pages = valueBytes === 'pages' ? new Pages(3 * memoryBytes) : undefined
   const value = randomBytes(valueBytes === 'pages' ? PAGE_BYTES_MAX : valueBytes)

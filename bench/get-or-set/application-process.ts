@@ -1,4 +1,7 @@
-/** One of the application's processes: calls `getOrSet` of one cache, and counts how often its loader runs. */
+/**
+ * An application process of the benchmark. The process calls `getOrSet` on the cache under test, and counts how often
+ * the loader runs.
+ */
 
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { nowMs } from '../../test/harness/monotonic.ts'

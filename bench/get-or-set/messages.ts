@@ -38,7 +38,7 @@ export interface ApplicationMethods {
     params: { startMs: number; everyMs: number; misses: number; callers: number }
     result: MissSamples
   }
-  /** Reads known keys in a closed loop. */
+  /** Reads cached keys for `seconds`, keeping `concurrency` calls in flight. */
   hits: { params: { seconds: number; concurrency: number }; result: HitSamples }
   /**
    * Starts sending requests at a steady rate. The fraction `newShare` asks for new keys (sample group 1), and the rest

@@ -12,7 +12,7 @@ export interface SubjectFigures {
   readonly loadsPerMiss: number
   readonly hits: HitFigures
   readonly hang: HangFigures
-  /** Calls that failed or returned a wrong value while the servers ran. */
+  /** The number of calls that failed or returned a wrong value, excluding the phase in which the servers hang. */
   readonly wrong: number
 }
 
