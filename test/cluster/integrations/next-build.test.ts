@@ -123,13 +123,13 @@ it('a prerendered page is served with the modification time of the build, and on
   expect(await a.get('/other')).toBeNull()
 })
 
-it('an invalidation before the first request affects prerendered pages, but not a build that starts later', async () => {
+it('an invalidation before the first request applies to the prerendered pages of running builds, not later builds', async () => {
   await run(a.cache.invalidateTags('products'))
   expect([await a.built(), await (await instance()).built()]).toEqual(['/about,/terms', '/about,/terms'])
   expect(await (await instance({ build: 'two' })).built()).toBe('/about,/terms,/shop')
 })
 
-it('an invalidation before the first request still applies if the start records are evicted before that request', async () => {
+it('an invalidation before the first request applies even if the entries that track invalidations are evicted', async () => {
   await run(a.cache.invalidateTags('products'))
   await evict('next:{start}:*')
   expect([await a.built(), await b.built()]).toEqual(['/about,/terms', '/about,/terms'])
@@ -148,7 +148,7 @@ it.each(
     ['*', 'next:{start}:*', 'next:build:*'].map((lost) => ({ ...end, lost })),
   ),
 )(
-  'a prerendered page that is outdated by $cause is not served again after the keys $lost are evicted',
+  'after $cause has made a prerendered page outdated, evicting the keys $lost does not bring the page back',
   async ({ ended, end, lost }) => {
     expect([await b.built(), await a.built()]).toEqual(['/about,/terms,/shop', '/about,/terms,/shop'])
     await end()
@@ -179,7 +179,7 @@ it('during an outage, an instance serves all prerendered pages except those know
   expect(await a.built()).toBe('/terms')
 })
 
-it('an instance that has forgotten old invalidations withholds tagged prerendered pages only during an outage', async () => {
+it('after forgetting old invalidations, an instance serves tagged prerendered pages only while the cluster answers', async () => {
   await a.built()
   await run(a.request().revalidateTag(Array.from({ length: RECENT_MAX }, (_, i) => `other${i}`)))
   expect(await a.built()).toBe('/about,/terms,/shop')
@@ -233,7 +233,7 @@ it('a stale prerendered page is still served after a failed render, until the ex
   expect(await b.get('/shop')).toBeNull()
 })
 
-it('a page becomes stale, not missing, if the first request of an instance invalidates it with an expire time', async () => {
+it("a page becomes stale, not missing, if an instance's first request calls revalidateTag with an expire time", async () => {
   await b.built()
   await run(a.request().revalidateTag('products', { expire: 5 }))
   await cluster.time.advance(1000)
@@ -242,7 +242,7 @@ it('a page becomes stale, not missing, if the first request of an instance inval
   expect(await b.get('/shop')).toBeNull()
 })
 
-it('a page that replaces a prerendered page is not kept if it was invalidated during its render', async () => {
+it('a new render of a prerendered page is discarded if the page is invalidated during that render', async () => {
   const handler = a.request()
   await run(handler.get(keyOf('/shop'), PAGE))
   await run(b.cache.invalidateTags('products'))
@@ -296,7 +296,7 @@ it.each([
 })
 
 it.each(['/draft', '/index', '/index/index/a'])(
-  'the page %s, which was a 404 in the build, is rendered again after its replacement is evicted',
+  'a page that was a 404 in the build (%s) does not revert to 404 when its newer render is evicted',
   async (path) => {
     const [key, context] = [keyOf(path), { kind: 'PAGES' }]
     const handler = a.request()

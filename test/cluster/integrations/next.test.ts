@@ -97,7 +97,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
   })
   afterEach(() => cluster.close())
 
-  it('a page that was read through another handler of the same request is stored, unless it was invalidated since', async () => {
+  it('a request may read a page with one handler and store it with another, unless it is invalidated in between', async () => {
     for (const [key, isInvalidated] of [
       ['/kept', false],
       ['/outdated', true],
@@ -111,7 +111,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     }
   })
 
-  describe('the in-memory copies of an application instance', () => {
+  describe('the cached results that an application instance also keeps in its own memory', () => {
     const DATA = { kind: 'FETCH', tags: ['product'], softTags: ['_N_T_/list'] }
     const stale = (html: string) => ({ value: { html }, cacheControl: { revalidate: 1 } })
     let c: typeof a
@@ -165,7 +165,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       { tags: ['_N_T_/list'], isKept: false },
       { tags: Array.from({ length: RECENT_MAX }, (_, i) => `other${i}`), isKept: false },
     ])(
-      'are checked against invalidations by the same instance during an outage (first tag: $tags.0)',
+      'are dropped during an outage if the instance may have invalidated their tags (first tag: $tags.0)',
       async ({ tags, isKept }) => {
         await fetchData()
         stopCluster()
@@ -189,7 +189,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await c.get('/profile')).toBeNull()
     })
 
-    it('are dropped after the expire time even following a stale hit, and ignore malformed invalidation messages', async () => {
+    it('are dropped at the expire time of revalidateTag, despite stale hits and malformed invalidation messages', async () => {
       await c.render('/', page('one', ['list']))
       await run(c.request().revalidateTag('list', { expire: 60 }))
       await c.get('/')
@@ -301,8 +301,8 @@ describe('with the Next.js cache handlers on a cluster', () => {
   })
 
   /**
-   * Finishes a 'use cache' call with the tag `t` without advancing virtual time, so that its result is still being
-   * stored.
+   * Finishes a 'use cache' call that has the tag `t`. Virtual time does not advance, so the call's result is still
+   * being stored when this function returns.
    */
   async function endWithoutWait(timestamp: number) {
     const value = new ReadableStream<Uint8Array>({ start: (controller) => controller.close() })
@@ -336,7 +336,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await b.get('/')).toBeNull()
   })
 
-  it("a page is not stored if it may have used a 'use cache' call that could not write its start record", async () => {
+  it("a page is not stored if it may have used a 'use cache' call that failed to record its start in the cache", async () => {
     vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
     const endCall = await a.beginCall('k')
     await run(b.Handler.updateTags(['t']))
@@ -352,7 +352,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     { tag: '_N_T_/shop/layout', stored: ['elsewhere'] },
     { tag: 'ringcache:next', stored: [] },
   ])(
-    "if $tag is invalidated during an untagged 'use cache' call, only the concurrent renders $stored are stored",
+    "invalidating $tag during an untagged 'use cache' call lets only these concurrent renders be stored: $stored",
     async ({ tag, stored }) => {
       const ofShop = ['_N_T_/layout', '_N_T_/shop/layout']
       const endCall = await a.beginCall('k', ofShop)
@@ -373,7 +373,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     },
   )
 
-  it("a page that overlaps an outdated 'use cache' call is not stored, even if a refresh of that key has finished", async () => {
+  it("a page rendered during an outdated 'use cache' call is not stored, even if another call has refreshed the key", async () => {
     await (await a.beginCall('k'))('one', ['t'])
     const [endRenewal, endCall] = [await a.beginCall('k'), await a.beginCall('k')]
     await endRenewal('two', ['t'])
@@ -384,7 +384,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await b.get('/')).toBeNull()
   })
 
-  it("a page that overlaps an outdated 'use cache' call is not stored, even after very many reads of other keys", async () => {
+  it("a page rendered during an outdated 'use cache' call is not stored, even after very many reads of other keys", async () => {
     const endCall = await a.beginCall('k')
     await run(b.Handler.updateTags(['t']))
     const endPage = await a.begin('/')
@@ -394,8 +394,9 @@ describe('with the Next.js cache handlers on a cluster', () => {
     await endPage(page('old', ['t']))
     expect(await b.get('/')).toBeNull()
 
-    // A full table of recent reads must not by itself keep a page from being stored, because Next.js writes results for
-    // root params without reading them first.
+    // The table of recent reads is now full, and a result is written for a key that is not in the table. The page must
+    // still be stored, because such writes are normal: Next.js writes results for root params without reading them
+    // first.
     const [endNext, endBase] = [await a.begin('/'), await a.beginCall('base')]
     const times = { timestamp: a.host.monotonicMs(), stale: 1, revalidate: 60, expire: Infinity }
     await run(a.Handler.set('unread', Promise.resolve({ ...times, tags: ['t'], value: streamOf('') })))
@@ -404,7 +405,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await b.get('/')).not.toBeNull()
   })
 
-  it("a 'use cache' call whose start record was evicted does not keep pages without its tags from being stored", async () => {
+  it("a page is stored even if the cache evicts the entry that tracks a concurrent 'use cache' call with other tags", async () => {
     const endCall = await a.beginCall('k', ['_N_T_/layout'])
     expect(await run(a.cache.mdelete(a.cache.scan('next:{start}:*')))).toBe(1)
     const endPage = await a.begin('/')
@@ -413,7 +414,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await b.get('/')).not.toBeNull()
   })
 
-  it('a result written without a prior read, as for root params, does not keep a page from being stored', async () => {
+  it("a page is stored even if Next.js meanwhile writes a 'use cache' result without first reading its key", async () => {
     await (await a.beginCall('k'))('one', ['t'])
     await run(b.Handler.updateTags(['t']))
     const endPage = await a.begin('/')
@@ -423,7 +424,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await b.get('/')).not.toBeNull()
   })
 
-  describe('fetch data that a request reads a second time', () => {
+  describe('a fetch() result that a request reads a second time', () => {
     const PAGE_FETCH_CONTEXT = {
       kind: 'FETCH',
       tags: ['t'],
@@ -479,7 +480,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       { tag: 't', stored: undefined },
       { tag: '_N_T_/1', stored: undefined },
     ])(
-      "leaves $stored as the cached result of a 'use cache' call that uses it after $tag was invalidated",
+      "is used by a 'use cache' call whose cached result is $stored if the tag $tag was invalidated before the call",
       async ({ tag, stored }) => {
         const handler = await fetched(a.request())
         await run(b.cache.invalidateTags(tag))
@@ -491,7 +492,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       },
     )
 
-    it("keeps a 'use cache' result from being stored if the data was fetched without a start record", async () => {
+    it("keeps a 'use cache' result from being stored if the fetch failed to record its start in the cache", async () => {
       vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
       const handler = await fetched(a.request())
       const end = await a.beginCall('k')
@@ -501,7 +502,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await b.textOf('k')).toBeUndefined()
     })
 
-    it("keeps a page from being stored if the page overlaps a 'use cache' call that used the invalidated data", async () => {
+    it("keeps a page from being stored if a concurrent 'use cache' call used the result after its invalidation", async () => {
       const handler = await fetched(a.request())
       await run(b.cache.invalidateTags('t'))
       const endCall = await a.beginCall('k')
@@ -592,7 +593,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await b.textOf(`k${NESTING_MAX + 1}`)).toBe('one')
   })
 
-  it('a refreshed result is stored even if another call has become outdated since the result was first read', async () => {
+  it("a refreshed 'use cache' result is stored even if an earlier call with the same tag could not be stored", async () => {
     await (await a.beginCall('k'))('one', ['t'])
     await a.textOf('k')
     vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
@@ -601,7 +602,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await b.textOf('k')).toBe('two')
   })
 
-  it('a page that cannot be stored leaves only a start record that expires soon', async () => {
+  it('if a page cannot be stored, the entry that marks the start of its render expires soon', async () => {
     const end = await a.begin('/')
     vi.spyOn(a.cache, 'set').mockRejectedValue(new Error('too large'))
     await end(page('one', []))
@@ -628,7 +629,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await a.get('/')).toMatchObject({ value: { html: 'new' } })
   })
 
-  it('repeated renders of a page leave a single start record, and the page is a miss if that record is lost', async () => {
+  it('repeated renders of a page leave one entry that tracks invalidations, and losing that entry causes a miss', async () => {
     for (let i = 0; i < 3; i++) {
       await run(b.Handler.updateTags(['t']))
       await a.render('/', page('one', ['t']))
@@ -674,7 +675,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect([await b.get('/'), await b.textOf('outer')]).toEqual([null, undefined])
   })
 
-  it('a stale page is no longer served once its new render has finished without a start record', async () => {
+  it("a stale page is dropped after a new render, even if the entry that marks the render's start was evicted", async () => {
     await a.render('/', page('old', ['t']))
     const { value: first } = await run(a.cache.scan('next:{start}:*')[Symbol.asyncIterator]().next())
     await run(b.Handler.updateTags(['t'], { expire: Infinity }))
@@ -743,7 +744,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     { others: 0, unrelated: { value: { html: 'one' } } },
     { others: UNCONFIRMED_MAX, unrelated: null },
   ])(
-    'a failed invalidation of one tag and $others further tags is retried',
+    'an invalidation is retried after it fails (with $others additional tags)',
     async ({ others, unrelated }) => {
       await a.render('/', page('one', ['t']))
       await a.render('/unrelated', page('one', ['u']))

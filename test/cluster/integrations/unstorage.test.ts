@@ -12,7 +12,7 @@ describe('the unstorage driver', () => {
     expect(defaultExport).toBe(unstorageDriver)
   })
 
-  it('stores text and bytes under its base, and reads a miss as null', async () => {
+  it('stores text and bytes under its key prefix, and returns null for a miss', async () => {
     const { cache, run } = await open()
     const { setItem, setItemRaw, getItem, getItemRaw, hasItem, removeItem } = unstorageDriver({ cache })
     const bytes = Buffer.from([0, 255, 128])
@@ -36,7 +36,7 @@ describe('the unstorage driver', () => {
     [{ ttl: 'never' }, { ttl: 5 }, { ttl: 5 }],
     [{}, { ttl: 0 }, {}],
     [{}, { ttl: -1 }, null],
-  ])('with the options %j, gives an item written with %j the metadata %j', async (options, own, meta) => {
+  ])('combines the driver options %j and the write options %j into the item metadata %j', async (options, own, meta) => {
     const { cache, run } = await open({ ttl: '7s' })
     const driver = unstorageDriver({ cache, ...options })
     await run(driver.setItem('key', 'old'))
@@ -44,7 +44,7 @@ describe('the unstorage driver', () => {
     expect(await run(driver.getMeta('key'))).toEqual(meta)
   })
 
-  it('lists and clears only the keys under both its own base and the base passed to the call', async () => {
+  it("lists and clears only the keys that match both the driver's prefix and the prefix passed to the call", async () => {
     const { cache, run } = await open()
     const driver = unstorageDriver({ cache, base: 'shop*' })
     await run(cache.mset({ 'shop*:a:1': '', 'shop*:ab:1': '', 'shops:a:1': '', other: '' }))

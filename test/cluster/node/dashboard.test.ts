@@ -39,7 +39,7 @@ describe('the load history of a node', () => {
     expect(hitsOf(history, 2000 * STEP_MS)).toEqual([])
   })
 
-  it('spreads the counts of a stall over the missed intervals, and starts over when the clock is set back', () => {
+  it('spreads counts over the intervals missed during a stall, and starts over when the clock is set back', () => {
     const history = new LoadHistory(10 * STEP_MS)
     history.record(13 * STEP_MS, counts(150))
     expect(hitsOf(history)).toEqual([10, 10, 10])
@@ -48,7 +48,7 @@ describe('the load history of a node', () => {
     expect(hitsOf(history)).toEqual([20])
   })
 
-  it('can be summed with the load of an older release, which has no error count', () => {
+  it('can be added to the load reported by an older release, which has no error count', () => {
     const { errors: _, ...older } = unpackLoad([1, 2, 3, 4, 5, 6])
     expect(sumLoads([older, unpackLoad([1, 2, 3, 4, 5, 6, 7])])).toEqual(unpackLoad([2, 4, 6, 8, 5, 12, 7]))
   })
@@ -67,7 +67,7 @@ describe('the load history of a node', () => {
 })
 
 describe('answers that are shared among dashboard viewers', () => {
-  it('need only one call for all viewers while they are fresh', async () => {
+  it('are fetched once for all viewers, and fetched again after they expire', async () => {
     const time = new VirtualTime()
     const shared = new SharedAnswers({ clock: time, scheduler: time })
     let calls = 0
@@ -98,7 +98,7 @@ describe('answers that are shared among dashboard viewers', () => {
 })
 
 describe('the key list of the dashboard', () => {
-  it('shows each key with the prefix on exactly one page, and matches the prefix literally', async () => {
+  it('lists each matching key on exactly one page, and treats special characters in the prefix literally', async () => {
     const { cache, run, time } = await openOwnCluster({}, { nodes: 1 })
     const wanted = Array.from({ length: 350 }, (_, i) => `a?[\\:${i}`)
     await run(cache.mset([...wanted, 'ab[\\:1', 'b'].map((key) => [key, 1] as const)))
@@ -227,7 +227,7 @@ describe('the problem diagnosis of the dashboard', () => {
     })
   })
 
-  it('shows at most one finding about missing copies, and merges it into the problem of a node that is down', () => {
+  it('reports missing copies only once, as part of the report about a down node if there is such a node', () => {
     const findings = [
       ...findingIfAny('partitions-single', 2, '2 partitions have one copy'),
       ...findingIfAny('partitions-incomplete', 2, '2 partitions lack copies'),
@@ -263,7 +263,7 @@ describe('the problem diagnosis of the dashboard', () => {
     },
   )
 
-  it('suggests a drain only if the other nodes can take the copies', () => {
+  it('suggests draining a node only if the other nodes can take over its partition copies', () => {
     const load = { perSecond: 0, memoryBytes: 1, limitBytes: 2, pauseMs: 900, snapshot: undefined }
     const commands = (canDrain: boolean) =>
       problemsOf({ nodes: [node('a', { load })], canDrain: () => canDrain })[0]?.commands

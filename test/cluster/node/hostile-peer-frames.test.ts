@@ -34,7 +34,10 @@ import { LogWitness } from '../../support/workloads/log-witness.ts'
 const FRAMES = Number(process.env['HOSTILE_FRAMES'] ?? sized(3000, 650_000))
 const SEED = Number(process.env['HOSTILE_SEED'] ?? 7)
 
-/** The error codes with which the node may end a stream. The value 'none' means that a newer stream replaced it. */
+/**
+ * The error codes with which the node may end a stream. The value 'none' stands for a stream that ended without an
+ * error because a newer stream replaced it.
+ */
 const REFUSALS = new Set(['PROTOCOL_ERROR', 'WRONG_CLUSTER', 'CONFIGURATION', 'VERSION_MISMATCH', 'none'])
 const encoder = new TextEncoder()
 
@@ -230,8 +233,8 @@ class PeerFrames {
     const value = new Uint8Array(integerBetween(random, 0, 20))
     const messages: ControlMessage[] = [
       { kind: 'prepare', slot, ballot },
-      // `value` is made up, and no majority would have accepted it. A single peer must not be able to declare it
-      // decided.
+      // Some of these messages carry `value`, a made-up consensus value that no majority has accepted. A single peer
+      // must not be able to declare that value decided.
       { kind: 'contact', round: slot, epoch: 1 },
       { kind: 'propose', change: value },
       { kind: 'fetch', epoch: integerBetween(random, 0, 2) },
