@@ -118,7 +118,7 @@ describe('roles', () => {
     }
   })
 
-  it("a region's time to live applies to entries that are written without their own", async () => {
+  it("a region's time to live applies to entries that are written without a time to live", async () => {
     bench = await ClusterBench.start({ regions: [{ ttlMs: 500 }] })
     const [key, lasting, short] = [bench.keyOf(0), bench.keyOf(0, 1), bench.keyOf(0, 2)]
     const client = await bench.client(0)

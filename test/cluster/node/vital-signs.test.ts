@@ -16,7 +16,7 @@ async function open() {
   return { cluster, first, second, third, core, kinds }
 }
 
-it('measures replication lag and event-loop lag, and reports 0 for both after the delays have passed', async () => {
+it('a node measures replication lag and event-loop lag, and reports 0 for both after the delays have ended', async () => {
   const { cluster, first, second, core } = await open()
   const vitals = new VitalSigns(core)
   every(first.host, VITALS_MS, () => vitals.check())
@@ -45,7 +45,7 @@ it('measures replication lag and event-loop lag, and reports 0 for both after th
   expect(vitals.lags).toEqual({ eventLoopLag: 0, replicationLag: 0 })
 })
 
-it('reports memory pressure once while eviction holds a node at its watermark', async () => {
+it('a node reports memory pressure only once while its memory use hovers around the eviction threshold', async () => {
   const { core, kinds } = await open()
   const memory = { totalBytes: 0, busyBytes: 0, highBytes: 850, limitBytes: 1000 }
   const { ports, options, control } = core
@@ -54,7 +54,7 @@ it('reports memory pressure once while eviction holds a node at its watermark', 
   expect(kinds('memory')).toEqual(['memory.pressure', 'memory.relieved', 'memory.pressure'])
 })
 
-it('reports a rebalance that begins and ends between two ticks', async () => {
+it('a node reports a rebalance even if the rebalance begins and ends between two periodic checks', async () => {
   const { cluster, third, core, kinds } = await open()
   const events = new TopologyEvents(core.ports)
   const follow = async (ms: number) => {
@@ -73,7 +73,7 @@ it('reports a rebalance that begins and ends between two ticks', async () => {
   expect(kinds('rebalance').slice(before)).toEqual(['rebalance.started', 'rebalance.finished'])
 })
 
-it('reports neither a failover nor a rebalance when the only node restarts', async () => {
+it('a single-node cluster reports neither a failover nor a rebalance when its node restarts', async () => {
   const cluster = await createTestCluster({ nodes: 1 })
   onTestFinished(() => cluster.close())
   const node = cluster.nodes[0] as TestNode

@@ -24,7 +24,7 @@ async function start() {
 }
 
 it.each([1, 2, 3])(
-  'pipelines keep their order through a failover, and free the budget (seed %i)',
+  'pipelined commands keep their order through a failover, and release their argument memory (seed %i)',
   async (seed) => {
     const { cluster, proxy, heldBytes } = await start()
     const random = new SeededRandom(seed)
@@ -50,7 +50,7 @@ it.each([1, 2, 3])(
   },
 )
 
-it('a pipeline does not queue for the argument budget again for each of its commands', async () => {
+it("a pipeline does not queue again for every command while the proxy's budget for arguments is used up", async () => {
   const { cluster, proxy } = await start()
   const redis = proxy.connect()
   const mget = `MGET${' k'.repeat(20)}`
@@ -64,7 +64,7 @@ it('a pipeline does not queue for the argument budget again for each of its comm
   await cluster.run(Promise.all(flood))
 })
 
-it('a command that waits too long is refused and logged, and its connection stays usable', async () => {
+it('a command that waits too long for the argument budget is refused, and its connection stays usable', async () => {
   const { cluster, proxy } = await start()
   // Make one command slow, so that it holds the budget for a long time. An outage would not work here, because commands
   // soon begin to fail immediately.
@@ -91,14 +91,15 @@ it('the command of a dropped connection stops waiting for the argument budget at
   onTestFinished(() => check.mockRestore())
   for (const node of cluster.nodes) cluster.killNode(node)
   for (const key of ['running', 'waiting']) void proxy.connect().all(hset(key, LONG_FIELDS))
-  // This command fits into the budget together with the running command. It is invalid, so its reply needs no node.
+  // The argument budget has room for this command beside the running command. This command is invalid, so the proxy can
+  // reply although all nodes are down.
   const reply = proxy.connect().all(`${hset('behind', 1000)} odd`)
   await cluster.time.advance(1500)
   ;(check.mock.contexts[1] as Connection).drop('memory')
   expect(await cluster.run(reply, 100)).toEqual([expect.stringMatching(/wrong number/)])
 })
 
-it('a script that scans keys is refused when the waiting scripts of that kind hold too many bytes', async () => {
+it('a script that scans keys is refused when the scanning scripts already queued hold too many bytes', async () => {
   const { cluster, proxy } = await start()
   const argument = 'x'.repeat(8 * 1024 * 1024)
   const scan = () => proxy.connect().send('EVAL', "return #redis.call('KEYS', '*')", 0, argument)

@@ -74,7 +74,7 @@ it.each([
   expect(await redis.send('GET', 'k')).toBe('nil')
 })
 
-it('a command too large for an atomic group is applied key by key, or refused if it must be atomic', async () => {
+it('a command that is too large to apply atomically is applied key by key, or refused if it must be atomic', async () => {
   const large = randomBytes(100_000).toString('latin1')
   const keys = Array.from({ length: 2000 }, (_, i) => `{t}${i}`)
   expect(await redis.send('MSETNX', '{t}a', large, '{t}b', 1)).toMatch(/nothing was changed/)
@@ -122,7 +122,7 @@ describe('a script', () => {
     ["redis.pcall('sadd', KEYS[1], 'a')", /'sadd' in scripts/],
     ['pcall(function() return loadstring end)', /loadstring in scripts/],
   ])(
-    'that sets a key and then runs %s fails without effect, and the next script runs normally',
+    'has no effect if it sets a key and then fails in %s',
     async (script, error) => {
       expect(await redis.send('EVAL', `redis.call('set', KEYS[1], 1) ${script}`, 1, 'k')).toMatch(error)
       expect(await redis.send('EVAL', "return redis.call('exists', KEYS[1])", 1, 'k')).toBe(':0')

@@ -15,7 +15,7 @@ async function start() {
   return { cluster, proxy, ask: (...lines: string[]) => cluster.run(redis.all(...lines)) }
 }
 
-it('many reads of a large hash take few fetches, and decode each version once', async () => {
+it('many concurrent reads of a large hash share a few fetches, and decode the hash only once', async () => {
   const { cluster, proxy, ask } = await start()
   await ask(`HSET h ${Array.from({ length: 300 }, (_, i) => `${i} a`).join(' ')}`)
   const decode = vi.spyOn(Hash, 'decode')
@@ -31,7 +31,7 @@ it('many reads of a large hash take few fetches, and decode each version once', 
 it('a read that waits for a fetch is not overtaken by a later change', async () => {
   const { ask } = await start()
   const changes = [['SET h a'], ['INCR h'], ['MULTI', 'SET h a', 'SET h b', 'EXEC'], ['RENAME other h']]
-  // With HDEL as its first command, the pipeline queues up behind a transaction.
+  // HDEL runs as a transaction, so the rest of the pipeline has to wait if HDEL is the first command.
   for (const first of ['PING', 'HDEL h n'])
     for (const change of changes) {
       // Send many commands first, because each reply raises the number of commands that the connection may run

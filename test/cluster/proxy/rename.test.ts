@@ -81,7 +81,7 @@ it('a rename that has overwritten its target succeeds even if its source is dele
   expect(await ask('GET new')).toEqual(['$v'])
 })
 
-it('a rename keeps its copy if the outcome of deleting the source is unknown', async () => {
+it('a rename keeps the new key if the outcome of deleting the source key is unknown', async () => {
   vi.spyOn(cache, 'delete').mockImplementationOnce(async () => {
     await other.send('DEL', 'old')
     throw new CacheError('TIMEOUT', 'no reply')
@@ -96,13 +96,13 @@ it('a rename succeeds if a conditional write to the new key is not permitted', a
   expect(await ask('GET old', 'GET new')).toEqual(['nil', '$v'])
 })
 
-it('a rename succeeds if it may not ask whether the new key exists', async () => {
+it('a rename succeeds without permission to check whether the new key exists', async () => {
   vi.spyOn(cache, 'has').mockRejectedValue(new CacheError('PERMISSION_DENIED', 'it needs read'))
   expect(await rename()).toBe(true)
   expect(await ask('GET old', 'GET new')).toEqual(['nil', '$v'])
 })
 
-it('a rename does not overwrite the newer value with which another rename has created the new key', async () => {
+it('a rename does not overwrite a newer value that a concurrent rename has moved to the same new key', async () => {
   const set = cache.set.bind(cache)
   vi.spyOn(cache, 'set').mockImplementationOnce(async (...args) => {
     await other.all('SET old w', 'RENAME old new')

@@ -1,7 +1,4 @@
-/**
- * Tests, on virtual time, the logs, metrics and status that the proxy gives its operator, and how it serves
- * subscribers.
- */
+/** Tests the proxy's logs, metrics and status, and how the proxy serves subscribers. The tests run on virtual time. */
 
 import { randomBytes } from 'node:crypto'
 import { Duplex } from 'node:stream'
@@ -77,7 +74,7 @@ describe('refused commands', () => {
     ])
   })
 
-  it('do not include CLIENT MAINT_NOTIFICATIONS, which clients send on connecting and Redis 7.0 rejects too', async () => {
+  it('are not logged in the case of CLIENT MAINT_NOTIFICATIONS, which clients send whenever they connect', async () => {
     const { proxy, ask } = await start()
     expect(await ask('CLIENT MAINT_NOTIFICATIONS ON')).toEqual([matching(/^-ERR unknown subcommand/)])
     expect(proxy.warnings).toEqual([])
@@ -143,7 +140,7 @@ describe('subscribers', () => {
   })
 
   it.each([1, 3])(
-    'are counted once and get each message once when %i nodes are too old for weighted subscriptions',
+    'are counted once and get each message once when %i nodes use the older protocol version 9',
     async (olderNodes) => {
       const { cluster, subscribers, ask } = await start(olderNodes)
       const [first, ...rest] = await subscribers(4, 'PSUBSCRIBE c*')

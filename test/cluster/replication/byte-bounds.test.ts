@@ -27,13 +27,13 @@ function joined(tags: readonly Uint8Array[]): Uint8Array {
   return w.toBytes()
 }
 
-it('keeps only the role tags of a removed entry', () => {
+it('a node remembers only the access-role tags of a removed entry', () => {
   const removals = new ReservedRemovals()
   removals.recordRemoval(0, 1, 7, joined([roleTag('admin'), new Uint8Array(200)]))
   expect(removals.tagsOf(0, 1, 7)).toEqual(joined([roleTag('admin')]))
 })
 
-it('hides a removal from all roles once its role tags have been dropped to save memory', () => {
+it('the removal of an entry is hidden from all access roles once its role tags are dropped to save memory', () => {
   const removals = new ReservedRemovals()
   const role = roleTag('r'.repeat(250))
   const tags = joined(Array.from({ length: 16 }, () => role))
@@ -45,7 +45,7 @@ it('hides a removal from all roles once its role tags have been dropped to save 
   expect([isShown(1), isShown(5000)]).toEqual([false, true])
 })
 
-it('ends fill leases and frees their memory when the tags invalidated during the loads take too many bytes', () => {
+it('a node ends the leases of running loads when the tags invalidated during those loads take too much memory', () => {
   const engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(64 * MIB) })
   const leases = new FillLeases(engine, new VirtualTime(), undefined, () => {}, new PassedValues(64 * MIB))
   const countSurvivingLoads = (loads: number): number => {
@@ -59,7 +59,7 @@ it('ends fill leases and frees their memory when the tags invalidated during the
   expect(countSurvivingLoads(100)).toBe(100)
 })
 
-it("counts the tags of queued conflicts towards the queue's byte limit", () => {
+it("the tags of queued conflicts between sites count towards the queue's byte limit", () => {
   // The link is built without arguments, because queueing conflicts does not use the region.
   const link = new Link(...([] as unknown as ConstructorParameters<typeof Link>))
   const value = { site: 'eu', timeMs: 0, codec: 0, bytes: new Uint8Array(1) }
@@ -88,7 +88,7 @@ it('a unary batch returns no more than 256 MiB', async () => {
   ])
 })
 
-it('messages that wait for a lease count towards the credit of their stream, and keep their order', async () => {
+it("published messages that wait for the primary's lease use up flow-control credit, and keep their order", async () => {
   const bench = await ClusterBench.start({
     node: { partitionCount: 1, creditBytes: MIB, replicaTimeoutMs: 10_000 },
   })

@@ -1,6 +1,6 @@
 /**
- * Step-by-step tests of learners, the replicas that are still being copied. The tests cover which data a learner
- * receives and keeps, and when it counts towards a quorum.
+ * Step-by-step tests of learners, which are replicas that are still receiving their copy of a partition. The tests
+ * cover which data a learner receives and keeps, and when the learner counts towards a quorum.
  */
 
 import { afterEach, describe, expect, it, vi } from 'vitest'
@@ -16,7 +16,7 @@ import { contentOf } from '../../support/workloads/version-witness.ts'
 
 const KIB = 1024
 
-describe('a learner', () => {
+describe('a learner (a replica that is still catching up)', () => {
   let cluster: ReplicaCluster
   afterEach(() => cluster.close())
 
@@ -62,7 +62,7 @@ describe('a learner', () => {
       )
   }
 
-  it('that starts empty is filled and promoted while writes continue', async () => {
+  it('is filled from empty and promoted while writes continue', async () => {
     const client = await start()
     for (let i = 0; i < 500; i++) await cluster.run(client.set(`k${i}`, text(`v${i}`.repeat(50))))
     expect(addLearner(3)).toBe(true)
@@ -95,7 +95,7 @@ describe('a learner', () => {
     expect(inSync()).toContain(2)
   })
 
-  it("keeps the buckets that match the primary's, and receives only the buckets that differ", async () => {
+  it('keeps the hash buckets that are the same as on the primary, and receives only those that differ', async () => {
     const client = await start()
     await fill(client, 600, 'v'.repeat(500))
     await cluster.time.advance(50)
@@ -115,7 +115,7 @@ describe('a learner', () => {
     expect(sent).toBeLessThan(60 * KIB)
   })
 
-  it('receives only the entries that it lacks from the buckets that differ', async () => {
+  it('receives only the changed entries of a hash bucket, not the whole bucket', async () => {
     const client = await start()
     const count = 3000
     await fill(client, count, 'v'.repeat(500))
@@ -171,7 +171,7 @@ describe('a learner', () => {
     expect(staging).toHaveBeenCalled()
   })
 
-  it("that was a primary has its unreplicated writes replaced by the new primary's data", async () => {
+  it('discards the unreplicated writes that it accepted as a former primary', async () => {
     const client = await start({ nodes: 3 })
     for (let i = 0; i < 20; i++) await cluster.run(client.set(`k${i}`, text('v')))
     await cluster.time.advance(10)
@@ -262,7 +262,7 @@ describe('a learner', () => {
     expect(cluster.replica(3)?.lastSequence).toBe(2001)
   })
 
-  it('that has caught up is not copied again if the in-sync set changes before its promotion', async () => {
+  it('needs no second copy if the in-sync set changes between catching up and being promoted', async () => {
     const client = await start()
     await cluster.run(client.set('k', text('v')))
     cluster.register.refuses = ({ kind }) => kind === 'LearnerPromoted'
@@ -278,7 +278,7 @@ describe('a learner', () => {
     await promoted(3)
   })
 
-  it('abandons the running copy when its primary queries it on a new stream, since frames may have been lost', async () => {
+  it('abandons the running copy when the primary reconnects, because frames may have been lost', async () => {
     const client = await start()
     await cluster.run(client.set('k', text('v')))
     const phase = () => {
@@ -301,7 +301,7 @@ describe('a learner', () => {
     await promoted(3)
   })
 
-  it('that only fell behind its primary counts no write as rolled back', async () => {
+  it('counts no write as rolled back if it had merely fallen behind its primary', async () => {
     await start({ nodes: 3 })
     const settled = () =>
       cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
@@ -332,7 +332,7 @@ describe('a learner', () => {
     expect(sent).toBeLessThan(210 * KIB)
   })
 
-  it('that answers "busy" is not asked to start copying the other waiting partitions', async () => {
+  it('is not asked to copy all the other waiting partitions after it has answered "busy"', async () => {
     await start({ nodes: 2, replicas: 1, partitions: 64 })
     const own = cluster.register.topology.partitions.flatMap(({ primary, partitionEpoch }, partition) =>
       primary === 0 ? [{ partition, partitionEpoch, node: 1 }] : [],

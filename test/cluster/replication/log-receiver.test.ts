@@ -68,7 +68,9 @@ describe('a follower', () => {
     to.handler?.frame(w.bytes.slice(FRAME_HEADROOM, w.length))
   }
 
-  /** Ends the event-loop turn, and returns the contents of the single ACK frame that the follower sends for it. */
+  /**
+   * Ends the event-loop turn, and returns the contents of the single ACK frame that the follower sends for that turn.
+   */
   async function acked(): Promise<{ frame: number; rejected: string[] }> {
     stream.take()
     await node.time.advance(0)
@@ -119,7 +121,7 @@ describe('a follower', () => {
     expect(await acked()).toEqual({ frame: frames, rejected: [] })
   })
 
-  it('sets its clock from a frame without records only right after it has begun to receive a copy', () => {
+  it('sets its clock from a heartbeat only right after it has begun to receive a copy of the partition', () => {
     const replica = node.core.dataPlane?.replicator.replica(0)
     const timeMs = (): number => Math.round(replica?.clock.nowMs(node.time.monotonicMs()) ?? 0)
     const nowMs = node.time.wallMs()
@@ -167,7 +169,7 @@ describe('a follower', () => {
       expect([last(), behindMs()]).toEqual([2, 1900])
     })
 
-    it('sets its clock back only by the short delay that remains after a long delay has ended', async () => {
+    it('sets its clock back by the short delay of later heartbeats, not by the long delay of one record', async () => {
       replicate([{ sequence: 1 }], stream, node.time.wallMs() - 1900)
       await heartbeats(60)
       expect(behindMs()).toBe(60)
@@ -218,7 +220,7 @@ describe('a follower', () => {
     expect((await acked()).rejected).toEqual(['1 noRole 1 0', '2 epoch 1 0', '77 noRole 0 0'])
   })
 
-  it('reports no log position as a learner whose copy has not begun, nor when it loses that role', async () => {
+  it('reports no log position once it must copy the partition again, nor after that copy is cancelled', async () => {
     replicate([{ sequence: 1 }, { sequence: 2 }])
     const { topology } = node
     const learn = (epoch: number, learners: PartitionRecord['learners']): Promise<DirectStream> => {
@@ -273,7 +275,7 @@ describe('a follower', () => {
     expect(engine?.stats.largeBytes).toBeGreaterThan(0)
   })
 
-  it('discards staged large values when the bulk stream closes', () => {
+  it('discards large values that still await their log records when the bulk stream closes', () => {
     const bulk = node.fromA('bulk')
     bulk.handler?.frame(stageBody(5, 70_000, 0, new Uint8Array(60_000)))
     bulk.handler?.frame(stageBody(6, 70_000, 0, new Uint8Array(70_000)))

@@ -24,7 +24,7 @@ describe('a linearizable read', () => {
     await cluster.time.advance(600)
   }
 
-  it('waits for a round of acknowledgements even under a lease, as does a write whose condition fails', async () => {
+  it('waits for a round of acknowledgements even if the primary holds a lease, like a failed conditional write', async () => {
     await start()
     const client = await cluster.client(0)
     cluster.cut(0, 1)
@@ -72,7 +72,7 @@ describe('a primary without followers', () => {
   let bench: ClusterBench
   afterEach(() => bench.cluster.close())
 
-  it('answers a linearizable read only after a majority of the voters has responded since the read arrived', async () => {
+  it('answers a linearizable read only after a new round trip to a majority of the voters', async () => {
     bench = await ClusterBench.start({ nodes: 3, node: { replicationFactor: 1 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
