@@ -107,7 +107,8 @@ export class AdminChannel {
   #ended(line: AdminConnection, error: ServiceError | null): void {
     line.calls--
     if (line === this.#line && error?.code === Status.DEADLINE_EXCEEDED) {
-      // Replace only an established connection. A connection that is slow to open may keep trying.
+      // After a timeout, replace the connection only if it was established. A connection that is still opening is kept,
+      // because it may merely be slow.
       const state = line.client.getChannel().getConnectivityState(false)
       if (state === connectivityState.READY) this.#line = this.#newConnection()
     }
@@ -132,7 +133,8 @@ function errorOf(error: ServiceError | null, type: string, address: string): Cac
   const said = statusText(error?.details ?? 'no answer')
   const node = { node: address }
   if (named !== undefined) return new CacheError(named, said, node)
-  // grpc-js replaces the HTTP status with its own, and reports the original only in the message.
+  // Parse the HTTP status from the error message, because grpc-js converts it to a gRPC status and keeps the original
+  // only there.
   const [, httpStatus] = HTTP_STATUS.exec(said) ?? []
   if (httpStatus !== undefined) return errorOfHttp(Number(httpStatus), type, address)
   if (type !== '' && !isGrpc(type)) return errorOfHttp(200, type, address)

@@ -49,7 +49,10 @@ export const STREAMS_PER_CONNECTION_MAX = 4096
 const SPARE_FILES = 1024
 const RAISE_FILES = 'raise the limit of open files (`ulimit -n`, or LimitNOFILE of systemd)'
 
-/** Returns the number of open connections up to which clients are accepted, given the limit on open files. */
+/**
+ * Returns how many file descriptors clients may use for connections: the limit on open files, minus a reserve for the
+ * node.
+ */
 function clientFiles(filesMax: number): number {
   return filesMax - Math.min(SPARE_FILES, Math.floor(filesMax / 4))
 }

@@ -34,8 +34,8 @@ export interface Outlet {
    */
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void): void
   /**
-   * Combines the sends of the current tick into one socket write (see `FrameStream.join`). node:http2 combines writes
-   * by itself, so its carrier omits this method.
+   * Combines all messages sent in the current tick into one socket write (see `FrameStream.join`). The node:http2
+   * implementation omits this method, because node:http2 already combines writes.
    */
   join?(): void
   /** Ends the sending direction once the queued data has been sent. */
@@ -46,15 +46,16 @@ export interface Outlet {
 
 export interface Carrier extends Outlet {
   /**
-   * The pings that travel inside the stream. The field is undefined on the direct path, and on an accepted stream whose
-   * peer does not support such pings.
+   * Handles pings that are sent as messages inside the stream, so that they pass through proxies. The field is
+   * undefined if ringcache's own HTTP/2 implementation (direct/) is used, or if the peer of an accepted stream does not
+   * support such pings.
    */
   readonly pings?: StreamPings | undefined
   /** Starts reporting to `events`. Data that has already arrived may be delivered during this call. */
   start(events: CarrierEvents): void
   /**
-   * Retains a part of the bytes that `CarrierEvents.data` is receiving. The returned bytes stay valid after `data`
-   * returns.
+   * Returns the bytes of `view` in a form that stays valid after `CarrierEvents.data` returns. `view` must be a part of
+   * the bytes that were passed to `data`.
    */
   keep(view: Uint8Array): Uint8Array
   pause(): void
@@ -74,9 +75,10 @@ export interface DialledCarrier extends Carrier {
    */
   onAnswer: (refusal?: CacheError) => void
   /**
-   * Sends an HTTP/2 PING, which a proxy answers itself. On the direct path, any incoming data counts as the answer.
-   * @param mustReturn whether only the ping's own acknowledgement counts, because other data may have been waiting
-   * unread for a long time
+   * Sends an HTTP/2 PING to the next hop, which may be a proxy. With ringcache's own HTTP/2 implementation (direct/),
+   * any incoming data counts as the answer.
+   * @param mustReturn whether to wait for this PING's acknowledgement instead. Other data may have arrived long ago,
+   * and then does not prove that the peer is still alive.
    */
   ping(answered: () => void, mustReturn?: boolean): void
   /** Returns the error that ended the stream, or undefined if the node ended the stream normally. */

@@ -25,9 +25,9 @@ export const EXCHANGE_PATHS: Readonly<Record<StreamService, string>> = {
 export const MESSAGE_BYTES_MAX: number = FRAME_BYTES_MAX + FRAME_HEADROOM
 export const ANSWER_BYTES_MAX: number = RESPONSE_BYTES_MAX + FRAME_HEADROOM
 /**
- * The size of a wide flow-control window, which limits the bytes that are in flight or unread. nghttp2 renews a window
- * once half of it is used, so only half is always available. That half fits 1 MiB of values with their keys. A wider
- * window is slower on loopback, because buffered data costs memory and garbage collection.
+ * The size of the enlarged HTTP/2 flow-control window, which limits the bytes that are in flight or unread. The size is
+ * chosen so that 1 MiB of values and their keys fit into half the window, because nghttp2 renews a window only after
+ * half of it is used. A larger window is slower on loopback, because buffered data costs memory and garbage collection.
  */
 export const WINDOW_BYTES: number = 2304 * 1024
 /**
@@ -37,8 +37,8 @@ export const WINDOW_BYTES: number = 2304 * 1024
 export const BULK_WINDOW_BYTES: number = 1024 * 1024
 export const BULK_STREAMS_WIDE = 64
 /**
- * The flow-control window for streams that import from another site, and the number of streams that may have this
- * window at a time. The window allows at least 10 MB/s at a round-trip time of 200 ms.
+ * The flow-control window for streams that bring in changes from another cluster (site), and the number of streams that
+ * may have this window at a time. The window allows at least 10 MB/s at a round-trip time of 200 ms.
  */
 export const FAR_WINDOW_BYTES: number = 4 * 1024 * 1024
 export const FAR_STREAMS_WIDE = 16

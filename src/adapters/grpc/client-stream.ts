@@ -1,10 +1,9 @@
 /**
- * The dialling end of an Exchange stream. Each stream has its own connection, which is opened and closed with the
- * stream. This keeps the traffic of different lanes and services apart, reports a refused connection at once, and
- * releases all resources on abort.
+ * The client side of an Exchange stream. Each stream opens and closes a connection of its own. As a result, different
+ * kinds of traffic stay apart, a refused connection is reported at once, and an abort releases all resources.
  *
  * Pings detect a node that hangs or is unreachable (keepalive.ts). If a proxy may sit between the two ends, the pings
- * travel inside the stream, provided that the node supports such pings (stream-pings.ts).
+ * are sent as messages inside the stream, provided that the node supports such pings (stream-pings.ts).
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -79,9 +78,14 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
   }
 
   /**
-   * Checks a client's connection after the process was frozen. The ping goes only to the next hop, because a proxy ends
-   * the stream if the node has dropped it, and a busy node behind the proxy may need longer to answer. Nodes skip this
-   * check: they monitor each other by gossip, which allows for their own pauses.
+   * Pings a client's connection after the process was frozen, because the connection may have been lost in the
+   * meantime.
+   *
+   * An HTTP/2 ping to the next hop is enough, because a proxy ends the stream when the node drops it. A ping through
+   * the proxy to a busy node could miss the short timeout.
+   *
+   * Connections between nodes are not checked here. Nodes monitor each other by gossip, which takes such freezes into
+   * account.
    */
   thawed(): void {
     if (!this.#isOfClient) return

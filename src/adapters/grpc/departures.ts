@@ -13,7 +13,10 @@ import type { Socket } from 'node:net'
 import { TaskQueue } from '../../kernel/task-queue.ts'
 import { systemScheduler } from '../system/scheduler.ts'
 
-/** A session of node:http2, or its counterpart on the direct path. */
+/**
+ * A client's connection: either a node:http2 session, or a connection of ringcache's own HTTP/2 implementation
+ * (direct/).
+ */
 export interface Connection {
   readonly destroyed: boolean
   ping(answered: () => void): unknown
@@ -43,8 +46,8 @@ export class Departures {
   }
 
   /**
-   * Routes the socket's destruction through the release queue. The `close` event, and all cleanup that it triggers, is
-   * delayed until the queued task has run.
+   * Makes the socket's `destroy` wait in a queue, so that only a limited number of sockets are closed per event-loop
+   * turn. The `close` event, and all cleanup that it triggers, is delayed accordingly.
    */
   pace(socket: Socket): void {
     const destroy = socket._destroy

@@ -16,8 +16,8 @@ export class GrpcDialer implements Dialer {
 
   /**
    * @param tls the connector for encrypted connections. By default, connections are not encrypted.
-   * @param isDirect whether to try the direct path before node:http2. The default comes from the environment variable
-   * RINGCACHE_DIRECT.
+   * @param isDirect whether to try ringcache's own HTTP/2 implementation (direct/) before node:http2. The default comes
+   * from the environment variable RINGCACHE_DIRECT.
    */
   constructor(tls?: TlsConnector, isDirect: boolean = isDirectPathOn(process.env)) {
     this.#settings = { tls, isDirect }

@@ -16,8 +16,8 @@ import { errorOfStatus, Status } from './status.ts'
 import { PINGS_HEADER } from './stream-pings.ts'
 
 /**
- * The delay before received data is acknowledged with a PONG. The keepalive ping that follows data (keepalive.ts) comes
- * earlier, and then makes the PONG unnecessary.
+ * How long after receiving data this end sends a PONG as a sign of life, unless it has sent something else. The
+ * keepalive (keepalive.ts) normally sends a PING before this delay is over, so no PONG is needed.
  */
 const PONG_AFTER_MS = 2_500
 

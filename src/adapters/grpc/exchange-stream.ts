@@ -1,9 +1,10 @@
 /**
- * The common part of both ends of an Exchange stream: frames in gRPC's framing on a carrier (carrier.ts).
+ * The base class for both ends of an Exchange stream. The class sends and receives ringcache's frames as gRPC messages
+ * over an HTTP/2 transport (carrier.ts).
  *
- * On the wire this is gRPC, so any gRPC implementation can be the peer. These streams bypass grpc-js, whose layers cost
- * CPU time for each message (docs/internals/decisions/0009-exchange-on-http2.md), and messages
- * dominate the cost of the data path.
+ * On the wire this is gRPC, so any gRPC implementation can be the peer. These streams bypass grpc-js, because its
+ * layers add CPU time to each message, and message handling is the main cost of reads and writes
+ * (docs/internals/decisions/0009-exchange-on-http2.md).
  *
  * Subclasses define how each end begins and ends a stream.
  */
@@ -17,7 +18,10 @@ import { QUEUE_HIGH_BYTES } from './channel-options.ts'
 import { MessageReader } from './message-reader.ts'
 import { PING_BYTES } from './stream-pings.ts'
 
-/** Time limit of an orderly close before the stream is reset, because the peer may have stopped reading. */
+/**
+ * How long a graceful close may take before the stream is reset. The limit is needed because the peer may have stopped
+ * reading.
+ */
 const CLOSE_TIMEOUT_MS = 2_000
 
 /**
@@ -33,11 +37,14 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   readonly copies = true
   protected state: State
   protected handler: FrameHandler | undefined
-  /** Whether data has arrived. */
+  /** Whether data has arrived since the keepalive check last reset this flag. */
   protected hasReceived = false
   /** Whether nothing has arrived since the last frame was sent. */
   protected isUnanswered = false
-  /** The reason why this side aborted; reported instead of the resulting errors. */
+  /**
+   * The reason why this end aborted the stream. The handler receives this error instead of any errors that the abort
+   * itself causes.
+   */
   protected failure: CacheError | undefined
   /** The destination of outgoing frames: the carrier, or a buffer that holds the frames until a carrier is attached. */
   #outlet: Outlet
@@ -45,7 +52,10 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   #timer: NodeJS.Timeout | undefined
   #paused = false
   #aboveMark = false
-  /** Whether the peer has finished sending. The end is handled only while the stream is not paused. */
+  /**
+   * Whether the peer has finished sending. If the stream is paused, the call of `remoteEnded` waits until the stream
+   * resumes.
+   */
   #remoteEnded = false
 
   protected constructor(state: 'connecting' | 'open', outlet: Outlet, messageBytesMax: number) {
@@ -139,7 +149,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   protected abstract remoteEnded(): void
   /** Returns the error to report to the handler, if any, after the stream has ended. */
   protected abstract reason(): CacheError | undefined
-  /** Called just before the handler is notified, to release resources. */
+  /** Releases the subclass's resources. Called just before the handler is told that the stream has closed. */
   protected abstract released(): void
   /** Called when a received frame is malformed, or when the handler has thrown an error. */
   protected abstract rejected(error: CacheError): void

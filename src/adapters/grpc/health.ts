@@ -6,7 +6,10 @@
 import type { HealthImplementation } from 'grpc-health-check'
 import type { GrpcService, LateService } from './server.ts'
 
-/** The health check that reports SERVING while calls succeed. Its empty name also denotes the server as a whole. */
+/**
+ * The name of the readiness check, which reports SERVING while the node can serve calls. The name is empty, which in
+ * gRPC health checking means the server as a whole.
+ */
 export const READINESS = ''
 /**
  * The health check that reports SERVING while the node holds replicas. A node without replicas still answers calls, by

@@ -18,8 +18,8 @@ export class Http2Carrier implements Carrier {
   readonly #reads: SpentReads
   readonly #writer = new MessageWriter()
   /**
-   * Releases a written message's buffer for reuse, unless the stream is destroyed. A destroyed stream reports writes as
-   * done while its socket may still send their bytes, so no other stream may get that memory.
+   * Releases a written message's buffer for reuse, unless the stream is destroyed. A destroyed stream calls its write
+   * callbacks early while the socket may still be sending from the buffer, so the buffer must not be reused.
    */
   readonly #written = (): void => {
     if (!this.#stream.destroyed) this.#writer.written()

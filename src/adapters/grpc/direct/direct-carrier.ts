@@ -165,7 +165,7 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
   }
 
   /**
-   * Handles a frame that is specific to the peer's role as the dialling or the accepting end.
+   * Handles the control frames that only one end of the connection receives, such as the response headers.
    * @returns false if the frame is not expected
    */
   protected abstract receiveFrame(frame: Buffer): boolean

@@ -7,8 +7,8 @@
  */
 
 /**
- * The interval at which a receiving end checks whether it must send a sign of life. An end that keeps receiving is
- * never silent for more than two intervals, which is less than the peer's ping timeout.
+ * The interval at which an end that is receiving data checks whether it has sent anything. If not, the end sends a PING
+ * as a sign of life. Its silence thus lasts at most two intervals, which is less than the peer's ping timeout.
  */
 const CHECK_MS = 1000
 /**

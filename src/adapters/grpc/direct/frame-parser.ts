@@ -1,7 +1,7 @@
 /**
- * Splits the bytes of a direct connection into HTTP/2 frames, regardless of where the reads begin and end. The parser
- * buffers at most one short frame. The carrier extends this class, so that handling a complete frame needs no access to
- * a separate parser object.
+ * Splits the bytes read from a socket into HTTP/2 frames, even if a frame spans several reads. The parser buffers at
+ * most one short frame. `DirectCarrier` extends this class instead of holding a parser, which saves an object access
+ * per frame.
  */
 
 import { CacheError } from '../../../kernel/errors.ts'

@@ -53,8 +53,8 @@ export const PING: Buffer = frame(Type.ping, 0, CONNECTION, Buffer.alloc(8))
 export const PING_ACK: Buffer = frame(Type.ping, Flag.ack, CONNECTION, Buffer.alloc(8))
 
 /**
- * Builds the request that the dialling end sends once it has the node's settings. The scheme and host are constants,
- * because only nodes receive this request, and they use neither field.
+ * Builds the HTTP/2 request that opens the stream, which is sent once the node's SETTINGS have arrived. The scheme and
+ * host are constants, because the node ignores them and no proxy sees this request.
  */
 export function request(service: StreamService): Buffer {
   const fields = {
@@ -83,7 +83,8 @@ export function goAway(code: number, lastStream: number, reason: string): Buffer
 }
 
 /**
- * Builds the complete response to a refused connection. Both node:http2 and the direct path understand this response.
+ * Builds the SETTINGS and GOAWAY frames with which a node refuses a connection. Both node:http2 and ringcache's own
+ * HTTP/2 implementation understand these frames.
  */
 export function refusalOfConnection(reason: string): Buffer {
   return Buffer.concat([SETTINGS, goAway(ErrorCode.enhanceYourCalm, 0, reason)])

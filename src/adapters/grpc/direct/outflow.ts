@@ -22,8 +22,9 @@ const SHARED_BYTES = 64 * 1024
 const NOTHING = Buffer.alloc(0)
 
 /**
- * The write budget that all accepted TLS sockets of a process share. A response larger than a socket's share is written
- * in portions, because a TLS socket permanently keeps buffers as large as its largest write.
+ * The total write size that is divided evenly among the accepted TLS sockets of a process. A response larger than a
+ * socket's share is split into several writes. This bounds memory, because a TLS socket permanently keeps buffers as
+ * large as its largest write.
  */
 const TLS_SHARED_BYTES = 4 * 1024 * 1024
 const TLS_PORTION_BYTES_MIN = 32 * 1024
@@ -41,8 +42,9 @@ export class Outflow {
   readonly #socket: Socket
   readonly #drained: () => void
   /**
-   * Whether a write can complete synchronously, so that the shared buffer may be used. TLS completes every write later,
-   * and runtimes other than Node.js may keep the bytes without reporting that.
+   * Whether the socket can complete a write synchronously, which is required for using the shared buffer. This is false
+   * with TLS, whose writes are always asynchronous. It is also false on runtimes other than Node.js, which may silently
+   * hold on to the written bytes.
    */
   readonly #writesAtOnce: boolean
   readonly #writesPortions: boolean
@@ -53,8 +55,8 @@ export class Outflow {
   /** The frame that ends the stream. The frame is held here until all queued data has been sent. */
   #end: Piece | undefined
   /**
-   * Releases a written message's buffer for reuse, unless the socket is destroyed. A destroyed socket reports writes as
-   * done while it may still send their bytes, so no other stream may get that memory.
+   * Releases a written message's buffer for reuse, unless the socket is destroyed. A destroyed socket calls its write
+   * callbacks early and may still be sending from the buffer, so the buffer must not be reused.
    */
   readonly #written = (): void => {
     if (this.#socket.destroyed) return
@@ -123,8 +125,8 @@ export class Outflow {
   }
 
   /**
-   * Reports an empty queue, or sends the next portion of data. Call this method whenever a write to the socket has
-   * completed.
+   * Calls the `drained` callback if nothing is queued, or else sends the next portion of the queued data. Call this
+   * method whenever a write to the socket has completed.
    */
   checkDrained(): void {
     if (this.queuedBytes === 0) this.#drained()
