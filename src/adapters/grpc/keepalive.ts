@@ -27,7 +27,7 @@ export interface Watched {
 }
 
 const CHECKS = 4
-/** The number of silent checks after which a connection is pinged even though no data is expected. */
+/** A connection on which no data is expected is pinged after this many consecutive checks without activity. */
 const UNUSED_CHECKS = 60
 const RESTING_CHECKS = 11
 /** Checks that are further apart than this, in milliseconds, show that the process was frozen. */

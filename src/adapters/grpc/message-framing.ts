@@ -6,9 +6,9 @@
 export const PREFIX_BYTES: number = 5
 
 /**
- * The initial size of a write buffer. Buffers grow by doubling, until they have room for several messages of the size
- * that did not fit. The growth is gradual so that a single large message, such as the topology sent to an idle client,
- * does not leave a large buffer behind.
+ * The initial size of a write buffer. When a message does not fit, the next buffer is up to twice as large, until a
+ * buffer holds MESSAGES_PER_BUFFER such messages. Buffers grow gradually so that a single large message, such as the
+ * topology sent to an idle client, does not leave a large buffer behind.
  */
 const BUFFER_BYTES_MIN = 4 * 1024
 const BUFFER_BYTES_MAX = 128 * 1024
@@ -41,12 +41,12 @@ class OutBufferPool {
 }
 
 /**
- * The shared buffer pools. A BURSTS buffer fits a burst of frames, and a RESPONSES buffer fits a full response
- * including its last value.
+ * The shared buffer pools. A BURSTS buffer holds many small frames that are sent in quick succession. A RESPONSES
+ * buffer holds one full response frame, including the last value that filled the frame.
  */
 const BURSTS = new OutBufferPool(BUFFER_BYTES_MAX, 16)
 const RESPONSES = new OutBufferPool(336 * 1024, 8)
-/** Marks a writer that has returned its buffer to BURSTS. */
+/** An empty placeholder, which a writer holds after it has given its buffer back to the BURSTS pool. */
 const RETURNED = emptyBuffer(0)
 
 /** A buffer with consecutive messages that wait to be written. */

@@ -1,7 +1,7 @@
 /**
  * Splits received chunks into gRPC messages (message-framing.ts). A message that lies within one chunk is delivered
- * without being copied. The stream extends this class, so that handling such a message needs no access to a separate
- * reader object.
+ * without being copied. `ExchangeStream` extends this class instead of holding a reader, which saves an object access
+ * per message.
  */
 
 import { CacheError } from '../../kernel/errors.ts'

@@ -104,8 +104,8 @@ function withAuthentication(
 }
 
 /**
- * Reduces a package to a single definition, so that `ReflectionService` reads each proto file only once. The service
- * reads the files of every definition, and each definition lists all files.
+ * Keeps only the first definition of a loaded proto package. Every definition lists all proto files, so
+ * `ReflectionService` would otherwise parse all files again for each definition.
  */
 function firstDefinitionOnly(protos: PackageDefinition): PackageDefinition {
   return Object.fromEntries(

@@ -16,12 +16,15 @@ import { bigEndianAt, PREFIX_BYTES } from './message-framing.ts'
  */
 const UNREAD_BYTES_MAX = 128 * 1024
 /**
- * The idle time after which a stream is destroyed, so that a caller that stops sending or reading does not keep its
- * memory budget. The time is longer than any wait for that budget.
+ * The idle time after which a stream is destroyed, so that a stalled caller does not keep the memory reserved for its
+ * call. The time is longer than a request can wait for such a reservation.
  */
 const STALL_MS = 45_000
 
-/** Resolves when grpc-js may read the stream. @throws CacheError as `TransferBudget.take` */
+/**
+ * Reserves memory for a large request, and resolves when grpc-js may read the stream.
+ * @throws CacheError if `TransferBudget.take` refuses the reservation
+ */
 export async function admitRequest(
   stream: ServerHttp2Stream,
   budget: TransferBudget,

@@ -44,8 +44,8 @@ export interface GrpcServerOptions extends AdmissionOptions {
   /** The TLS settings of the port. By default, connections are not encrypted. */
   readonly tls?: TlsPortOptions
   /**
-   * Whether to accept connections on the direct path (direct/). The default comes from the environment variable
-   * RINGCACHE_DIRECT.
+   * Whether ringcache peers may connect with ringcache's own HTTP/2 implementation (direct/). The default comes from
+   * the environment variable RINGCACHE_DIRECT.
    */
   readonly isDirect?: boolean
 }
@@ -54,8 +54,9 @@ export interface GrpcServerOptions extends AdmissionOptions {
 export type GrpcService = (server: Pick<Server, 'addService'>) => void
 
 /**
- * A gRPC service that is loaded asynchronously. Commonly used services are loaded before the server listens, because
- * loading them blocks the event loop for so long that the cluster could replace a serving node as unresponsive.
+ * A gRPC service that is loaded asynchronously. Commonly used services are loaded before the server listens. Loading
+ * blocks the event loop, so if the node were already serving, the cluster could consider it unresponsive and replace
+ * it.
  */
 export interface LateService {
   /** Whether to load the service before the server listens. Otherwise the service is loaded on its first call. */
@@ -75,7 +76,10 @@ const UNARY_PATH = /^\/ringcache\.v1\.Cache\/(?!Watch$|Subscribe$|AcquireLock$)/
 const SESSION_MIB_MIN = 32
 /** A refused connection is cut after this time if the client does not close it. */
 const REFUSED_MS = 1000
-/** The time within which a new connection must send its first bytes, which select the direct path or grpc-js. */
+/**
+ * The time within which a new connection must send its first bytes. These bytes decide whether ringcache's own HTTP/2
+ * implementation or grpc-js handles the connection.
+ */
 const OPENING_TIMEOUT_MS = 10_000
 const KEEPALIVE_TIME_MS = 10_000
 const KEEPALIVE_TIMEOUT_MS = 5_000
@@ -88,7 +92,7 @@ export class GrpcServer {
   readonly #listener: TcpServer
   readonly #tls: TlsPort | undefined
   readonly #sockets: Set<Socket> = new Set()
-  /** The new sockets that have not yet been assigned to the direct path or to grpc-js. */
+  /** The new sockets that have not yet been handed to ringcache's own HTTP/2 implementation or to grpc-js. */
   readonly #opening: Set<Socket> = new Set()
   readonly #admission: Admission
   readonly #departures = new Departures(KEEPALIVE_TIMEOUT_MS)
@@ -207,12 +211,15 @@ export class GrpcServer {
     else this.#tls.take(socket)
   }
 
-  /** Reads the first bytes of a connection, and hands the connection to the direct path or to grpc-js accordingly. */
+  /**
+   * Reads the first bytes of a connection. If they are ringcache's handshake, ringcache's own HTTP/2 implementation
+   * (the direct path) handles the connection. Otherwise grpc-js handles it.
+   */
   async #choosePath(socket: Socket): Promise<void> {
     this.#departures.pace(socket)
     const remote = this.#remoteOf(socket, 'direct')
-    // Deny the direct path to a peer that the TLS policy refuses, because that path has no frame for such a refusal.
-    // The peer reconnects over node:http2 and learns the reason there.
+    // If the TLS policy refuses the peer, do not use ringcache's own HTTP/2 implementation, which cannot send such a
+    // refusal. The peer then reconnects with node:http2 and is told the reason.
     const isAllowed = this.#isDirect && this.#tls?.refusal(remote.tls, EXCHANGE_PATHS.cache) === undefined
     const deadline = setTimeout(() => socket.destroy(), OPENING_TIMEOUT_MS).unref()
     this.#opening.add(socket)

@@ -24,8 +24,8 @@ export class SpentReads {
   }
 
   /**
-   * Records a newly arrived piece of a read. Earlier pieces have been consumed, so the previous buffer can be freed if
-   * this piece belongs to a new buffer.
+   * Records that a piece of data has arrived. If the piece lies in a new read buffer, the previous buffer has been
+   * fully consumed and can be freed.
    */
   arrived(piece: Uint8Array): void {
     const { buffer } = piece

@@ -18,8 +18,8 @@ import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
 /** The request header with which the dialling end announces that it supports PING and PONG frames. */
 export const PINGS_HEADER = 'ringcache-pings'
 /**
- * The size of a PING or PONG frame, including the gRPC prefix. A received chunk of at most this size does not count as
- * data.
+ * The size of a PING or PONG frame, including the gRPC prefix. A received chunk of at most this size is assumed to be
+ * such a frame, rather than application data.
  */
 export const PING_BYTES = 12
 
@@ -29,8 +29,8 @@ export const PING_BYTES = 12
  */
 const CHECK_MS = 5_000
 /**
- * The number of silent checks after which the peer counts as dead, which is 20 s after the PING. The limit is generous,
- * because behind a proxy a client with a stalled event loop looks the same as a dead client.
+ * The peer counts as dead after this many consecutive checks without activity, that is, 20 s after it was pinged. The
+ * limit is generous, because behind a proxy a client with a stalled event loop looks the same as a dead client.
  */
 const SILENT_CHECKS_MAX = 5
 

@@ -73,8 +73,8 @@ export function adminService(
   service: CalledAdmin,
   ports: CallPorts,
 ): GrpcService {
-  // Report only overload. Errors about invalid arguments may contain secrets, and the operator sees those errors
-  // anyway.
+  // Pass only OVERLOADED errors to the node's refusal log. Errors about invalid arguments may contain secrets, and the
+  // calling operator receives them anyway.
   const refused: ReportRefusal = (subject, refusal, address) => {
     if (refusal.code === 'OVERLOADED') ports.refused(subject, refusal, address)
   }

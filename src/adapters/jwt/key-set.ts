@@ -15,7 +15,10 @@ import { keysOfSet, readKeys } from './verification-keys.ts'
 
 const URL_OLD_MS = 600_000
 const RETRY_MS = 10_000
-/** The time limit for downloading the keys. The limit starts low, because clients wait for the download. */
+/**
+ * The time limit for downloading the keys. The limit starts low because clients wait for the download, and grows after
+ * each timeout.
+ */
 const FETCH_TIMEOUT: Backoff = { firstMs: 2_000, maxMs: 8_000 }
 const SET_BYTES_MAX = 1024 * 1024
 
@@ -23,10 +26,7 @@ export class KeySet {
   readonly #source: TokenKeys
   readonly #clock: Clock
   readonly #log: Log
-  /**
-   * The current keys, indexed by their JSON text. A key keeps its object identity for as long as the source contains
-   * the key.
-   */
+  /** The current keys, indexed by their JSON text. A reload reuses the existing object for every unchanged key. */
   #keys: ReadonlyMap<string, JWK> | undefined
   #materials: ReadonlySet<string> = new Set()
   #readMs = Number.NEGATIVE_INFINITY
@@ -63,7 +63,10 @@ export class KeySet {
     return named()
   }
 
-  /** Whether the source still has the key. Keys that are too old are read again in the background. */
+  /**
+   * Returns whether `key` is still among the keys from the key file or server. If the cached keys are due for a reload,
+   * the reload starts in the background.
+   */
   has(key: JWK): boolean {
     if (this.#isOld()) void this.#refresh()
     return this.#materials.has(materialOf(key))

@@ -31,9 +31,15 @@ const WRITE_BUFFER_BYTES = 4 * 1024 * 1024
 const LOG_BYTES_MAX = WRITE_BUFFER_BYTES / 2
 /** An upper bound on an entry's memory overhead, in addition to its key and value. */
 const ENTRY_BYTES = 256
-/** A key that sorts after all stored keys, used to compact an empty range. */
+/**
+ * A key that sorts after all stored keys. Compacting the empty range at this key makes LevelDB flush its write buffer
+ * to table files.
+ */
 const AFTER_ALL_KEYS = '\u{7f}'
-/** The file suffix of the hard link that preserves a log with a gap. LevelDB ignores files with this suffix. */
+/**
+ * The file suffix of a hard link that preserves a damaged write-ahead log until its data has been recovered. LevelDB
+ * ignores files with this suffix.
+ */
 const HOLED = '.holed'
 
 export class LevelDatabase implements DurableStore {
@@ -104,7 +110,10 @@ export class LevelDatabase implements DurableStore {
     return this.#db.close()
   }
 
-  /** Moves everything to tables and begins a new log. `compactRange` does not report whether that succeeded. */
+  /**
+   * Makes LevelDB flush its write buffer to table files and begin a new write-ahead log. `compactRange` reports no
+   * errors, so this method checks that the log's file name has changed.
+   */
   async #beginLog(): Promise<void> {
     const before = await lastLog(this.#folder)
     await this.#db.compactRange(AFTER_ALL_KEYS, AFTER_ALL_KEYS)
@@ -114,7 +123,7 @@ export class LevelDatabase implements DurableStore {
   }
 }
 
-/** The name of the log in use. */
+/** Returns the file name of LevelDB's current write-ahead log. */
 async function lastLog(folder: string): Promise<string | undefined> {
   const logs = (await readdir(folder)).filter((name) => /^\d+\.log$/.test(name))
   return logs.sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10)).at(-1)
@@ -126,13 +135,13 @@ interface HoledLog {
 }
 
 /**
- * Salvages the changes from the newest log if that log has a gap. Older logs are ignored, because their data may be
- * older than the data in the tables.
+ * Recovers the changes from the newest write-ahead log if a failed write has left a gap in that log. Older logs are
+ * ignored, because their data may be older than the data in LevelDB's tables.
  */
 async function holedLog(folder: string): Promise<HoledLog | undefined> {
   const names = await readdir(folder)
   const last = await lastLog(folder)
-  // A file with the suffix exists when an earlier opening was interrupted.
+  // Prefer a `.holed` file, which is left over if an earlier recovery was interrupted.
   const name = names.find((one) => one.endsWith(HOLED)) ?? last
   if (name === undefined) return undefined
   const changes = changesBehindHole(await readFile(join(folder, name)))

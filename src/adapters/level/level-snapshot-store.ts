@@ -36,8 +36,8 @@ const COMPACTION_TIMEOUT_MS = 600_000
 const MIB = 1024 * 1024
 const RESERVED_BYTES = 256 * MIB
 /**
- * These values cap the reserved space on small disks. The reserve is at most a tenth of the disk plus room to flush
- * LevelDB's memory, and never exceeds RESERVED_SHARE_MAX of the disk.
+ * These values reduce the disk space that is kept free on small disks. At most a tenth of the disk is kept free, plus
+ * MEMORY_BYTES for flushing LevelDB's write buffers. The total never exceeds RESERVED_SHARE_MAX of the disk.
  */
 const RESERVED_SHARE = 0.1
 const MEMORY_BYTES = 32 * MIB
@@ -64,7 +64,10 @@ const CACHE_BYTES = 1024 * 1024
 const BLOCK_BYTES = 1024
 const FILE_BYTES = 32 * 1024 * 1024
 const IF_DAMAGED = 'move it away; its snapshots are lost, and the node copies its data from the other nodes'
-/** A key that sorts after all stored keys, used to compact an empty range. */
+/**
+ * A key that sorts after all stored keys. Compacting the empty range at this key makes LevelDB flush its write buffer
+ * to table files.
+ */
 const AFTER_ALL_KEYS = '\u{7f}'
 
 export class LevelSnapshotStore implements SnapshotStore {
