@@ -64,8 +64,8 @@ export async function runExample(heading, { exports = [], packages = {} } = {}) 
 }
 
 /**
- * Starts a cluster of one node, by default on a free port. @returns {Promise<{ address: string, close: () =>
- * Promise<void> }>}
+ * Starts a cluster of one node, by default on a free port.
+ * @returns {Promise<{ address: string, close: () => Promise<void> }>}
  */
 export async function startNode(given) {
   const { CacheNode } = require('ringcache/node')

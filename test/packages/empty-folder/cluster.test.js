@@ -13,7 +13,10 @@ import { test } from 'node:test'
 
 const PATIENT = "connect({ connectTimeout: '60s', timeout: '30s',"
 
-/** Runs the README's program for a cluster, and kills a node after the first round. */
+/**
+ * Runs the README's counter program against the cluster, and kills a node once the program has printed its first line.
+ * Returns the first three lines of output.
+ */
 async function countThroughKill(cwd) {
   const readme = readFileSync(path.join(cwd, 'node_modules/ringcache/README.md'), 'utf8')
   const [, program] = /```js\n([\s\S]+?)```/.exec(readme)
@@ -29,7 +32,7 @@ async function countThroughKill(cwd) {
   return lines
 }
 
-test('`init` and `up` start a cluster that serves a value, which survives Ctrl-C and another `up`', async (t) => {
+test('`init` and `up` start a cluster that keeps its data when it is stopped with Ctrl-C and started again', async (t) => {
   const cwd = mkdtempSync(path.join(tmpdir(), 'ringcache-empty-folder-'))
   const run = (command) => execSync(command, { cwd, encoding: 'utf8' })
   run(`npm install --offline "${process.env.RINGCACHE_TARBALL}"`)

@@ -65,13 +65,13 @@ test('a CommonJS bundle that includes ringcache runs without installed packages'
   assert.equal(await outputOf(outfile, { format: 'cjs', loader: { '.node': 'copy' } }), 'Ada\n')
 })
 
-// The CommonJS case needs `--no-experimental-require-module`, because otherwise `require` would load the ECMAScript
-// modules too.
+// The CommonJS case needs `--no-experimental-require-module`. Without this flag, `require` would load ringcache's
+// ECMAScript build instead of its CommonJS build.
 for (const [format, outfile, ...flags] of [
   ['esm', 'out/node.mjs'],
   ['cjs', 'out/node.cjs', '--no-experimental-require-module'],
 ]) {
-  test(`a node built in the format ${format} lists the backups in a bucket, and prints no warning`, async (t) => {
+  test(`a node built as ${format} lists the backups in an S3 bucket without printing a warning`, async (t) => {
     const signatures = []
     const s3 = createServer(({ headers }, response) => {
       signatures.push(headers.authorization)

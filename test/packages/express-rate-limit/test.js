@@ -53,7 +53,7 @@ const flood = (path, count) =>
   Promise.all(origins.flatMap((origin) => Array.from({ length: count }, () => get(origin + path))))
 const passedOf = (answers) => answers.filter(({ status }) => status === 200)
 
-test('four processes on three nodes together allow exactly as many requests as the limit', async () => {
+test('four server processes share one rate limit, and together allow exactly the configured number of requests', async () => {
   const answers = await flood('/api/ada', 75)
   const totals = passedOf(answers).map(({ body }) => Number(body))
   assert.deepEqual(

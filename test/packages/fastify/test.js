@@ -65,7 +65,7 @@ test('a slow request does not overwrite a regenerated session', async () => {
   assert.equal((await get('/', first)).body, 'Visits: 1')
 })
 
-test('requests above the limit are refused, for that address only', async () => {
+test('the rate limiter refuses excess requests from one IP address, and still serves other addresses', async () => {
   const flood = Array.from({ length: 300 }, () => app.inject({ url: '/', remoteAddress: '127.0.0.2' }))
   const refused = (await Promise.all(flood)).filter(({ statusCode }) => statusCode !== 200)
   // Allow fewer than 200 refusals, because more than 100 requests pass if the rate limit's window advances during the

@@ -22,12 +22,12 @@ test('errors are CacheErrors', async () => {
   )
 })
 
-test('the other entry points load', () => {
+test('the entry points ringcache/node and ringcache/testing can be imported', () => {
   assert.equal(typeof CacheNode.start, 'function')
   assert.equal(typeof createTestCluster, 'function')
 })
 
-test('tracing without OpenTelemetry says what to install', async () => {
+test('startTracing names the packages to install if OpenTelemetry is missing', async () => {
   await assert.rejects(startTracing(), { code: 'CONFIGURATION', message: /npm install @opentelemetry\/api`/ })
   await assert.rejects(startTracing({ endpoint: 'http://127.0.0.1:1', serviceName: 'shop' }), {
     code: 'CONFIGURATION',
@@ -36,7 +36,7 @@ test('tracing without OpenTelemetry says what to install', async () => {
   })
 })
 
-test('a store without its driver says what to install', async () => {
+test('a database store names the package to install if its driver is missing', async () => {
   const { signal } = new AbortController()
   const postgres = postgresStore({ url: 'postgres://127.0.0.1:1/none', table: 't' })
   await assert.rejects(postgres.load(['1'], signal), { code: 'CONFIGURATION', message: /npm install pg/ })
@@ -52,7 +52,7 @@ test('a store without its driver says what to install', async () => {
   })
 })
 
-test('the Kafka bus says what to install, or that Node.js is too old', async () => {
+test('the Kafka bus names the missing client package, or the required Node.js version on Node.js 20', async () => {
   await assert.rejects(async () => kafka({ brokers: ['127.0.0.1:1'], topic: 't' }).open({}), {
     code: 'CONFIGURATION',
     message: process.version.startsWith('v20.') ? /needs Node.js 22.22/ : /npm install @platformatic\/kafka/,

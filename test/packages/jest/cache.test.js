@@ -29,7 +29,7 @@ describe('in Jest with CommonJS', () => {
     await expect(connect({})).rejects.toBeInstanceOf(CacheError)
   })
 
-  test('the cache answers while the date is faked', async () => {
+  test('the cache works while Jest fakes the system date', async () => {
     jest.useFakeTimers({
       now: new Date('2030-01-01'),
       doNotFake: ['setTimeout', 'clearTimeout', 'setImmediate', 'nextTick', 'queueMicrotask', 'performance'],
@@ -42,7 +42,7 @@ describe('in Jest with CommonJS', () => {
     }
   })
 
-  test('a cluster on virtual time runs', async () => {
+  test('a simulated cluster from createTestCluster stores and returns a value', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 1 })
     const client = await cluster.connect()
     await cluster.run(client.set('user:1', 'Ada'))
@@ -51,7 +51,7 @@ describe('in Jest with CommonJS', () => {
   })
 })
 
-describe('the contract of stores', () => {
+describe('the data store contract tests, run against memoryStore', () => {
   const options = { store: memoryStore(), value: (n) => ({ n, at: new Date(n) }), refused: () => {} }
   for (const { name, run } of dataStoreContract(options)) test(name, run)
 })

@@ -28,7 +28,7 @@ for (const [name, Version, unserialized] of [
   ['Keyv 5', Keyv, { serialize: undefined, deserialize: undefined }],
   ['Keyv 6', Keyv6, { serialization: false }],
 ]) {
-  test(`${name} without serialization returns values as they were`, async () => {
+  test(`${name} preserves Date, Set and BigInt values when its serialization is turned off`, async () => {
     const cache = await connect({ embedded: true, timeout: '30s' })
     const keyv = new Version({ store: new KeyvRingcache(cache), ...unserialized })
     const value = { at: new Date(5), tags: new Set(['a']), size: 2n ** 70n }
@@ -38,7 +38,7 @@ for (const [name, Version, unserialized] of [
     await cache.close()
   })
 
-  test(`${name} gives the entries their time to live`, async () => {
+  test(`${name} passes each entry's time to live on to ringcache`, async () => {
     const cache = await connect({ embedded: true, timeout: '30s' })
     const keyv = new Version({ store: new KeyvRingcache(cache), ttl: 60_000 })
     await keyv.set('default', 1)
@@ -53,7 +53,7 @@ for (const [name, Version, unserialized] of [
     await cache.close()
   })
 
-  test(`${name} reports each failure once`, async () => {
+  test(`${name} emits exactly one error event for each failed call`, async () => {
     const cache = await connect({ embedded: true, timeout: '30s' })
     await cache.close()
     const keyv = new Version({ store: new KeyvRingcache(cache) })

@@ -1,7 +1,7 @@
 /**
  * Sends the same requests to the Next.js application with and without ringcache's cache handler, and expects the same
- * status and content. Invalidations go to the instance `editor`, and the instance `visited` must reflect them. The
- * tests must run in order.
+ * status and content. Two instances use the handler: `editor` receives the invalidations, and `visited` must then serve
+ * the new content. The tests must run in order.
  */
 
 import assert from 'node:assert/strict'
@@ -71,7 +71,7 @@ async function startAll(release) {
   return { address, origin, node, without, editor, visited }
 }
 
-test('a build with an adapter keeps its pages, and an edge route behind middleware caches its data', async (t) => {
+test('a build with an adapter serves its prerendered pages and caches the data of an edge route', async (t) => {
   t.after(killAll)
   const { origin, without, editor, visited } = await startAll('edge')
   for (const instance of [without, visited]) assert.equal(await answer(instance, '/about'), '200 built')
@@ -105,7 +105,10 @@ for (const release of ['one', 'two']) {
       assert.deepEqual(await answers(instance, paths), usual)
     }
 
-    /** Changes the data of the paths, and invalidates them in both applications. */
+    /**
+     * Changes the source data of the paths, and calls `invalidate` on the instances with and without the cache handler.
+     * Returns the responses that are now expected.
+     */
     async function change(names, paths, invalidate) {
       for (const name of names) origin.values.set(name, 2)
       for (const instance of [without, editor]) await invalidate(instance)
@@ -124,8 +127,8 @@ for (const release of ['one', 'two']) {
     }
 
     /**
-     * Requests all paths until none causes a load. One pass is not enough, because a result is stored only after its
-     * response is sent.
+     * Requests all paths repeatedly until no request reaches the data source. One round is not enough, because Next.js
+     * stores a result only after sending the response.
      */
     async function untilCached() {
       await until('all results are cached', async () => {
@@ -208,7 +211,7 @@ for (const release of ['one', 'two']) {
       await compareSoon(await change(['moved'], ofData('moved'), invalidate))
     })
 
-    test('matches plain Next.js after res.revalidate, which changes nothing while the data source is down', async () => {
+    test('matches plain Next.js after res.revalidate, both with the data source down and with it up', async () => {
       const paths = ['/article/renewed', '/article/draft', '/article/late']
       await withSourceDown(async () => {
         for (const { url } of [without, editor])
@@ -254,8 +257,8 @@ for (const release of ['one', 'two']) {
       for (const instance of [without, visited]) await updateTag(instance, 'late')
       Object.assign(present, all(TAGGED_LATE, '200 3'))
       await compare(all(TAGGED_LATE, '200 3'))
-      // Also refresh the page that has no tags, because the empty cluster in the next test makes every page render
-      // again.
+      // Also refresh the untagged page, which `updateTag` did not affect. The next test empties the cluster, so this
+      // page will be rendered with the new value, and plain Next.js must show the same value.
       await renew(without, '/article/late')
       await renew(visited, '/article/late')
       present['/article/late'] = '200 3'
@@ -269,8 +272,8 @@ for (const release of ['one', 'two']) {
     test('matches plain Next.js after revalidatePath of the root layout', async () => {
       for (const instance of [without, editor]) await revalidate(instance, { path: '/', type: 'layout' })
       present['/about'] = '200 undefined'
-      // Exclude routes with an empty shell from the comparison. Plain Next.js cannot render them again, and now fails
-      // on them.
+      // Exclude the routes whose prerendered shell is empty from the comparison. Plain Next.js cannot render these
+      // routes again, so it fails on them after this invalidation.
       const blocking = Object.keys(present).filter(
         (path) => release === 'one' && /^\/(cached|fetched|nested)/.test(path),
       )

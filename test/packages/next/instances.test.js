@@ -90,14 +90,14 @@ test('one instance serves the pages that the other instance has rendered', async
   }
 })
 
-test('updateTag on one instance is seen by the next request to the other', async () => {
+test('after updateTag on one instance, the other instance serves fresh data on the next request', async () => {
   for (const { name, path } of await outdatedPages()) {
     await updateTag(a, name)
     assert.equal(await shown(b, path), 2, path)
   }
 })
 
-test('after revalidateTag with a profile, the other instance serves the stale page while it renders again', async () => {
+test('after revalidateTag with a profile, the other instance serves the stale page until the new page is ready', async () => {
   for (const { name, path } of await outdatedPages()) {
     const loads = origin.loads.get(name)
     let release
@@ -148,8 +148,8 @@ test('the full page that replaces a fallback shell is shared between instances',
 })
 
 /**
- * Starts a slow cached call on instance `a`, runs `invalidate`, and then renders a second page on `a` that joins the
- * running call. Returns the value that instance `b` shows for the second page.
+ * Starts a slow call of a cached function on instance `a`, and runs `invalidate`. Then renders a second page on `a`,
+ * which reuses the call that is still in flight. Returns the value that instance `b` shows for the second page.
  */
 async function afterJoining(name, invalidate) {
   let release
@@ -159,19 +159,19 @@ async function afterJoining(name, invalidate) {
   origin.values.set(name, 2)
   await invalidate()
   const second = shown(a, `/cached/${name}-2`)
-  // Make unrelated requests to give the second page time to join the running call. If the page is too late, it simply
-  // reads the new value.
+  // Make unrelated requests, so that the second page has time to start waiting for the in-flight call. If that call
+  // finishes first, the page reads the new value and the test still passes.
   await outdatedPages([a])
   release()
   await Promise.all([first, second])
   return shown(b, `/cached/${name}-2`)
 }
 
-test('a page is not cached if it joins a call that began before a tag invalidation', async () => {
+test('a page is not cached if it reuses an in-flight data load that began before a tag invalidation', async () => {
   assert.equal(await afterJoining('joined', () => updateTag(b, 'joined')), 2)
 })
 
-test('a page is not cached if it joins a call that began before revalidatePath of its layout', async () => {
+test('a page is not cached if it reuses an in-flight data load that began before its layout was revalidated', async () => {
   const { path } = await outdatedPage('/cached/')
   const invalidate = async () => {
     await revalidate(b, { path: '/cached', type: 'layout' })
@@ -180,8 +180,9 @@ test('a page is not cached if it joins a call that began before revalidatePath o
   assert.equal(await afterJoining('layout', invalidate), 2)
 })
 
-test('a page that shares a stale cached call with a dynamic page does not fail and is not cached', async () => {
-  // Try several timings, because the page can join the call only while the call's result is being read from the cache.
+test('a static page renders but is not cached if it shares a stale result with a concurrent dynamic page', async () => {
+  // Try several timings, because the two pages share one call only if the second page starts while the first page is
+  // reading the result from the cache.
   for (let gapMs = 1; gapMs <= 8; gapMs++) {
     for (const kind of ['/cached/', '/nested/']) {
       const { name, path } = await outdatedPage(kind, [a])
@@ -246,7 +247,7 @@ test('a new build serves no page of the old build, and invalidations reach both 
   await kill(next)
 })
 
-test('a killed node fails no request and loses no invalidation', async () => {
+test('no request fails and no invalidation is lost when a node is killed', async () => {
   const pages = await outdatedPages()
   // Choose the primary of the `next:{start}:` keys, because every cache hit depends on that node.
   const victim = nodes[await primaryOf('next:{start}:', addresses[0])]
@@ -263,7 +264,7 @@ test('a killed node fails no request and loses no invalidation', async () => {
   await Promise.all([...visitors, failover().finally(() => (isOver = true))])
 })
 
-test('pages render while the cluster is unreachable, and an invalidation takes effect when it is back', async () => {
+test('pages render during a cluster outage, and invalidations from the outage take effect afterwards', async () => {
   // Restart the instances with a short timeout, because calls must time out in this test. A premature timeout does no
   // harm, since each step polls for its expected state.
   await Promise.all([a, b].map(kill))

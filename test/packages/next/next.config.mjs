@@ -1,12 +1,13 @@
 import path from 'node:path'
-// The test copies the imported documented.config.mjs, and also cache-handler.mjs, from the guide.
+// The test generates documented.config.mjs (imported above) and cache-handler.mjs from the code samples in the Next.js
+// guide.
 import documented from './documented.config.mjs'
 
 const { RELEASE } = process.env
 
 /**
- * The releases `one` and `two` cover both rendering modes and both ways to deploy. The edge runtime needs its own
- * release, because it does not support `'use cache'`.
+ * The releases `one` and `two` cover rendering with and without `cacheComponents`, and deployment with `next start` and
+ * as a standalone server. The release `edge` is separate, because the edge runtime does not support `'use cache'`.
  */
 const { experimental, ...ofRelease } = {
   one: { pageExtensions: ['js'], cacheComponents: true, partialPrefetching: true },

@@ -38,7 +38,8 @@ export async function freePorts(count) {
 
 /**
  * Starts the origin server, which returns a value for each name, initially 1. A promise in `held` delays the responses
- * for a name, and these carry the value from the time of the request. While `isDown` is set, all requests fail.
+ * for a name. A delayed response still carries the value that was current when the request arrived. While `isDown` is
+ * set, all requests fail.
  */
 export async function startOrigin() {
   const origin = { values: new Map(), loads: new Map(), held: new Map(), isDown: false }
@@ -117,8 +118,8 @@ export async function killAll() {
 }
 
 /**
- * Copies a build into a new folder for one instance, and returns that folder. There, a standalone server cannot fall
- * back on the application's node_modules.
+ * Copies a build into a new folder for one instance, and returns that folder. The folder is outside the application, so
+ * that a standalone server cannot load missing packages from the application's node_modules.
  */
 function deployed(built) {
   const target = fs.mkdtempSync(path.join(disks, 'instance-'))

@@ -4,7 +4,8 @@ import documented from './documented.ts'
 export default {
   ...documented,
   compatibilityDate: '2025-01-01',
-  // Add a second mount, `data`, because the prerenderer really accesses that mount, whereas it does not access `cache`.
+  // Add a second mount, `data`, so that the build exercises the driver. The prerenderer accesses `data` but not
+  // `cache`.
   storage: { ...documented.storage, data: { ...documented.storage.cache, base: 'data' } },
   prerender: { routes: ['/about'] },
 }

@@ -85,7 +85,7 @@ test('the build prerenders a cached route and exits, although no cluster is runn
   assert.equal(fs.readFileSync('.output/public/about/index.html', 'utf8'), 'About us')
 })
 
-test('a route that one instance has cached is served by the other, until its entry is deleted', async () => {
+test('one instance serves a response that the other instance has cached, until the cache entry is deleted', async () => {
   const first = await a('/products/1')
   const key = await storedKey('shop:*products1*')
   assert.equal(await b('/products/1'), first)
@@ -96,7 +96,7 @@ test('a route that one instance has cached is served by the other, until its ent
   assert.notEqual(await b('/products/1'), first)
 })
 
-test('a driver that a plugin mounts is shared too, and uses maxAge as the time to live if swr is off', async () => {
+test('a driver mounted by a plugin shares responses between instances, with maxAge as their time to live', async () => {
   const first = await a('/price')
   const ttl = await cache.ttl(await storedKey('shop:*price*'))
   assert.equal(await b('/price'), first)

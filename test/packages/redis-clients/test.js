@@ -18,7 +18,7 @@ const { startProxiedCluster } = await import(
 const USERS = 16
 const VISITS = 30
 
-test('connect-redis, rate-limit-redis and redlock work while a node is killed', async (t) => {
+test('connect-redis, rate-limit-redis and redlock keep working through the proxy when a node is killed', async (t) => {
   const cluster = await startProxiedCluster()
   const client = await createClient({ url: cluster.url }).connect()
   const ioredis = new Redis(cluster.url)
@@ -70,7 +70,7 @@ test('connect-redis, rate-limit-redis and redlock work while a node is killed', 
   assert.deepEqual(errors, [])
 })
 
-test('a CommonJS program starts a proxy that runs scripts', async () => {
+test('the CommonJS build can start a Redis proxy that runs Lua scripts', async () => {
   const { startProxy } = createRequire(import.meta.url)(
     './node_modules/ringcache/dist/commonjs/proxy/index.js',
   )

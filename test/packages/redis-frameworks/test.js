@@ -95,7 +95,7 @@ for (const [name, start] of Object.entries({ Redis: startRedis, ringcache: start
       )
     })
 
-    test('Spring Session keeps sessions across logins and, on ringcache, while a node is killed', async (t) => {
+    test('Spring Session keeps its sessions across logins, even if a ringcache node is killed', async (t) => {
       const port = await freePort()
       const settings = [
         '--server.address=127.0.0.1',

@@ -26,7 +26,10 @@ const TOOLS = [
 const PYTHON = resolve('venv/bin/python')
 
 const REFUSAL = /the ringcache proxy (has no|does not)|must be in one partition/
-/** Tests that are expected to fail without quoting a refusal from the proxy, mapped to the reason for their failure. */
+/**
+ * Maps the name of each test that is expected to fail to the reason. Tests whose error message matches `REFUSAL` need
+ * no entry here.
+ */
 const DIFFERENCES = {
   test_expiretime: 'an expiry is at most 100 years away',
   test_pexpiretime: 'an expiry is at most 100 years away',

@@ -16,7 +16,7 @@ test('require and import load the same module', async () => {
   assert.equal((await import('ringcache')).CacheError, CacheError)
 })
 
-test('the other entry points load', () => {
+test('the entry points ringcache/node and ringcache/testing can be loaded with require', () => {
   assert.equal(typeof CacheNode.start, 'function')
   assert.equal(typeof createTestCluster, 'function')
 })

@@ -7,7 +7,10 @@ async function Value({ params }) {
   return <output>{await cached((await params).id)}</output>
 }
 
-/** With `cacheComponents`, the first request gets a shell, and the whole page is rendered in the background. */
+/**
+ * With `cacheComponents`, Next.js answers the first request from a static fallback shell, and renders the full page in
+ * the background.
+ */
 export default function Page({ params }) {
   return (
     <Suspense>
