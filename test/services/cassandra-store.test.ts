@@ -48,7 +48,7 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
 
   keyValueStoreContract(open)
 
-  it('keeps one row for a key, and leaves the client of the application open', async () => {
+  it('keeps only the newest row of a key, and does not close a client that the application supplied', async () => {
     const store = cassandraStore({ client, keyspace: access.keyspace, table: 'varied' })
     for (const stamp of [2n, 1n, 3n]) await put(store, 'one', { stamp: Number(stamp) }, stamp)
     await store.close()
@@ -62,7 +62,7 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     await expect(put(open('varied'), 'large', 'a'.repeat(16 << 20), 2n)).rejects.toThrow(StoreRefusal)
   })
 
-  it('refuses a row that Cassandra rejects, with its key and the reason', async () => {
+  it('reports the key and the reason when Cassandra rejects a row', async () => {
     const store = open('indexed')
     await put(store, 'row', 'short')
     await client.execute('create index on indexed (value)')
@@ -118,12 +118,12 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     await expect.poll(() => sockets).toBe(0)
   })
 
-  it('refuses to restart its generation counter at 1 if the table already has stamped rows', async () => {
+  it('refuses to recreate the lost counter that orders its writes if the table already has rows', async () => {
     await put(open('varied'), 'stamped', 1)
     await expect(open('varied').generation('a', never)).rejects.toMatchObject(configurationError(/restore/))
   })
 
-  it('names a missing keyspace or column, and works once it is there', async () => {
+  it('names a missing keyspace or column in its error, and works once the schema is complete', async () => {
     const store = open('Order', { keyspace: 'Late' })
     await expect(put(store, '1', 1)).rejects.toMatchObject(configurationError(/Keyspace .?Late.? does/))
     await client.execute(
@@ -138,7 +138,7 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     expect(await store.load(['1'], never)).toEqual(new Map([['1', 1]]))
   })
 
-  it('explains a wrong password or data centre', async () => {
+  it('fails with a helpful error if the password or data centre is wrong', async () => {
     const credentials = { username: 'cassandra', password: 'hunter2' }
     for (const options of [{ credentials }, { credentials: undefined }])
       await expect(put(open('varied', options), '1', 1)).rejects.toMatchObject(
@@ -150,10 +150,10 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     expect(() => open('varied', { localDataCenter: undefined })).toThrow('localDataCenter')
   })
 
-  it('aborts a load through its signal if the server never answers', () =>
+  it('lets an AbortSignal cancel a load if the server never answers', () =>
     expectAbortOnSilence((port) => open('any', cassandraAccess(port))))
 
-  it('fails while the server is dead, and has its rows after the restart', async () => {
+  it('fails while the server is down, and reads the earlier rows again after the server restarts', async () => {
     const [used, fresh] = [open('varied'), open('varied')]
     await put(used, 'lasting', 1)
     await server.kill()

@@ -1,5 +1,6 @@
 /**
- * Tests that the trace of an HTTP request that uses a cluster of real processes reaches a real OpenTelemetry Collector.
+ * Tests that traces reach a real OpenTelemetry Collector. The traced HTTP request uses a cluster of real node
+ * processes.
  */
 
 import { once } from 'node:events'

@@ -37,7 +37,7 @@ const pageViolations: string[] = []
 
 /**
  * Opens the dashboard in a new browser page.
- * @param typed the address to navigate to, which is `url` with the proxy's password if a password is needed
+ * @param typed the address to navigate to. Behind a password-protected proxy, this is `url` with the credentials added.
  */
 async function open(url: string, typed: string = url): Promise<Page> {
   const page = await browser.newPage({ viewport: { width: 1440, height: 900 } })
@@ -109,7 +109,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
   afterEach(() => expect(pageViolations.splice(0)).toEqual([]))
   afterAll(() => browser.close())
 
-  describe('of the shop', () => {
+  describe("of the example shop's cluster", () => {
     let shop: BusyShop
     let pages: Cache
     let page: Page
@@ -183,7 +183,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       )
     })
 
-    it('names a hot key', async () => {
+    it('warns about a hot key and shows its name', async () => {
       await openView(page, 'Overview')
       shop.rush(7)
       try {
@@ -219,7 +219,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       expect(await panel(page, 'Health').textContent()).not.toContain('node drain')
     })
 
-    it('has data in each view, fits a phone screen, and has no serious accessibility violation', async () => {
+    it('fills every view with data, and passes the layout and accessibility checks', async () => {
       const panels: Record<string, Record<string, RegExp>> = {
         Overview: { Operations: /pages/, 'What more memory would buy': /pages\s+Half.*Four times.*memory/s },
         Keys: { 'Big keys': /catalogue\s+10 MiB/ },
@@ -240,7 +240,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       }
     })
 
-    it('draws the moves of a rebalance', async () => {
+    it('draws the planned partition moves during a rebalance', async () => {
       await openView(page, 'Overview')
       await expectPanelText(page, 'Nodes', /node2\s+Up/)
       await command('cluster', 'pause')
@@ -250,7 +250,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'moves.png') })
     })
 
-    it('shows a killed node', async () => {
+    it('reports a killed node as down', async () => {
       await expectPanelText(page, 'Nodes', /node3\s+Up/)
       await shop.cluster.kill('node3')
       await page.getByRole('heading', { name: 'node3 is down' }).waitFor()
@@ -258,7 +258,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'down.png') })
     })
 
-    it('shows "Critical" without a majority, and "Unknown" when its own node does not answer', async () => {
+    it('shows "Critical" if most nodes are down, and "Unknown" if the node that hosts the dashboard is down', async () => {
       await shop.cluster.kill('node2')
       await expectPanelText(
         page,
@@ -274,7 +274,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     })
   })
 
-  it('counts hits, misses, writes and errors, and reports all partitions as served while one node is down', async () => {
+  it('shows correct call counts and partition availability while one node is down', async () => {
     const nodes = [0, 1, 2].map((i) => ({
       id: `node${i + 1}`,
       address: `127.0.0.1:${COUNTED_PORT + i}`,
@@ -333,7 +333,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
     }))
     const config = {
       name: 'secured',
-      // Give only the first node an HTTP port. The other nodes must appear on its dashboard without one.
+      // Give only the first node an HTTP port. Its dashboard must also show the nodes that have no HTTP port.
       nodes: nodes.map((node, i) => (i === 0 ? { ...node, http: `127.0.0.1:${SECURED_PORT + 3}` } : node)),
       log: { level: 'error' },
       auth: {

@@ -21,7 +21,7 @@ const EACH_SECOND = { interval: 1000 }
 const memoryFlags = (size: string): string[] => [`--memory=${size}`, `--memory-swap=${size}`]
 const textOf = (file: string): string => readFileSync(join(THIS_BUILD, file), 'utf8')
 
-describe.skipIf(!hasPodman)('the image', () => {
+describe.skipIf(!hasPodman)('the container image', () => {
   let podman: Podman
 
   beforeAll(() => {
@@ -82,7 +82,7 @@ describe.skipIf(!hasPodman)('the image', () => {
       expect(await command('one', 'status')).toContain('1 of 1 up')
     })
 
-    it('says that a backup folder is read-only', async () => {
+    it('reports a read-only backup folder in the error of `backup create`', async () => {
       await startExample(...LOCKED_DOWN)
       await expect(command('one', 'backup create --to ./backups')).rejects.toThrow('read-only')
     })
@@ -97,9 +97,10 @@ describe.skipIf(!hasPodman)('the image', () => {
       expect(findings).not.toContain('was edited')
     })
 
-    it('fills a container of 512 MB, and survives a backup, an orderly stop and a warm start', async () => {
+    it('survives a backup and a restart while its 512 MB container is full of data', async () => {
       await startExample(...memoryFlags('512m'))
-      // Run the health check as often as Docker would, because it needs memory in the same container as the node.
+      // Run the health check as often as Docker would, because the check competes with the node for the container's
+      // memory.
       const checks = setInterval(() => checkHealth('one').catch(() => {}), 5000)
       try {
         expect(await client('fill', ONE)).toBeGreaterThan(128 * MIB)
@@ -129,7 +130,7 @@ describe.skipIf(!hasPodman)('the image', () => {
       '--embedded',
       '--embedded --insecure --listen 0.0.0.0:6390',
       '--lazy --address 127.0.0.1:7401 --listen=127.0.0.1:6391',
-    ])('is healthy with %s, until the proxy hangs', async (flags) => {
+    ])('passes the health check with %s, and fails it once the proxy hangs', async (flags) => {
       await podman.run('--detach', '--name=proxy', ...LOCKED_DOWN, IMAGE, 'proxy', ...flags.split(' '))
       await untilLogged('proxy', 'ready')
       await checkHealth('proxy')
@@ -146,7 +147,7 @@ describe.skipIf(!hasPodman)('the image', () => {
       await checkHealth('proxy')
     })
 
-    it('is unhealthy if a node in the same container as the proxy does not serve', async () => {
+    it('fails the health check if the container also runs a node that is not serving', async () => {
       const script = 'ringcache start -c /etc/ringcache/cluster.yaml -n node1 & ringcache proxy --embedded'
       const flags = ['--hostname=node1', '--network=none', '--volume=./docker:/etc/ringcache:ro']
       await podman.run('--detach', '--name=both', ...flags, '--entrypoint=sh', IMAGE, '-c', script)

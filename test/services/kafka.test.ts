@@ -17,7 +17,7 @@ const PORT = 23300
 const SECURE_BROKERS = [`127.0.0.1:${PORT + 2}`]
 const LOGIN = { username: 'sites', password: 'right' }
 
-describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
+describe.skipIf(missingKafka() !== undefined)('Kafka as the message bus between sites', () => {
   let broker: KafkaServer
   let tls: KafkaTls
   const closers: (() => Promise<void>)[] = []
@@ -42,7 +42,9 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     const end = {
       received: [] as string[],
       errors: [] as unknown[],
-      /** The promise that `receive` returns. A test replaces it to delay or fail the import of a message. */
+      /**
+       * The promise that `receive` returns. A test replaces the promise to delay or fail the processing of a message.
+       */
       importing: Promise.resolve(),
       send: (text: string) => connection.send(Buffer.from(text, 'latin1'), undefined),
       async close() {
@@ -77,7 +79,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     expect.objectContaining({ code, message: expect.stringContaining(words) })
 
   it.each([1, 5])(
-    'with %i partitions each other site gets the messages once and in order',
+    'delivers each message to every other site once and in order (%i partitions)',
     async (partitions) => {
       const topic = await broker.createTopic(`order-${partitions}`, { partitions })
       const [eu, us, asia] = await Promise.all([open('eu', topic), open('us', topic), open('asia', topic)])
@@ -91,7 +93,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     },
   )
 
-  it('a restarted reader receives only the messages that its predecessor had not imported', async () => {
+  it('gives a restarted reader only the messages that were not processed before the restart', async () => {
     const topic = await broker.createTopic('successor')
     const [eu, us] = await Promise.all([open('eu', topic), open('us', topic)])
     await eu.send('imported')
@@ -109,7 +111,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expect.poll(() => successor.received).toEqual(['not imported'])
   })
 
-  it('messages stay in order when partitions are added, for both a running and a restarted reader', async () => {
+  it('keeps messages in order when partitions are added, for both a running and a restarted reader', async () => {
     const topic = await broker.createTopic('growing')
     const [us, asia] = await Promise.all([open('us', topic), open('asia', topic)])
     const sent: string[] = []
@@ -141,7 +143,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
   it.each([
     ['closes its connections', (socket: Socket) => socket.once('data', () => socket.end())],
     ['never answers', (socket: Socket) => socket.resume()],
-  ])('a listed broker that %s is skipped', async (how, serve) => {
+  ])('skips a configured broker that %s', async (how, serve) => {
     const down = createServer((socket) => serve(socket.on('error', () => {})))
     await once(down.listen(PORT + 4, '127.0.0.1'), 'listening')
     onTestFinished(() => void down.close())
@@ -152,7 +154,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expect.poll(() => us.received).toEqual(['arrives'])
   })
 
-  it('the last heartbeat of an idle site reaches a restarted reader, even after the topic was emptied', async () => {
+  it("delivers an idle site's latest heartbeat to a restarted reader, even after the topic was emptied", async () => {
     const topic = await broker.createTopic('idle')
     const [eu, us] = await Promise.all([open('eu', topic), open('us', topic)])
     const at = (timeMs: number): string => Buffer.from(heartbeat(timeMs)).toString('latin1')
@@ -170,7 +172,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expect.poll(() => late.received).toEqual([at(6)])
   })
 
-  it('a reader whose unread messages were deleted reports DATA_LOSS, and resumes at the oldest message left', async () => {
+  it('reports DATA_LOSS if unread messages were deleted, and resumes at the oldest remaining message', async () => {
     const topic = await broker.createTopic('retention')
     const [eu, us] = await Promise.all([open('eu', topic), open('us', topic)])
     await eu.send('read')
@@ -183,7 +185,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     expect(late.errors).toContainEqual(failure('DATA_LOSS', 'messages of the site eu were deleted'))
   })
 
-  it('a missing or deleted topic is reported by name, and is used as soon as it exists', async () => {
+  it('names a missing topic in its error, and recovers as soon as the topic exists', async () => {
     const [eu, us] = await Promise.all([open('eu', 'late'), open('us', 'late')])
     const missing = failure(
       'CONFIGURATION',
@@ -202,7 +204,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     }
   })
 
-  it('messages travel over TLS with a login', async () => {
+  it('delivers messages over TLS with SASL authentication', async () => {
     const topic = await broker.createTopic('secure')
     const secure = { brokers: SECURE_BROKERS, tls, sasl: { mechanism: 'PLAIN', ...LOGIN } } as const
     const [eu, us] = await Promise.all([open('eu', topic, secure), open('us', topic, secure)])
@@ -210,7 +212,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expect.poll(() => us.received).toEqual(['secret'])
   })
 
-  it('errors give advice for a wrong password, an unknown CA, a low message size limit and an absent broker', async () => {
+  it('suggests a fix for a wrong password, an unknown CA, a low message size limit and an unreachable broker', async () => {
     const topic = await broker.createTopic('small', { messageBytesMax: 1_000 })
     const send = async (more: Partial<KafkaOptions>): Promise<void> =>
       (await open('eu', topic, more)).send('x'.repeat(2_000))
@@ -228,7 +230,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     )
   })
 
-  it('two sites neither lose values nor keep stale values after a cut, a killed synchronizer or a killed broker', async () => {
+  it('keeps two sites consistent after a network partition, a synchronizer crash and a broker crash', async () => {
     const topic = await broker.createTopic('faults', { partitions: 3 })
     await using sites = await TwoSites.start({
       ...SMALL_SITES,
@@ -251,7 +253,7 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
     await expectValuesToTravel(sites)
   })
 
-  it('a delete that is lost to retention or with its topic is detected as a gap, even if no write follows', async () => {
+  it('lets a site detect that Kafka has lost a delete message, even if no later write follows', async () => {
     const topic = await broker.createTopic('gaps')
     await using sites = await TwoSites.start({
       ...SMALL_SITES,
@@ -272,8 +274,8 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the bus', () => {
       const { gaps } = await sites.counts()
       await sites.killSynchronizer('us')
       await sites.eu.cache.delete('session')
-      // Wait until the broker has the delete. `sendAgain` resolves once the broker has the marker, which is sent after
-      // the delete.
+      // Wait until the delete has reached the broker. To do so, write a marker key after the delete, and call
+      // `sendAgain`, which resolves once the marker has reached the broker.
       await sites.eu.cache.set('marker', 1)
       await sites.synchronizer('eu').call('sendAgain', 'marker')
       await lose()

@@ -90,7 +90,7 @@ describe.skipIf(!existsSync(HELM))('the Helm chart', () => {
     ['{ memoryMiB: 1024, resources: { limits: { memory: 1Gi } } }', /ignores resources.*1152Mi/],
     ['resources: { limits: { cpu: 100m, memory: 128Mi } }', /ignores resources.*384Mi/],
     ['resources: { limits: { memory: 256Mi } }', /ignores resources.*384Mi/],
-  ])('renders the default pods from %s, and warns', (values, warning) => {
+  ])('warns about the unusable values in %s, and renders the default pods', (values, warning) => {
     expect(render(values).find('StatefulSet')).toEqual(render('{}').find('StatefulSet'))
     expect(warningsOf(values)).toEqual([expect.stringMatching(warning)])
   })
@@ -154,7 +154,7 @@ describe.skipIf(!existsSync(HELM))('the Helm chart', () => {
     expect([pod.serviceAccountName, find('RoleBinding').subjects[0].name]).toEqual(['mine', 'mine'])
   })
 
-  it("renders the same pods from the first chart version's defaults, which --reuse-values would supply", () => {
+  it('renders the same pods if --reuse-values supplies the defaults of the first chart version', () => {
     const chart = join(folder(), 'chart')
     cpSync(CHART, chart, { recursive: true })
     const values = parse(readFileSync(join(CHART, 'values.yaml'), 'utf8'))

@@ -48,7 +48,7 @@ function bytesOf(folder) {
   return bytes
 }
 
-test(`ringcache takes at most ${MEGABYTES_MAX} MB and ${PACKAGES_MAX} packages`, () => {
+test(`installing ringcache adds at most ${MEGABYTES_MAX} MB and ${PACKAGES_MAX} packages`, () => {
   const places = installed()
   const megabytes = places.reduce((sum, place) => sum + bytesOf(place), 0) / 1e6
   console.log(`> ${places.length} packages, ${megabytes.toFixed(1)} MB`)

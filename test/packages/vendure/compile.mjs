@@ -1,6 +1,6 @@
 /**
- * Follows the README of the example: copies the strategy, and compiles it and the configuration against Vendure's
- * types.
+ * Follows the steps in the README of the Vendure example. Copies the cache strategy, extracts the sample configuration,
+ * and compiles both against Vendure's types.
  */
 
 import { execFileSync } from 'node:child_process'

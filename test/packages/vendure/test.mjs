@@ -46,8 +46,8 @@ const permit = (permissions) =>
   first.mutate(owner, `updateRole(input: { id: ${role.id}, permissions: [${permissions}] }) { id }`)
 
 /**
- * Returns whether the second server has the session in its cache, by checking that it accepts the session while the
- * database marks it as invalidated.
+ * Returns whether the second server has cached the session. The function briefly marks the session as invalid in the
+ * database, so that only a cached copy can authorize a request.
  */
 async function secondHasCached(token) {
   const hide = (hidden) =>
@@ -58,7 +58,7 @@ async function secondHasCached(token) {
   return accepted
 }
 
-/** Returns a session that the second server answers from its cache. */
+/** Logs in, waits until the second server has cached the new session, and returns the session's token. */
 async function cachedSession() {
   const token = await first.logIn(...CLERK)
   await until(async () => (await second.mayList(token, 'products')) && secondHasCached(token))
@@ -73,7 +73,9 @@ const isRefused = async (token, what) =>
   !(await cache.has(keyOf(token))) && !(await second.mayList(token, what))
 
 /**
- * Each scenario calls `disturb` with the session's token just before the step whose effect the second server must see.
+ * Each scenario makes a change through the first server, and returns a check of whether the second server sees the
+ * change. Just before the change, the scenario calls `disturb` with the session's token, so that a test can inject a
+ * fault.
  */
 const SCENARIOS = {
   async 'a login'(disturb) {
@@ -166,13 +168,13 @@ describe('RingcacheStrategy', () => {
     assert.equal(await cache.ttl('ever'), Number.POSITIVE_INFINITY)
   })
 
-  test('reports a write that is refused, and removes the old value', async () => {
+  test('throws and removes the old value if the cache refuses a write', async () => {
     await store('refused', 'old')
     await assert.rejects(strategy.set('refused', 'new', { tags: [''] }), { code: 'INVALID_ARGUMENT' })
     assert.equal(await strategy.get('refused'), undefined)
   })
 
-  /** Makes the call while all nodes hang, for longer than Vendure waits for its session cache. */
+  /** Makes the call while all nodes are paused. The pause is longer than Vendure's timeout for its session cache. */
   async function duringPause(call) {
     for (const { child } of cluster.nodes) child.kill('SIGSTOP')
     const resumed = sleep(500).then(() => {
@@ -188,7 +190,7 @@ describe('RingcacheStrategy', () => {
     assert.equal(await strategy.get('late'), undefined)
   })
 
-  test('lets removals wait longer than the configured timeout', async (t) => {
+  test('completes deletes and tag invalidations even if they take longer than the configured timeout', async (t) => {
     const hasty = new RingcacheStrategy({ nodes: cluster.addresses, region: 'vendure', timeout: 100 })
     t.after(() => hasty.destroy())
     await store('by key', 1)

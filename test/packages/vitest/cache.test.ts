@@ -27,7 +27,7 @@ test('errors are CacheErrors', async () => {
   await expect(connect({})).rejects.toBeInstanceOf(CacheError)
 })
 
-test('the cache answers while the date is faked', async () => {
+test('the cache works while Vitest fakes the system date', async () => {
   vi.useFakeTimers({ now: new Date('2030-01-01'), toFake: ['Date'] })
   try {
     await cache.set('user:1', { name: 'Ada', since: new Date() })
