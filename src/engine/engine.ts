@@ -115,8 +115,8 @@ export class Engine extends EntryReader {
   /** The regions whose eviction policy is being changed. */
   readonly #changing: Set<Region> = new Set()
   /**
-   * Whether changing an entry's expiry preserves the version of its value. False until all nodes of the cluster support
-   * this feature.
+   * Whether a value keeps its version when only the entry's expiry changes. The entry itself always gets a new version.
+   * False until all nodes of the cluster support this feature.
    */
   keepsValueVersions = false
   /**
@@ -188,8 +188,8 @@ export class Engine extends EntryReader {
   }
 
   /**
-   * Limits the size of key plus value for entries stored from now on. A larger entry puts its region over budget. A
-   * limit of 0 means no limit.
+   * Limits the size of key plus value for entries stored from now on. Storing a larger entry makes `overBudget` true,
+   * and that entry is the next to be evicted. A limit of 0 means no limit.
    */
   setEntryBytesMax(regionId: number, bytes: number): void {
     this.catalog.region(regionId).entryBytesMax = bytes
@@ -223,7 +223,7 @@ export class Engine extends EntryReader {
       if (p !== undefined) p.budgetedBytes += (wasBudgeted ? -1 : 1) * region.storedBytes(p.slot)
   }
 
-  /** Creates an empty replica, as a follower. @throws CacheError OVERLOADED */
+  /** Creates an empty replica of the partition, with this node as a follower. @throws CacheError OVERLOADED */
   addPartition(partition: number): void {
     this.catalog.addPartition(partition, this.index)
   }
@@ -280,7 +280,8 @@ export class Engine extends EntryReader {
   }
 
   /**
-   * Adds a limited number of entries to the indexes, or removes them, after a partition has changed its role.
+   * Runs one bounded step of updating the eviction, expiry and tag indexes. A partition's entries are added to them
+   * after this node becomes its primary, and removed after this node stops being its primary.
    * @returns whether work remains
    */
   buildIndexes(): boolean {
@@ -302,7 +303,7 @@ export class Engine extends EntryReader {
     return halfSipHash(this.#hashKey, regionId, bytes, start, end)
   }
 
-  /** Returns the hash of a tag, as used by `tags.mayHave` and by the invalidation stamps. */
+  /** Returns the hash by which `tags.mayHave` and `invalidationStamps` identify a tag. */
   hashTag(regionId: number, bytes: Uint8Array, start: number, end: number): number {
     return this.entryTags.hash(regionId, bytes, start, end)
   }
@@ -443,8 +444,8 @@ export class Engine extends EntryReader {
   }
 
   /**
-   * Appends the partition's entries whose hash is at least `hash` to `into`, up to the end of one index page. Pages are
-   * ordered by hash.
+   * Collects entries from the page of the key index that covers `hash`. `into` receives the entries with that hash or a
+   * higher hash. Pages are ordered by hash, so repeated calls scan the whole partition.
    * @returns the first hash after the page, or 2^32 after the last page
    */
   collectFrom(partition: number, hash: number, into: EntryIndex[]): number {

@@ -27,16 +27,16 @@ export class EntryDraft {
   /** The sequence number of the entry's version, which must be below 2^48. */
   versionSequence = 0
   /**
-   * With `valueSequence`, the version of the value if it is older than the entry's version. An epoch of 0 means that
-   * the two versions are equal.
+   * `valueEpoch` and `valueSequence` are the version at which the value was written, if a later change of the expiry
+   * gave the entry a newer version. An epoch of 0 means that the value has the same version as the entry.
    */
   valueEpoch = 0
   valueSequence = 0
   /** The creation time. All times here are whole milliseconds since the Unix epoch, below 2^48. */
   createdAtMs = 0
   /**
-   * The highest tag invalidation stamp that the primary knew at the time of the write (see invalidation-stamps.ts). 0
-   * is older than every invalidation stamp.
+   * The logical timestamp of the latest tag invalidation that the primary knew when it wrote the entry. Only
+   * invalidations with a higher timestamp affect the entry, and 0 precedes all of them (invalidation-stamps.ts).
    */
   stamp = 0
   /** The expiry time, or 0 if the entry never expires. */

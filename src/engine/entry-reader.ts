@@ -42,8 +42,8 @@ import { isClearedBy, type PendingClear } from './tag-invalidations.ts'
  */
 const ENTRY_OVERHEAD_BYTES = 24
 /**
- * `toWallClockMs` rounds the clock offset to a multiple of this step. Without rounding, the reported times of an entry would
- * differ from one read to the next.
+ * `toWallClockMs` rounds the clock offset to a multiple of this step. Without rounding, the reported times of an entry
+ * would differ from one read to the next.
  */
 const SHOWN_STEP_MS = 100
 
@@ -89,7 +89,10 @@ export class EntryReader {
     return Math.max(1, timeMs + steps * SHOWN_STEP_MS)
   }
 
-  /** Returns whether the entry is fresh, stale or gone, given its expiry, pending clears and invalidated tags. */
+  /**
+   * Returns whether the entry is fresh, stale or gone. The result depends on its expiry, on invalidated tags, and on
+   * clear operations that are still in progress.
+   */
   freshness(e: EntryIndex, nowMs: number): Freshness {
     const expiresAtMs = this.table.expiresAtMs(e)
     if (expiresAtMs !== 0 && expiresAtMs <= nowMs) return Freshness.gone
@@ -117,7 +120,7 @@ export class EntryReader {
     return this.freshness(e, nowMs) === Freshness.fresh
   }
 
-  /** Whether a pending clear hides the entry. */
+  /** Returns whether the entry is hidden because a clear operation in progress is going to remove it. */
   isCleared(e: EntryIndex): boolean {
     return (
       this.catalog.partitionOf(e).invalidations?.clears.some((clear) => this.isClearedBy(e, clear)) === true
@@ -207,7 +210,10 @@ export class EntryReader {
     return this.log.field(e, RECORD_CREATED) + (this.log.field(e, RECORD_HIGHS) >>> 16) * TWO_32
   }
 
-  /** Returns the highest invalidation stamp that the primary knew when it wrote the value (invalidation-stamps.ts). */
+  /**
+   * Returns the logical timestamp of the latest tag invalidation that the primary knew when it wrote the value
+   * (invalidation-stamps.ts).
+   */
   stamp(e: EntryIndex): number {
     return this.table.stamp(e)
   }
@@ -291,7 +297,7 @@ export class EntryReader {
     return recordCost(this.largeValues, words, at)
   }
 
-  /** Whether this clear hides the entry. */
+  /** Returns whether the given clear operation applies to the entry, and therefore hides it from reads. */
   isClearedBy(e: EntryIndex, clear: PendingClear): boolean {
     const location = this.table.location(e)
     const at = this.log.wordOf(location)

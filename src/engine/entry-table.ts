@@ -1,6 +1,6 @@
 /**
- * Stores the per-entry data that is not part of the log records, in typed arrays. Entries and the links between them
- * are numbers.
+ * Stores the per-entry data that is not part of the log records, in typed arrays. Each entry is identified by a number,
+ * and links between entries are stored as such numbers.
  *
  * Each entry has a row of four 32-bit words, which are adjacent because they are used together: the hash of the key,
  * the location of the record, and the two neighbours in the eviction list. Spare bits of one link identify the eviction
@@ -12,7 +12,8 @@
  *   expiry.
  * - The value's version takes 12 bytes, once the expiry of an entry in the chunk changes. Until then the value has the
  *   version of its entry.
- * - Stamps take 8 bytes, once a tag has been invalidated.
+ * - The stamp, a logical timestamp that orders the write relative to tag invalidations, takes 8 bytes once a tag has
+ *   been invalidated.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -198,7 +199,7 @@ export class EntryTable {
     chunk.sequences[e & CHUNK_MASK] = sequence
   }
 
-  /** Ensures that a stamp can be set on `e`. @throws CacheError OVERLOADED */
+  /** Allocates the column that `setStamp` needs for entry `e`. @throws CacheError OVERLOADED */
   reserveStamp(e: EntryIndex): void {
     const chunk = e >>> CHUNK_SHIFT
     if (this.#stamps[chunk] !== undefined) return
@@ -211,7 +212,10 @@ export class EntryTable {
     const chunk = this.#stamps[e >>> CHUNK_SHIFT]
     return chunk === undefined ? 0 : (chunk[e & CHUNK_MASK] as number)
   }
-  /** Sets the entry's stamp. Call `reserveStamp` before setting a stamp other than 0. */
+  /**
+   * Sets the entry's stamp, a logical timestamp that orders the write relative to tag invalidations. Call
+   * `reserveStamp` before setting a stamp other than 0.
+   */
   setStamp(e: EntryIndex, stamp: number): void {
     const chunk = this.#stamps[e >>> CHUNK_SHIFT]
     if (chunk !== undefined) chunk[e & CHUNK_MASK] = stamp

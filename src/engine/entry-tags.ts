@@ -23,8 +23,8 @@ const TAG_SPACE = 0x8000_0000
 export interface TaggedPage {
   readonly entries: readonly EntryIndex[]
   /**
-   * The cursor of the next page, or undefined after the last page. If this page stopped at the limit on entries, the
-   * cursor points to the same page again.
+   * The cursor of the next page, or undefined after the last page. If the `limit` argument cut this page short, the
+   * cursor does not advance, so the next call searches the same page again.
    */
   readonly next: number | undefined
   /** The number of entries that were examined. */
@@ -123,7 +123,10 @@ export class EntryTags {
     return (words[this.#log.wordOf(location) + RECORD_SLOTS] as number) >>> 16 === p.slot
   }
 
-  /** Returns the number of the entry's role tags, and the byte range of the ordinary tags that follow them. */
+  /**
+   * Returns the number of the entry's role tags, which restrict access to the entry. `start` and `end` give the byte
+   * range of the ordinary tags, which follow the role tags.
+   */
   roles(e: EntryIndex): { readonly count: number; readonly start: number; readonly end: number } {
     const location = this.#table.location(e)
     const words = this.#log.wordsAt(location)

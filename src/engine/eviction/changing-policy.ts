@@ -9,7 +9,10 @@
 import { type EntryIndex, NIL } from '../entry-table.ts'
 import type { EvictionPolicy, IsUsefulVictim, ReplaceablePolicy } from './policy.ts'
 
-/** The number of entries moved to the next policy before each eviction, so that it has cold entries to choose from. */
+/**
+ * The number of entries moved to the new policy before each eviction, so that the new policy has cold entries to choose
+ * from.
+ */
 const MOVED_PER_VICTIM = 16
 
 export class ChangingPolicy implements EvictionPolicy {

@@ -47,7 +47,7 @@ export class InheritedEntries {
     this.#insert(list)
   }
 
-  /** Removes an entry that is either inherited or in `others`. */
+  /** Removes an entry from the list that holds it, which is either a list of inherited entries or `others`. */
   remove(e: EntryIndex, others: EntryList): void {
     const isEnd = this.#lists.length > 0 && (this.#table.previous(e) === NIL || this.#table.next(e) === NIL)
     const list = isEnd ? this.#byEnd.get(e) : undefined

@@ -6,17 +6,18 @@ import type { IsUsefulVictim } from './policy.ts'
  * Exact LRU (least recently used): evicts the entry that has gone longest without a read or write. The policy is a FIFO
  * queue in which a read also moves the entry to the end.
  *
- * Entries inherited from a previous primary count as used at the time when the first of them arrived, and are evicted
- * in write order. Entries that were written long ago but are still in use thus have time to be read again.
+ * When this node takes over a partition, it inherits entries whose read times are unknown. All inherited entries count
+ * as last used at the earliest such takeover, and are evicted in write order. Entries that were written long ago but
+ * are still in use thus have time to be read again.
  *
- * This protection does not apply if a newer entry would be evicted from a partition that need not shrink. Otherwise,
- * freeing one byte on a follower that holds only this primary's inherited partitions would first empty all other
- * partitions.
+ * There is one exception, for a follower that is short of memory and needs certain partitions to shrink. If the normal
+ * victim is outside those partitions, an older inherited entry from within them is evicted instead. Otherwise, a
+ * follower that holds only inherited partitions would gain no memory until all other partitions were empty.
  */
 export class LruPolicy extends FifoPolicy {
   /**
-   * The last entry in `list` that is evicted before the entries inherited from a previous primary, or NIL if the
-   * inherited entries are evicted first.
+   * Marks where the entries inherited from a previous primary rank in the eviction order: directly after this entry of
+   * `list`. NIL means that the inherited entries are evicted first.
    */
   #beforeInherited: EntryIndex = NIL
 

@@ -17,7 +17,8 @@ export interface EvictionPolicy {
   /** Called when an entry is stored. If an existing entry gets a new value, `removed` is called just before. */
   inserted(e: EntryIndex): void
   /**
-   * Called when this node becomes primary of a partition that has entries of the region. Calls of `inherited` follow.
+   * Called when this node becomes primary of a partition that has entries of the region. Those entries are then passed
+   * to `inherited` in batches.
    */
   tookOver?(): void
   /** Adds a batch of existing entries, in write order, from a partition of which this node has become primary. */
@@ -38,10 +39,14 @@ export interface EvictionPolicy {
 
 /** An eviction policy that can exchange entries with another policy when a region switches (changing-policy.ts). */
 export interface ReplaceablePolicy extends EvictionPolicy {
-  /** Returns whether the entry's queue id belongs to this policy. Inherited entries have the id of LRU and FIFO. */
+  /**
+   * Returns whether this policy holds the entry, judging by the entry's queue id. Entries inherited from a previous
+   * primary count as held by LRU and FIFO.
+   */
   holds(e: EntryIndex): boolean
   /**
-   * Returns the entry to move to the new policy next, or NIL if only entries inherited from a previous primary remain.
+   * Returns the next entry to hand over during a switch of policy. Returns NIL if the only remaining entries were
+   * inherited from a previous primary, because both policies share those entries.
    */
   coldest(): EntryIndex
   /** Adds an entry from the former policy. Entries arrive coldest first, so later entries are more valuable. */

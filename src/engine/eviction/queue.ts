@@ -24,7 +24,8 @@ const QUEUE_SHIFT = ENTRY_BITS + 2
 const NEARLY_FULL_SHARE = 0.9
 
 /**
- * Returns the id of the entry's queue. After the entry leaves the queue, the id remains until it joins another list.
+ * Returns the id of the entry's queue. An entry that has left its queue keeps the id until the entry joins another
+ * list.
  */
 export function queueOf(table: EntryTable, e: EntryIndex): number {
   return table.previous(e) >>> QUEUE_SHIFT

@@ -21,8 +21,8 @@ const SMALL_SHARE = 0.1
 const GHOST_SHARE = 0.9
 const USES_TO_PROMOTE = 2
 /**
- * The maximum number of entries that one search for a victim skips in a queue. After that, the search takes a recently
- * used entry, so as not to stall the node.
+ * The maximum number of recently used entries that one search for a victim skips in a queue. After that, the search
+ * picks the next entry even if it was used recently, because a longer search would stall the node.
  */
 const SKIPPED_MAX = 1024
 
