@@ -34,16 +34,25 @@ export interface IndexBuilderParts {
 
 /** The number of entries that one slice of work visits. A slice may exceed this number by one page of the key index. */
 export const LINKED_PER_SLICE: number = 2048
-/** The maximum number of entries that one search for a victim skips because this node is no longer their primary. */
+/**
+ * A search for an eviction victim skips entries of partitions for which this node is no longer primary. One search
+ * skips at most this many entries.
+ */
 const SKIPPED_PER_VICTIM = 256
 
 export class IndexBuilder {
   readonly #parts: IndexBuilderParts
-  /** Maps each partition to the hash at which its walk resumes, in the order of the role changes. */
+  /**
+   * Maps each partition that is being reindexed to the key hash at which the scan of its entries resumes. The
+   * partitions are in the order in which their roles changed.
+   */
   readonly #walks = new Map<Partition, number>()
-  /** The partitions whose walks run first, because a caller is waiting for them. */
+  /** The partitions that are reindexed first, because a caller is waiting for their indexes. */
   readonly #urgent = new Set<Partition>()
-  /** Whether `victim` has run a slice of linking since the last call of `proceed`. */
+  /**
+   * Whether `victim` has already indexed a batch of entries since the last call of `proceed`. The flag limits `victim`
+   * to one such batch between two calls.
+   */
   #hasVictimLinked = false
 
   constructor(parts: IndexBuilderParts) {
@@ -58,7 +67,7 @@ export class IndexBuilder {
     return this.#walks.has(p)
   }
 
-  /** Starts or restarts the walk over the partition's entries after its role has changed. */
+  /** Starts or restarts reindexing the partition's entries after this node has gained or lost the role of primary. */
   begin(p: Partition): void {
     if (p.entries > 0) this.#walks.set(p, 0)
     else this.end(p)
@@ -69,7 +78,7 @@ export class IndexBuilder {
     this.#urgent.delete(p)
   }
 
-  /** Makes the partition's walk run before the walks of other partitions. */
+  /** Moves the partition ahead of the other partitions that wait to be reindexed. */
   prioritize(p: Partition): void {
     if (this.#walks.has(p)) this.#urgent.add(p)
   }
@@ -82,7 +91,8 @@ export class IndexBuilder {
   }
 
   /**
-   * Links or unlinks about `LINKED_PER_SLICE` entries.
+   * Processes about `LINKED_PER_SLICE` entries. Entries of primary partitions are added to the indexes, and other
+   * entries are removed from the indexes.
    * @param isWanted selects the partitions to work on, by default all partitions
    */
   slice(isWanted?: (p: Partition) => boolean): void {
@@ -98,8 +108,8 @@ export class IndexBuilder {
   /** Returns the entry that the region's policy would evict next from this node's primary partitions, or NIL. */
   victim(region: Region, helps: IsUsefulVictim | undefined): EntryIndex {
     if (!this.isIdle && !region.hasInherited && !this.#hasVictimLinked) {
-      // Link some of the existing entries first. Otherwise the policy might have only the newest entries to choose
-      // from.
+      // After a takeover, first add some of the existing entries to the eviction order. Otherwise the policy might have
+      // only the newest entries to choose from.
       this.#hasVictimLinked = true
       this.slice((p) => p.primary && region.storedEntries(p.slot) > 0)
     }
@@ -121,7 +131,7 @@ export class IndexBuilder {
     table.setNext(e, UNLINKED)
   }
 
-  /** Advances the partition's walk by about `entriesMax` entries, and returns the amount of work done. */
+  /** Reindexes about `entriesMax` more entries of the partition, and returns the amount of work done. */
   #walk(p: Partition, entriesMax: number): number {
     const entries: EntryIndex[] = []
     const { nextHash, work } = this.#parts.index.collectSlice(
@@ -145,14 +155,15 @@ export class IndexBuilder {
   }
 
   /**
-   * Adds the entries to the timing wheel, the tag index and the eviction policy. The entries are ordered by version,
-   * because read recency is not replicated (eviction/inherited-entries.ts).
+   * Adds the entries to the timing wheel, the tag index and the eviction policy. The entries are added in write order,
+   * because a new primary does not know when they were last read (eviction/inherited-entries.ts).
    */
   #link(p: Partition, entries: readonly EntryIndex[]): void {
     const { table, wheel, tags, catalog } = this.#parts
     const byRegion = new Map<Region, EntryIndex[]>()
     for (const e of this.#inWriteOrder(entries)) {
-      // Reschedule the entry, which may still be scheduled by the clock of this node's earlier term as primary.
+      // Cancel any old expiry timer first. If this node was primary before, the entry may still be scheduled with an
+      // outdated clock offset.
       wheel.cancel(e)
       if (table.expiresAtMs(e) !== 0) wheel.schedule(e)
       tags.index(p, e)

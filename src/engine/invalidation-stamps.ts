@@ -26,14 +26,12 @@ import type { MemoryAccount } from '../kernel/memory-account.ts'
 import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import { Freshness } from './freshness.ts'
 
-/** The exclusive upper bound of invalidation stamps and write stamps. */
+/** The exclusive upper bound of stamps, the logical timestamps that order writes and tag invalidations. */
 export const STAMP_END: number = 2 ** 48
 /** The value of `since` that makes `sections` encode all rows instead of only the recent changes. */
 export const WHOLE_TABLE = -1
 
-/**
- * Restricts an invalidation stamp to the keys that begin with `bytes` (if `isPrefix`), or to the single key `bytes`.
- */
+/** Restricts a tag invalidation to the keys that begin with `bytes` (if `isPrefix`), or to the single key `bytes`. */
 export interface StampScope {
   readonly bytes: Uint8Array
   readonly isPrefix: boolean
@@ -43,8 +41,10 @@ const WAYS = 16
 const BUCKET_BITS_MAX = 14
 const HASHES = 2 ** 32
 /**
- * The columns of a row. LAST is the tag's latest invalidation stamp. GONE is the latest stamp that allows no stale
- * reads. END is the monotonic time at which stale reads end for entries invalidated after GONE.
+ * The columns of a tag's row:
+ * - LAST is the logical timestamp of the tag's latest invalidation.
+ * - GONE is the logical timestamp of the latest invalidation that allows no stale reads.
+ * - END is the monotonic time until which entries written between GONE and LAST may be read as stale.
  */
 const [LAST, GONE, END, COLUMNS] = [0, 1, 2, 3]
 const NEVER = Number.POSITIVE_INFINITY
@@ -54,7 +54,7 @@ const NEVER = Number.POSITIVE_INFINITY
  */
 const JOURNAL_MAX = 65_536
 const SECTION_BYTES = 48 * 1024
-/** A hash seed that makes the hashes of scopes independent of the hashes of keys and tags. */
+/** The seed for hashing a `StampScope`, which makes those hashes independent of the hashes of keys and tags. */
 const SCOPE_SPACE = 0xffff_0000
 
 export class InvalidationStamps {
@@ -64,11 +64,20 @@ export class InvalidationStamps {
   /** The number of top bits of a hash that select its bucket. */
   #bucketBits = 0
   #hashes = new Uint32Array(0)
-  /** The rows, with `COLUMNS` numbers each. A row is free if its last stamp is not above the floor of its bucket. */
+  /**
+   * The rows, with `COLUMNS` numbers each. A row can be reused if its LAST column does not exceed its bucket's value in
+   * `#floors`.
+   */
   #rows = new Float64Array(0)
-  /** The floor of each bucket: a stamp that applies to all its tags. Empty until the table reaches its maximum size. */
+  /**
+   * One logical timestamp per bucket, at which all tags of the bucket count as invalidated. This timestamp covers the
+   * rows that a full bucket has dropped. The array is empty until the table reaches its maximum size.
+   */
   #floors = new Float64Array(0)
-  /** The key-prefix lengths, in bytes, of all scopes ever used. A read looks up its key once for each length. */
+  /**
+   * The lengths, in bytes, of all key prefixes to which an invalidation was ever restricted. A read looks up its key's
+   * prefix of each length.
+   */
   readonly #scopeLengths = new Set<number>()
   /** The hashes of the most recently changed rows, in the order of the changes. */
   readonly #journal: number[] = []
@@ -86,7 +95,10 @@ export class InvalidationStamps {
     this.#relays = isRuleEnabled(brokenRules, 'marks-relayed')
   }
 
-  /** The highest known stamp, which becomes the write stamp of new entries. It is 0 until a tag is invalidated. */
+  /**
+   * The logical timestamp of the latest known tag invalidation, or 0 if no tag was ever invalidated. New entries store
+   * this timestamp, so that only later invalidations affect them.
+   */
   get highest(): number {
     return this.#highest
   }
@@ -100,7 +112,10 @@ export class InvalidationStamps {
     return this.#hashes.byteLength + this.#rows.byteLength + this.#floors.byteLength
   }
 
-  /** Raises `highest` to the write stamp of an entry that this node stores, if that stamp is higher. */
+  /**
+   * Advances the logical clock `highest` to `stamp`, if `stamp` is higher. Called with the timestamp of each entry that
+   * this node stores.
+   */
   observeStamp(stamp: number): void {
     if (stamp > this.#highest) this.#highest = stamp
   }
@@ -118,7 +133,8 @@ export class InvalidationStamps {
   ): void {
     const stamp = this.#highest + 1
     const scopeHashes = scopes?.map(({ bytes, isPrefix }) => {
-      // The scope of an exact key is one byte longer than the key, so that longer keys with this prefix do not match.
+      // Treat an exact key as a prefix whose length is one byte more than the key's. Longer keys that begin with the
+      // same bytes then hash differently and do not match.
       const length = isPrefix ? bytes.length : bytes.length + 1
       this.#scopeLengths.add(length)
       return this.#scopeHash(length, bytes, 0, bytes.length)
@@ -132,8 +148,8 @@ export class InvalidationStamps {
   }
 
   /**
-   * Returns whether a tag's invalidations leave an entry fresh, stale or gone. The entry has the write stamp `stamp`
-   * and the key `key[start..end)`.
+   * Returns whether an entry is fresh, stale or gone, judging by the invalidations of one tag. The entry has the key
+   * `key[start..end)` and was written at the logical time `stamp`.
    */
   freshness(
     tagHash: number,
@@ -152,7 +168,10 @@ export class InvalidationStamps {
     return worst
   }
 
-  /** Returns the tag's latest invalidation stamp that applies to the key `key[start..end)`, or 0 if none applies. */
+  /**
+   * Returns the logical timestamp of the tag's latest invalidation that applies to the key `key[start..end)`, or 0 if
+   * there is no such invalidation.
+   */
   last(tagHash: number, key: Uint8Array, start: number, end: number): number {
     if (this.#hashes.length === 0) return 0
     const scopeHashes = [...this.#scopeLengths].map((length) => this.#scopeHash(length, key, start, end))
@@ -246,7 +265,9 @@ export class InvalidationStamps {
     return true
   }
 
-  /** Returns the write stamp below which entries are gone, that is, not even readable as stale. */
+  /**
+   * Returns a logical timestamp for the tag. Entries written before that timestamp cannot be read, not even as stale.
+   */
   #gone(hash: number, row: number, nowMs: number): number {
     return Math.max(this.#floor(hash), this.#column(row, this.#column(row, END) <= nowMs ? LAST : GONE))
   }
@@ -273,7 +294,8 @@ export class InvalidationStamps {
 
   /**
    * Returns a free row in the hash's bucket. If the bucket is full, the table grows. At its maximum size, the table
-   * instead reuses the row with the lowest stamp, and raises the bucket's floor to that stamp.
+   * instead reuses the row with the oldest invalidation. That invalidation moves to `#floors`, where it applies to all
+   * tags of the bucket.
    */
   #freeRow(hash: number): number {
     const bucket = this.#bucket(hash)
@@ -326,7 +348,8 @@ export class InvalidationStamps {
       const hashes: number[] = []
       for (let row = first; row < first + WAYS; row++)
         if (this.#column(row, LAST) > floor) hashes.push(this.#hashes[row] as number)
-      // A bucket's floor is transmitted as part of its rows, so an empty bucket with a floor needs a placeholder row.
+      // A bucket's value in `#floors` is transmitted only inside rows, so add a placeholder row if the bucket has such
+      // a value but no rows.
       if (hashes.length === 0 && floor > 0) hashes.push(from)
       from += HASHES / 2 ** this.#bucketBits
       yield* hashes

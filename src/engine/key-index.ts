@@ -181,7 +181,7 @@ export class KeyIndex {
       this.#mergePage(directory, hash, page, depth)
   }
 
-  /** Appends the entries whose hash has `bucket` in its top 6 bits to `into`. */
+  /** Collects the entries whose hash has `bucket` in its top 6 bits, and appends them to `into`. */
   collectBucket(directory: Directory, bucket: number, into: EntryIndex[]): void {
     const { depth } = directory
     const first = depth <= 6 ? bucket >>> (6 - depth) : bucket << (depth - 6)
@@ -207,7 +207,7 @@ export class KeyIndex {
   }
 
   /**
-   * Finds the page that covers `hash`, and appends its entries with that hash or a higher hash to `into`.
+   * Collects entries from the page that covers `hash`. `into` receives the entries with that hash or a higher hash.
    * @returns the first hash after the page, or 2^32 after the last page
    */
   collectFrom(directory: Directory, hash: number, into: EntryIndex[]): number {

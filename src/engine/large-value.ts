@@ -95,8 +95,8 @@ export class LargeValues {
   }
 
   /**
-   * Runs one slice of compaction, so that segments return to the pool. A full pass copies about as many bytes as are
-   * free.
+   * Runs one bounded step of compaction, which packs the blocks in use so that empty segments can return to the pool. A
+   * complete compaction copies roughly the total size of the free blocks.
    * @returns whether work remains
    */
   compact(bytesMax: number): boolean {
@@ -198,8 +198,8 @@ export class LargeValue {
   }
 
   /**
-   * Moves the value's blocks from slabs that are being emptied to earlier slabs, unless the value has more than one
-   * reference. Returns the work done, in bytes.
+   * Moves the value's blocks out of the slabs that compaction is emptying. A value with more than one reference is
+   * skipped, because a reader may hold a view of its blocks. Returns the work done, in bytes.
    */
   compact(full: BlockPool<Segment>, tails: BlockPool<FullBlock>): number {
     if (this.#references > 1) return VISIT_BYTES

@@ -132,7 +132,8 @@ export class MemoryLog {
         this.#setHead(segment)
         return
       }
-      // Take over compaction's target segment for new records, provided that compaction still has its reserved segment.
+      // As a last resort, append new records to the segment into which compaction copies live records. This is allowed
+      // only while compaction has its reserved segment to continue with.
       if (this.#reserve !== undefined && this.#hasRoom(this.#survivors, count)) {
         const survivors = this.#survivors
         this.#survivors = NO_SEGMENT
@@ -145,7 +146,11 @@ export class MemoryLog {
     throw memoryFull(this.#pool.memory)
   }
 
-  /** Ensures that a batch of `count` entries can be stored through `overdraw`. @throws CacheError OVERLOADED */
+  /**
+   * Checks that there is room for a batch of `count` entries. The caller then stores the batch inside `overdraw`, where
+   * the memory limit cannot interrupt it.
+   * @throws CacheError OVERLOADED
+   */
   admitBatch(count: number): void {
     const { memory } = this.#pool
     const words = (this.#used + 2) * this.#segmentWords + BATCH_WORDS_MAX
@@ -174,8 +179,8 @@ export class MemoryLog {
   }
 
   /**
-   * Whether enough records are dead to make emergency compaction worthwhile. If not, writes are refused without
-   * compacting, because the cost would recur for every write.
+   * Whether enough records are dead to make emergency compaction worthwhile. With fewer dead records, a write that
+   * finds no room is refused immediately. Otherwise every write would pay for a compaction that frees almost nothing.
    */
   get #isWorthCompacting(): boolean {
     return this.#deadWords() > (this.#used * LAST_RESORT_DEAD_SHARE + 1) * this.#segmentWords

@@ -50,7 +50,10 @@ export class PartitionTags {
     return this.#tags.filters.mayHave(partition, tagHash)
   }
 
-  /** Returns the ascending indexes into `partitions` of the partitions that may contain any of the tags. */
+  /**
+   * Finds the partitions that may contain any of the tags, and returns their positions in `partitions`, in ascending
+   * order.
+   */
   select(partitions: Int32Array, tagHashes: readonly number[]): number[] {
     return this.#tags.filters.select(partitions, tagHashes)
   }
@@ -64,8 +67,9 @@ export class PartitionTags {
   }
 
   /**
-   * Returns up to `limit` entries that carry the tag. This node must be the partition's primary. Unless the region is
-   * pinned, an incomplete tag index is first completed synchronously (see `awaitIndex`).
+   * Returns up to `limit` entries that carry the tag. This node must be the partition's primary. If the tag index is
+   * incomplete, the call first completes it synchronously (see `awaitIndex`). A pinned (never evicted) region is
+   * scanned directly instead.
    */
   find(
     partition: number,
@@ -115,9 +119,10 @@ export class PartitionTags {
 
   /**
    * Hides the entries that carry the tag and were written before the invalidation.
-   * @param settled the sequence number up to which invalidations are finished, because their entries have been removed
-   * @param hasInvalidationStamp whether the tag has an invalidation stamp, in which case the partition's history need
-   * not record the invalidation
+   * @param settled earlier invalidations up to this sequence number are dropped, because their entries have been
+   * removed
+   * @param hasInvalidationStamp whether the node-wide `InvalidationStamps` table records this invalidation, in which
+   * case the partition's own history omits it
    */
   invalidate(
     partition: number,

@@ -61,7 +61,10 @@ export class Region {
   expired = 0
   /** The region's entry count and byte count for each partition slot, for primary and follower partitions alike. */
   #stored: Float64Array = new Float64Array(0)
-  /** The entries of a pinned region, listed per partition slot. These entries are in no eviction order. */
+  /**
+   * The region's entries for each partition slot, if the region is pinned (never evicted). No eviction policy tracks
+   * such entries.
+   */
   readonly #pinned = new Map<number, EntryList>()
   readonly #policyParts: PolicyParts
   /** The policy that takes new entries, and its name. */
@@ -69,7 +72,10 @@ export class Region {
   #currentName: EvictionPolicyName
   /** The most recently requested policy. The switch to this policy begins once no other switch is in progress. */
   #wantedName: EvictionPolicyName
-  /** Entries above `entryBytesMax`. They are evicted first, by the write that stored them. */
+  /**
+   * The entries that exceed `entryBytesMax`. Each is evicted ahead of all other entries, as part of the write that
+   * stored it.
+   */
   #oversized: Set<EntryIndex> | undefined = undefined
 
   constructor(id: number, slot: number, parts: RegionParts, policy: EvictionPolicyName, isPinned = false) {
@@ -84,8 +90,8 @@ export class Region {
   }
 
   /**
-   * Whether the region has a budget or is pinned. Such regions get memory before regions that only the node's memory
-   * limits.
+   * Whether the region has a budget or is exempt from eviction. When memory is short, such regions take priority over
+   * regions without a size limit.
    */
   get isBudgeted(): boolean {
     return this.isPinned || this.budgetBytes > 0 || this.budgetEntries > 0
@@ -115,8 +121,8 @@ export class Region {
   }
 
   /**
-   * Returns the entries of a pinned region in one partition. Followers maintain the list too, because locks are pinned
-   * entries and a new primary needs them immediately.
+   * Returns the entries of a pinned (never evicted) region in one partition. Followers maintain the list too, because
+   * locks are stored as pinned entries and a new primary needs the locks immediately.
    */
   pinned(partitionSlot: number): EntryList {
     const list = this.#pinned.get(partitionSlot) ?? new EntryList(this.#policyParts.table)

@@ -40,7 +40,10 @@ export class SegmentPool {
   #inUse = 0
   /** The number of idle segments to keep because large values may need them again. */
   #turnover = 0
-  /** The lowest number of idle segments in the current window of `WINDOW_TRIMS` calls, which `#trims` counts. */
+  /**
+   * The lowest number of idle segments in the current measuring window. A window lasts for `WINDOW_TRIMS` calls of
+   * `trim`, and `#trims` counts those calls.
+   */
   #fewestIdle = 0
   #trims = 0
 
@@ -78,7 +81,10 @@ export class SegmentPool {
     this.#drop()
   }
 
-  /** Returns a segment of large values to the pool, and raises the number of idle segments kept for such values. */
+  /**
+   * Takes back a segment that held large values. The pool also raises its limit on idle segments, so that the next
+   * large value can reuse the segment.
+   */
   giveTurnover(segment: Segment): void {
     const max = Math.floor(TURNOVER_BYTES_MAX / this.segmentBytes)
     this.#turnover = Math.min(max, Math.max(this.#turnover, this.#idle.length + 1))
@@ -103,8 +109,8 @@ export class SegmentPool {
   #drop(): void {
     const { memory } = this
     const keep = Math.max(IDLE_MIN, Math.floor(this.#inUse * IDLE_SHARE), this.#turnover)
-    // Shrink the pool only well above the high watermark. A full cache stays at that watermark, and would soon have to
-    // reallocate segments released there.
+    // Shrink the pool only when memory use is well above `highBytes`. A full cache normally runs at `highBytes`, so
+    // segments released at that level would soon have to be allocated again.
     const nearLimitBytes = (memory.highBytes + memory.fullBytes) / 2
     while (
       this.#idle.length >
@@ -123,7 +129,7 @@ export class SegmentPool {
     while (this.#idle.length > (remaining < 0 ? IDLE_UNDER_PRESSURE : remaining)) this.#freeOne()
   }
 
-  /** The cast is safe, because callers have checked that a segment is idle. */
+  /** Frees one idle segment. The caller must have checked that such a segment exists. */
   #freeOne(): void {
     this.memory.allocator.free((this.#idle.pop() as Segment).bytes)
     this.#fewestIdle = Math.min(this.#fewestIdle, this.#idle.length)

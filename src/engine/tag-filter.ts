@@ -47,7 +47,10 @@ export class TagFilter {
   readonly #memory: MemoryAccount
   #bits = new Bits(TAGS_MIN)
   #next: Bits | undefined
-  /** The number of tags added while the filter was too full to show whether they were new. */
+  /**
+   * The number of additions while the filter was overfull. An overfull filter cannot tell new tags from known tags, so
+   * the next rebuild reserves room for all these additions.
+   */
   #unsure = 0
 
   constructor(memory: MemoryAccount) {
@@ -98,7 +101,7 @@ export class TagFilter {
     this.nextHash = 0
   }
 
-  /** Adds a tag that the rebuild has found on an existing entry to the new filter. */
+  /** Adds a tag to the new filter during a rebuild. Called for each tag of the existing entries. */
   found(tagHash: number): void {
     this.#next?.add(hashBits(tagHash))
   }
@@ -118,9 +121,9 @@ export class TagFilter {
 }
 
 /**
- * Holds direct references to the bit arrays of all tag filters, indexed by partition. Reaching a bit array through the
- * partition and its filter would touch three more objects, each of which would cost an invalidation a CPU cache miss
- * per partition.
+ * Holds direct references to the bit arrays of all tag filters, indexed by partition, because an invalidation checks
+ * every partition. Going through the partition and its filter would touch three more objects, and so cause three more
+ * CPU cache misses per partition.
  */
 export class TagFilters {
   readonly #words: (Uint32Array | undefined)[] = []
@@ -141,8 +144,9 @@ export class TagFilters {
   }
 
   /**
-   * Runs the check of `mayHave` on hundreds of partitions at once.
-   * @returns the indexes into `partitions` of the partitions that may contain any of the tags
+   * Runs the check of `mayHave` on hundreds of partitions at once, to find the partitions that may contain any of the
+   * tags.
+   * @returns their positions in `partitions`
    */
   select(partitions: Int32Array, tagHashes: readonly number[]): number[] {
     const selected: number[] = []
