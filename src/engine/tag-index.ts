@@ -20,7 +20,7 @@ const ENTRIES = 2 ** ENTRY_BITS
 const TAG = 0x8000_0000
 const TAIL_MIN = 16
 const TAIL_SHIFT = 4
-/** The number of pairs above which a leaf is split. */
+/** A leaf is split when it holds more than this many (tag, entry) pairs. */
 export const LEAF_PAIRS_MAX: number = 4096
 /** The cursor value that means that there are no more entries. It is higher than any entry number. */
 export const TAGGED_END: number = ENTRIES
@@ -49,7 +49,7 @@ class Leaf {
   /** The newest pairs, which are unsorted and not yet merged into `runs`. */
   readonly tail: Float64Array
   waiting = 0
-  /** Whether the next merge must remove this leaf's dead pairs. */
+  /** Whether the next merge of this leaf must drop the pairs whose entry is gone or no longer carries the tag. */
   isDirty = false
 
   constructor(first: number, runs: Uint32Array, pairs: number, oldTail?: Float64Array) {
@@ -114,11 +114,15 @@ export class TagIndex {
       this.#dead = 0
     }
     this.#merge(at)
-    // Also clean one other dirty leaf. The leaves of unused tags get no new pairs, so they would never be merged.
+    // Also remove the outdated pairs of one other leaf. A leaf is otherwise cleaned only when it gets new pairs, which
+    // never happens if its tags are no longer used.
     if (this.#dirtyLeaves > 0) this.#merge(this.#leaves.findIndex(({ isDirty }) => isDirty))
   }
 
-  /** Counts the pairs that may be dead after an entry with `tagCount` tags was removed or replaced. */
+  /**
+   * Raises the estimated number of outdated (tag, entry) pairs after an entry with `tagCount` tags was removed or
+   * replaced.
+   */
   removed(tagCount: number): void {
     this.#dead += tagCount
   }
@@ -158,7 +162,10 @@ export class TagIndex {
     return low
   }
 
-  /** Merges a leaf's tail into its runs. Drops duplicate pairs, and also dead pairs if the leaf is dirty. */
+  /**
+   * Merges a leaf's unsorted new pairs into its sorted pairs, and drops duplicates. If `isDirty` is set, also drops the
+   * pairs whose entry is gone or no longer carries the tag.
+   */
   #merge(index: number): void {
     const leaf = this.#leaves[index] as Leaf
     const old = leaf.runs

@@ -19,7 +19,7 @@ import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { sameBytes } from './record.ts'
 
-/** An invalidation whose entries may still exist. */
+/** A tag invalidation whose affected entries are hidden, but may not all have been removed yet. */
 export interface PendingInvalidation {
   readonly regionId: number
   readonly tag: Uint8Array
@@ -30,7 +30,7 @@ export interface PendingInvalidation {
   readonly graceMaxMs: number
 }
 
-/** A request to remove all keys with a prefix, whose entries may not all have been removed yet. */
+/** An unfinished clear operation, which removes all keys with a prefix. Some matching entries may still be stored. */
 export interface PendingClear {
   readonly regionId: number
   readonly prefix: Uint8Array
@@ -44,7 +44,9 @@ export interface PendingClear {
  */
 const CLEAR_TAG = 0xfe
 
-/** Whether the clear hides the entry of the key in `bytes[start..end)`. */
+/**
+ * Returns whether the clear operation applies to the entry with the key `bytes[start..end)`, and therefore hides it.
+ */
 export function isClearedBy(
   { regionId, prefix, sequence }: PendingClear,
   keyRegionId: number,
@@ -78,9 +80,12 @@ const ZERO_HASH_SUBSTITUTE = 1
 
 export class TagInvalidations {
   pending: PendingInvalidation[] = []
-  /** The pending clears, in log order. */
+  /** The unfinished clear operations (removals by key prefix), in log order. */
   readonly clears: PendingClear[] = []
-  /** Entries created up to this time count as invalidated for any tag that is not in the history. */
+  /**
+   * The invalidation time assumed for tags that are not in the history, because they may have been dropped from it.
+   * Entries created up to this time count as invalidated for those tags.
+   */
   floorMs = 0
   /** The history, as a hash table with linear probing. Each row has `COLUMNS` numbers. */
   #rows: Float64Array = new Float64Array(0)
@@ -126,8 +131,8 @@ export class TagInvalidations {
   }
 
   /**
-   * Serializes the invalidations. The end times of stale periods come after all rows, so that an older release that
-   * does not know them can read the rest. The caller must write nothing after them.
+   * Serializes the invalidations. The end times of stale periods come last, so that an older release, which does not
+   * know these times, can still read everything before them. The caller must append nothing more to `w`.
    */
   write(w: ByteWriter): void {
     const clears = this.clears.map(({ regionId, prefix, sequence }) => {

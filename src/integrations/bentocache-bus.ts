@@ -20,11 +20,14 @@ import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-sour
 /** The maximum total length of the keys in one message, in characters. A message may have at most 64 KiB. */
 const KEYS_LENGTH_MAX = 16_000
 const RETRY_MS = 1000
-/** The memory limit for remembering namespaces. Above it, the least recently changed namespaces are forgotten. */
+/**
+ * The memory limit for the list of known namespaces. Above the limit, the least recently changed namespaces are
+ * forgotten.
+ */
 const SEEN_BYTES_MAX = 16 * 1024 * 1024
 
 export interface RingcacheBusOptions {
-  /** An open cache, which stays open after `disconnect`, or the options of `connect`. */
+  /** An open cache, or the options of `connect`. `disconnect` does not close a cache that was passed in. */
   readonly cache: CacheOrOptions
   /** BentoCache's settings for changes that could not be sent. */
   readonly retryQueue?: { enabled?: boolean; maxSize?: number; retryInterval?: number | string | false }
@@ -153,7 +156,10 @@ export class RingcacheBus {
  */
 class Layers {
   readonly #handler: (change: Change) => unknown
-  /** Maps each namespace to the value of `#gaps` (the count of message losses) at which it was last up to date. */
+  /**
+   * Maps each namespace to the value that `#gaps`, the count of message losses, had when the namespace was last up to
+   * date.
+   */
   readonly #seen = new Map<string | undefined, number>()
   #seenBytes = 0
   #gaps = 0

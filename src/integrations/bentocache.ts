@@ -19,7 +19,7 @@ export { type RingcacheBus, type RingcacheBusOptions, ringcacheBus } from './ben
 const PULLS_MAX = 100
 
 export interface RingcacheDriverOptions {
-  /** An open cache, which stays open after `disconnect`, or the options of `connect`. */
+  /** An open cache, or the options of `connect`. `disconnect` does not close a cache that was passed in. */
   readonly cache: CacheOrOptions
   /** The prefix of every key, to which a colon is added. Default: the `prefix` of BentoCache, which is `bentocache`. */
   readonly prefix?: string

@@ -151,8 +151,9 @@ class TableStore<V> implements CassandraStore<V> {
   }
 
   /**
-   * Returns the owner's generation number, and assigns the next number to a new owner. The numbers are consecutive, so
-   * a successful conditional insert proves that no generation was added since the read.
+   * Returns the generation of `owner`: a number that ranks its writes above the writes of all earlier owners of the
+   * table. A new owner gets the next number. The numbers are consecutive, so the conditional insert fails if another
+   * owner has taken a number since the read.
    */
   generation(owner: string, signal: AbortSignal): Promise<number> {
     const select = `select generation, owner from ${this.#generations} where scope = 0`
@@ -163,8 +164,8 @@ class TableStore<V> implements CassandraStore<V> {
     ): Promise<{ generation: number; owner: string }[]> =>
       execute(select, [], { ...level, fetchSize: 2 ** 31 - 1 })
     return this.#session.use(signal, async (execute) => {
-      // Try an ordinary read first. A generation never changes, so only assigning a new generation needs the other data
-      // centres.
+      // Try an ordinary read first, because an owner's number never changes once it is assigned. Only a new owner needs
+      // the SERIAL read, which involves the other data centres.
       const known = (await read(execute, {})).find((row) => row.owner === owner)
       if (known !== undefined) return known.generation
       for (;;) {
@@ -185,9 +186,9 @@ class TableStore<V> implements CassandraStore<V> {
   }
 
   /**
-   * Writes one row. Cassandra uses the same error code for problems with the row, the table and the key's replicas
-   * (such as a full disk). The row is therefore refused only if a no-op update of the same key succeeds and the row
-   * then fails again.
+   * Writes one row. Cassandra uses the same error code whether the fault lies with the row, the table or the key's
+   * replicas (such as a full disk). After such an error, a no-op update of the same key tests the table and the
+   * replicas. `StoreRefusal` is thrown only if that update succeeds and the row then fails again.
    */
   async #writeRow(execute: Execute, { key, stamp, json, bytes }: EncodedRow): Promise<void> {
     const replace = `begin unlogged batch
@@ -208,7 +209,7 @@ class TableStore<V> implements CassandraStore<V> {
 
   /**
    * Returns whether the table has rows written by the store, by sampling one row. Rows that other programs insert have
-   * the stamp 0.
+   * 0 in the `stamp` column.
    */
   async #hasStamps(execute: Execute): Promise<boolean> {
     const [row] = await execute<{ stamp: unknown }>(`select stamp from ${this.#table} limit 1`, [])

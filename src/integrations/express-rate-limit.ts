@@ -18,8 +18,8 @@ const NAME = 'RingcacheRateLimitStore'
 
 export interface RingcacheRateLimitStoreOptions {
   /**
-   * An open cache, which stays open after `shutdown`, or the options of `connect`, where `longKeys` defaults to
-   * `'hash'`.
+   * An open cache, or the options of `connect`. In the options, `longKeys` defaults to `'hash'`. `shutdown` does not
+   * close a cache that was passed in.
    */
   readonly cache: CacheOrOptions
   /** The prefix of every key, such as `limit:login:`. Limiters with the same prefix share their counts. */
@@ -84,12 +84,14 @@ export class RingcacheRateLimitStore {
       const cache = await this.#source.cache()
       await cache.count(this.prefix + key, -1, { when: 'present', min: 0 })
     } catch {
-      // Ignore the failure. The response has been sent, and express-rate-limit 7 does not handle a rejection, which
-      // would end the process.
+      // Ignore the failure, because the response has already been sent. express-rate-limit 7 would leave a rejection
+      // unhandled, and the process would exit.
     }
   }
 
-  /** Returns the hits without counting one, or `undefined` if the client has no current window. */
+  /**
+   * Returns the client's current hit count without increasing it, or `undefined` if the client has no current window.
+   */
   async get(key: string): Promise<RateLimitHits | undefined> {
     const cache = await this.#source.cache()
     const entry = await cache.getEntry<number>(this.prefix + key, { read: 'primary', maxStaleness: 0 })

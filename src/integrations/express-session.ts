@@ -46,7 +46,7 @@ const DESTROYED_TTL = '1h'
 const SAVES_MAX = 1000
 
 export interface RingcacheStoreOptions {
-  /** An open cache, which stays open after `close`, or the options of `connect`. */
+  /** An open cache, or the options of `connect`. `close` does not close a cache that was passed in. */
   readonly cache: CacheOrOptions
   /** The prefix that is added to every session id to form its key. Default: `sess:`. */
   readonly prefix?: string
@@ -156,7 +156,7 @@ export class RingcacheStore extends Store {
     settleCallback(this.#length(), callback)
   }
 
-  /** Deletes all sessions. Running requests do not store their deleted sessions again. */
+  /** Deletes all sessions. A request that is still running cannot bring its session back by saving it. */
   override clear(callback?: Callback): void {
     settleCallback(this.#clear(), callback)
   }
@@ -208,7 +208,8 @@ export class RingcacheStore extends Store {
       const merged = mergeMembers(stored, loaded?.seen ?? stored, now, systemClock.wallMs())
       const ttl = this.#remaining(merged)
       if (ttl === 'passed') return this.#destroy(sid)
-      // Compare the version of the value rather than of the entry, because another request's `touch` is not a conflict.
+      // Make the write conditional on the value's version. Another request's `touch` changes the entry's version, but
+      // must not count as a conflict.
       const when = version === undefined ? 'absent' : { valueVersion: version }
       const result = await cache.set(key, textOf(merged), { ttl, when })
       if (result.ok) {

@@ -1,6 +1,6 @@
 /**
- * Connects to Cassandra and runs the set-up once for all calls, limits concurrent requests, and converts the driver's
- * errors to ringcache errors.
+ * Manages the connection to Cassandra. A session sets up the tables once, limits concurrent requests, and converts the
+ * driver's errors to ringcache errors.
  */
 
 import { setMaxListeners } from 'node:events'
@@ -65,8 +65,8 @@ const CONFIG_ERROR = 0x2300
 const UNPREPARED = 0x2500
 
 /**
- * The default request options. SERIAL is required, because with LOCAL_SERIAL two data centres could assign the same
- * generation number to two owners.
+ * The default request options. Conditional inserts assign each cache cluster a unique number, and need SERIAL. With
+ * LOCAL_SERIAL, two data centres could assign the same number twice.
  */
 const DEFAULTS: RequestOptions = { prepare: true, isIdempotent: true, serialConsistency: SERIAL }
 
@@ -94,7 +94,7 @@ export class Session {
   #own: Promise<OwnClient> | undefined
   /**
    * Resolves to the client once the tables are set up. All calls share one set-up, because concurrent schema changes
-   * can conflict. Only the driver's timeouts limit its duration.
+   * can conflict. The set-up has no deadline apart from the driver's timeouts.
    */
   #ready: Promise<CassandraClient> | undefined
   #closed: Promise<void> | undefined
@@ -214,9 +214,9 @@ function levelOf(source: CassandraClient | ClientSettings): number {
 }
 
 /**
- * Connects the client, and closes the connections that the driver would leak. The driver leaks a connection to each
- * contact point that accepts it and then fails, which happens for every contact point if `localDataCenter` is wrong. No
- * public method closes these connections, not even `shutdown`.
+ * Connects the client, and closes the connections that the driver would leak. The driver leaks a connection whenever
+ * initialization fails after a contact point has accepted the connection. With a wrong `localDataCenter`, this happens
+ * for every contact point. No public method closes these connections, not even `shutdown`.
  */
 async function connectWithoutLeak(client: { connect(): Promise<void> }): Promise<void> {
   const control = Object(Object(client).controlConnection)
