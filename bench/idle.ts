@@ -95,8 +95,8 @@ async function measure(options: Options): Promise<number> {
 }
 
 /**
- * Watches the nodes for `seconds`. Returns each node's CPU usage in percent of a core, and the number of writes to
- * sockets and files per node and second.
+ * Watches the nodes for `seconds`. Returns each node's CPU usage in percent of a core, and how many times per second
+ * the average node wrote to a socket or file.
  */
 async function watch({ pids }: Servers, seconds: number) {
   const before = pids.map((pid) => cpuUsOf([pid]))

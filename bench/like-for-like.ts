@@ -1,13 +1,15 @@
 /**
- * `npm run bench -- like-for-like` produces the performance table of the README. It compares three nodes with Redis in
- * the same layout: three primaries that divide the keys and have two replicas each, with `WAIT 1` after each write. It
- * also measures a single Redis without replicas, which many users have, and three empty Node.js servers as an upper
- * bound.
+ * `npm run bench -- like-for-like` produces the performance table of the README. The benchmark compares three ringcache
+ * nodes with Redis in the same layout: three primaries that divide the keys and have two replicas each, with `WAIT 1`
+ * after each write. It also measures a single Redis without replicas, which is a common setup. Three Node.js servers
+ * that only send a fixed reply provide an upper bound.
  *
  * All clients of one system under test run in one process, and each client has its own loopback connections. CPU time
  * covers all threads, in user and kernel mode. "Writes" counts the servers' write system calls, which send to sockets
- * or wake a thread. Both figures come from Linux's /proc. Compare only runs on the same machine, because the busier a
- * server is, the more work it shares among calls.
+ * or wake a thread. Both figures come from Linux's /proc.
+ *
+ * Compare only runs on the same machine, because the cost per call depends on the load: a busier server batches more
+ * calls together.
  */
 
 import { writeFileSync } from 'node:fs'

@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- <name>`: runs a benchmark. Arguments after the name are passed to it (`--help` lists them), and its
- * result is the exit code.
+ * `npm run bench -- <name>` runs the named benchmark and exits with its exit code. Further arguments are passed to the
+ * benchmark, and `--help` lists the available options.
  */
 
 interface Bench {

@@ -71,8 +71,8 @@ const ROWS = {
 }
 const WARMUP_ROWS = [rowOf('warm-up', 'set', 1, MANY), rowOf('warm-up', 'get', 1, MANY)]
 /**
- * The largest correction for the proxy's forwarding overhead. A PING with more overhead than this has waited for a
- * core, which says nothing about the proxy.
+ * The proxy's forwarding overhead is subtracted from the simulated delay, but only up to this limit. A larger measured
+ * overhead means that the PING waited for a CPU core, not that the proxy is slow.
  */
 const FORWARDING_MS_MAX = 0.35
 

@@ -1,8 +1,10 @@
 /**
  * `npm run bench -- overhead --build DIR` measures the overhead of this build relative to another build, to within a
- * percent. The two builds alternate ten times a second, because the speed of a shared machine changes by more than a
- * percent from second to second. Each pass starts new processes, since V8 does not optimize the same code equally well
- * each time. The exit code is 1 if the overhead exceeds a limit.
+ * percent. The exit code is 1 if the overhead exceeds a limit.
+ *
+ * The two builds alternate ten times a second, because the speed of a shared machine changes by more than a percent
+ * from second to second. The measurement is repeated with new processes, since V8 does not optimize the same code
+ * equally well each time.
  */
 
 import { fork } from 'node:child_process'
@@ -64,8 +66,8 @@ async function compare(options: Options): Promise<number> {
   if (problem !== undefined) throw new Error(problem)
   const passes: [Figures, Figures][] = []
   for (let pass = 0; pass < options.passes; pass++) {
-    // Alternate which build starts first. That build is at a disadvantage, because V8 shrinks its idle heaps while the
-    // other build starts.
+    // Alternate which build starts first. The first build is at a disadvantage: its processes sit idle while the second
+    // build starts, so V8 shrinks their heaps.
     const isOwnFirst = pass % 2 === 0
     await using first = await start(isOwnFirst ? THIS_BUILD : options.build, options.portBase)
     await using second = await start(isOwnFirst ? options.build : THIS_BUILD, options.portBase + PORTS_APART)

@@ -157,8 +157,8 @@ async function inTurns(
   const tallies = subjects.map((subject) => ({ subject, calls: 0, ms: 0, clientUs: 0, serversUs: 0 }))
   const rounds = Math.ceil((1000 * seconds) / TURN_MS)
   for (let round = 0; round < rounds; round++) {
-    // The order is reversed in every other round, so that no subject always follows the same subject. The leftover work
-    // of one subject's servers spills into the next time slice.
+    // Reverse the order of the systems in every other round. The servers of one system finish leftover work during the
+    // next time slice, and that work should not always slow down the same competitor.
     for (const tally of round % 2 === 0 ? tallies : tallies.toReversed()) {
       const { client, pids } = tally.subject
       const beforeUs = cpuUsOf(pids)

@@ -223,7 +223,10 @@ class PeersBench {
     }
   }
 
-  /** Runs the soak test on new nodes, whose region is smaller than the data written. */
+  /**
+   * Runs the soak test on newly started nodes. Their cache region is smaller than the data written, so they must keep
+   * evicting entries.
+   */
   async #soak(): Promise<SoakResult | undefined> {
     const { special, portBase, soakSeconds } = this.#options
     if (!special.includes('soak')) return undefined

@@ -94,8 +94,8 @@ export async function replayOnCluster({ keys, capacity, policy }: Replay, killsN
 }
 
 /**
- * Follows each read with a write that applies only if the key is missing. A node executes the calls in this order, so
- * the batch gives the same result as sequential requests.
+ * Requests a batch of keys, and stores the keys that miss. Each read is sent together with a write that applies only if
+ * the key is absent. A node executes the calls in order, so the batch gives the same result as sequential requests.
  * @returns the number of hits
  */
 async function request(cache: Cache, ids: Uint32Array): Promise<number> {

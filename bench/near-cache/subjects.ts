@@ -1,4 +1,7 @@
-/** The caches that are compared, each holding all keys in the memory of this process, in front of its servers. */
+/**
+ * The caches that the `near-cache` benchmark compares. Each cache holds all keys in the memory of this process, and
+ * some caches are also backed by servers.
+ */
 
 import { BentoCache, bentostore } from 'bentocache'
 import { memoryDriver } from 'bentocache/drivers/memory'
@@ -21,7 +24,7 @@ export interface Subject {
   readonly about: string
   /** The kind of servers that the cache needs, or undefined for a purely in-process cache. */
   readonly servers?: ServerKind
-  /** Stores all entries, and reads them once. */
+  /** Creates the cache and fills it, so that all entries of `data` are in the memory of this process. */
   connect(addresses: readonly string[], data: DataSet): Promise<Reader>
 }
 
@@ -92,7 +95,7 @@ export const SUBJECTS: Readonly<Record<string, Subject>> = {
         RESP: 3,
         clientSideCache: { ttl: 0, maxEntries: keys.length + 1, evictPolicy: 'LRU' },
       })
-      client.on('error', () => {}) // calls report errors themselves
+      client.on('error', () => {}) // errors surface as rejected calls
       await client.connect()
       for (const [i, key] of keys.entries()) await client.set(key, JSON.stringify(records[i]))
       for (const key of keys) await client.get(key)

@@ -1,5 +1,6 @@
 /**
- * Determines which peers can be measured on this machine, and gives a reason and a remedy for each peer that cannot.
+ * Determines which of the compared systems ("peers") can be measured on this machine. For each peer that must be
+ * skipped, the result gives the reason and a remedy.
  */
 
 import { existsSync } from 'node:fs'
@@ -12,7 +13,7 @@ import { missingRingcache } from './servers/ringcache.ts'
 
 export interface Availability {
   readonly available: readonly PeerName[]
-  /** Maps each skipped peer to one line with the reason and a remedy. */
+  /** Maps the name of each system that cannot be measured to a one-line message with the reason and a remedy. */
   readonly skipped: Readonly<Record<string, string>>
 }
 

@@ -1,6 +1,6 @@
 /**
- * Encodes and decodes the values of the other clients as ringcache's default serializer does, including its fast reader
- * and writer of plain values, so that the cost is the same for every peer.
+ * Encodes and decodes values for the Redis and memcached clients. The module uses ringcache's default serializer,
+ * including its fast path for plain values, so that serialization costs the same for every compared system.
  */
 
 import { type ByteRange, MsgpackCodec } from '../../src/client/codecs/msgpack.ts'

@@ -1,4 +1,7 @@
-/** The process that runs one job (jobs.ts): connects one peer, does the work, sends the result and exits. */
+/**
+ * The child process that runs one benchmark job (jobs.ts). The process connects to one system under test, does the
+ * work, sends the result to its parent and exits.
+ */
 
 import { once } from 'node:events'
 import { connectRingcache, type RingcacheClient } from './clients/ringcache.ts'

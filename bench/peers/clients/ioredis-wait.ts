@@ -1,11 +1,13 @@
 /**
- * ioredis on a Redis Cluster with one replica per master. A write completes once a replica has it, which `WAIT 1` on
- * the write's connection confirms. (With automatic pipelining, the cluster client could send WAIT, which has no key, to
- * any master.)
+ * A benchmark client that uses ioredis on a Redis Cluster with one replica per master. A write completes once `WAIT 1`,
+ * sent on the same connection, confirms that a replica has the write. There are two variants: every SET is followed by
+ * its own WAIT, or all SETs of an event-loop turn share one WAIT.
  *
- * The key's slot selects the master. Each master has one connection for writes and another for reads, because WAIT
- * blocks its connection. There are two variants: every SET is followed by its own WAIT, or all SETs of an event-loop
- * turn share one WAIT. This arrangement took the least client time per call of all that were tried, including a cluster
+ * This client selects the master by the key's slot itself. WAIT has no key, so the cluster client of ioredis with
+ * automatic pipelining could send WAIT to the wrong master. Reads and writes use separate connections, because WAIT
+ * blocks its connection.
+ *
+ * This design needed less client time per call than the alternatives that were measured, which included a cluster
  * client with automatic pipelining for the reads.
  */
 
@@ -44,7 +46,10 @@ interface MasterWriter {
 
 type SlotOf = (key: string) => number
 
-/** Connects to the masters at `addresses`, which must be in the order of their equally large slot ranges. */
+/**
+ * Connects to the Redis masters at `addresses`. The hash slots must be divided evenly among the masters, in the order
+ * of the addresses.
+ */
 async function connectWaiting(
   addresses: readonly string[],
   makeWriter: (connection: IoredisConnection) => MasterWriter,

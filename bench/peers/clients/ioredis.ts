@@ -1,6 +1,7 @@
 /**
- * ioredis with automatic pipelining, as its documentation recommends for many small calls. On a cluster, a batch of 100
- * keys in different slots becomes 100 pipelined calls. On a single server, a batch is one MGET or MSET.
+ * Benchmark clients that use ioredis with automatic pipelining, which the ioredis documentation recommends for many
+ * small calls. On a cluster, a batch of 100 keys in different slots becomes 100 pipelined calls. On a single server, a
+ * batch is one MGET or MSET.
  */
 
 import { decode, decodeFound, encode } from '../codec.ts'
@@ -79,7 +80,7 @@ export async function ready(connection: IoredisConnection): Promise<IoredisConne
     connection.once('ready', () => resolve())
     connection.once('error', (error) => reject(error))
   })
-  connection.on('error', () => {}) // calls report errors themselves
+  connection.on('error', () => {}) // errors surface as rejected calls
   return connection
 }
 

@@ -31,7 +31,7 @@ export const nodeRedisCluster: Peer = {
   connect: async (addresses) => {
     const { createCluster, RESP_TYPES } = loadLibrary<NodeRedisLibrary>('redis')
     const cluster = createCluster({ rootNodes: addresses.map((address) => ({ url: `redis://${address}` })) })
-    cluster.on('error', () => {}) // calls report errors themselves
+    cluster.on('error', () => {}) // errors surface as rejected calls
     await cluster.connect()
     return new NodeRedisClient(cluster, cluster.withTypeMapping({ [RESP_TYPES.BLOB_STRING]: Buffer }))
   },

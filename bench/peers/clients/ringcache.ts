@@ -1,6 +1,6 @@
 /**
- * ringcache through its public client, with the defaults of an application: default serializer, primary reads, quorum
- * writes. It is loaded from dist, which is what users install.
+ * Benchmark clients that use ringcache's public API with its defaults: the default serializer, reads from the primary,
+ * and quorum writes. The ringcache client is loaded from dist, which is what users install.
  */
 
 import { join } from 'node:path'
@@ -37,7 +37,7 @@ export const ringcache: Peer = {
   connect: async (addresses) => new RingcachePeer(await connectRingcache<UserRecord>(addresses)),
 }
 
-/** The peer that runs the client and nodes of the ringcache build given by `--build`. */
+/** The benchmark setup that runs the client and nodes of the ringcache build given by `--build`. */
 export const ringcacheBuild: Peer = {
   ...ringcache,
   name: 'ringcache-build',
@@ -51,7 +51,7 @@ const WITH_NEAR = { ...ringcache, workloads: ['A', 'B', 'C'] } as const
 /** The near-cache options. The capacity is a tenth of the workloads' default number of keys. */
 const NEAR = { maxEntries: 10_000, values: 'frozen' } as const
 
-/** The peer in which each client has a near cache that holds a tenth of the keys. */
+/** The benchmark setup in which each client has a near cache that holds a tenth of the keys. */
 export const ringcacheNear: Peer = {
   ...WITH_NEAR,
   name: 'ringcache-near',
@@ -70,8 +70,8 @@ export const ringcacheNearCoherent: Peer = {
 }
 
 /**
- * The peer that measures the cost of tracking near caches. The nodes track the reader of every key, but the client's
- * near cache holds only one entry.
+ * The benchmark setup that measures what it costs the nodes to track which client caches which key. The client's near
+ * cache holds only one entry, so the nodes do the tracking but still serve almost every read.
  */
 export const ringcacheTracked: Peer = {
   ...WITH_NEAR,

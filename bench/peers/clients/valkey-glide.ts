@@ -1,6 +1,6 @@
 /**
- * valkey-glide (with a native core) on a cluster. Its MGET and MSET accept keys of any slots and split them by
- * themselves.
+ * A benchmark client that uses valkey-glide, a library with a native core, on a Redis Cluster. The library's MGET and
+ * MSET accept keys from different slots, and split the request automatically.
  */
 
 import { decode, decodeFound, encode } from '../codec.ts'
