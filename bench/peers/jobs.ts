@@ -1,6 +1,6 @@
 /**
- * The jobs that the benchmark sends to driver processes, and their results. Each job runs in a fresh Node.js process,
- * so that garbage, caches and optimized code of one peer do not affect the next.
+ * The jobs that the benchmark sends to its load-generating processes ("drivers"), and their results. Each job runs in a
+ * fresh Node.js process, so that garbage, caches and optimized code from one measurement do not affect the next.
  */
 
 import { fork } from 'node:child_process'

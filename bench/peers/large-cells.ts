@@ -46,8 +46,8 @@ export async function measureLargeValues(
     runJob({ kind: 'small', ...common, alsoLarge }, limits)
   cells.push(...smallCells('alone', await small(false)))
   cells.push(...smallCells('beside-16m-same-client', await small(true)))
-  // The writer runs 2 s longer than the measurement of small calls, whose process starts at the same time, so that the
-  // writes cover the whole measurement.
+  // Write large values for 2 s longer than the small calls are measured. Both processes start at the same time, and the
+  // margin ensures that the writes cover the whole measurement.
   const seconds = options.seconds + options.warmupSeconds + 2
   const [beside] = await Promise.all([
     small(false),

@@ -27,7 +27,10 @@ export const LARGE_SIZES: readonly (readonly [name: string, bytes: number])[] = 
 ]
 const LARGEST_BYTES: number = LARGE_SIZES.at(-1)?.[1] as number
 
-/** The total size of the values that are stored to measure one value size. */
+/**
+ * The total number of bytes that each throughput measurement stores. Dividing it by the value size gives the number of
+ * keys.
+ */
 const STORED_BYTES = 64 * 1024 * KIB
 const VERIFY_MASK = 7
 /** All keys share a hash tag, so they are in one partition. */

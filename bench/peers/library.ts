@@ -1,7 +1,8 @@
 /**
- * Loads the client libraries of the other servers. They are in a separate package (bench/peers/package.json), so that
- * neither ringcache nor its development tools depend on them. They are installed on first use and loaded by name at run
- * time; the adapters declare the few members that they use.
+ * Loads the Redis and memcached client libraries. These libraries are listed in a separate package
+ * (bench/peers/package.json), so that neither ringcache nor its development tools depend on them. The libraries are
+ * installed on first use and loaded by name at run time, so each adapter declares its own types for the few members
+ * that it uses.
  */
 
 import { execFile } from 'node:child_process'

@@ -17,7 +17,7 @@ export const SPECIAL_WORKLOADS = ['large', 'soak'] as const
 export type SpecialWorkload = (typeof SPECIAL_WORKLOADS)[number]
 
 export interface PeersOptions {
-  /** The peers to measure. ringcache comes first, unless it is excluded. */
+  /** The systems to measure. ringcache comes first, unless `--without-ringcache` is given. */
   readonly peers: readonly PeerName[]
   /** The folder of another checkout whose build is measured, too. */
   readonly build: string | undefined
@@ -28,7 +28,7 @@ export interface PeersOptions {
    * workload.
    */
   readonly concurrencyOf: (workload: WorkloadName) => readonly number[]
-  /** Whether only the rows of ycsb.ts are measured. */
+  /** Whether to run only the YCSB comparisons that ycsb.ts defines (`--ycsb`). */
   readonly isYcsb: boolean
   readonly seconds: number
   /** The warm-up time before each measurement. */
@@ -41,14 +41,14 @@ export interface PeersOptions {
   readonly portBase: number
   readonly json: string | undefined
   readonly profileFolder: string | undefined
-  /** Replicas per entry in ringcache, to measure the cost of replication. */
+  /** The number of copies that ringcache keeps of each entry. Varying this number shows the cost of replication. */
   readonly copies: number
   readonly durability: Durability
   readonly install: boolean
 }
 
 const OTHERS = PEER_NAMES.filter((name) => name !== 'ringcache' && name !== 'ringcache-build')
-/** The peers that are not variants of ringcache. */
+/** The compared systems that are not variants of ringcache. */
 const THIRD_PARTY_PEERS = OTHERS.filter((name) => !name.startsWith('ringcache'))
 const SINGLE_CONCURRENCY = [1, 32, 256, 1024] as const
 const BATCH_CONCURRENCY = [1, 8] as const

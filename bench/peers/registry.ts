@@ -1,4 +1,4 @@
-/** All peers by name, and how to start the servers of each kind. */
+/** Lists all compared systems ("peers") by name, and starts the servers that they need. */
 
 import { otherBuild } from './build.ts'
 import { ioredisCluster, ioredisSingle } from './clients/ioredis.ts'

@@ -1,5 +1,5 @@
 /**
- * Formats the results as a table and as JSON, and compares ringcache with each peer. The repeated passes of a
+ * Formats the results as a table and as JSON, and compares ringcache with each of the other systems. Repetitions of a
  * measurement are combined by adding their calls and times and merging their histograms, so that percentiles cover all
  * calls.
  */
@@ -11,8 +11,8 @@ import type { SoakResult } from './soak.ts'
 import { BATCH_KEYS, isBatch } from './workload.ts'
 
 /**
- * The results of one peer for one workload and concurrency. An operation is one call, which in mget100 and mset100
- * covers 100 keys.
+ * The results of one system under test, for one workload and concurrency. Each call counts as one operation, even in
+ * mget100 and mset100, where a call covers 100 keys.
  */
 export interface Cell {
   readonly peer: PeerName
@@ -33,13 +33,16 @@ export interface Cell {
   readonly keysPerSecond?: number
   /** The payload throughput in units of 10^6 bytes per second, which is set only for large values. */
   readonly megabytesPerSecond?: number
-  /** Operations per second of each pass, in order of time; their spread shows the accuracy. */
+  /**
+   * The operations per second in each repetition of the measurement, in chronological order. The spread of these values
+   * shows how accurate the result is.
+   */
   readonly passes: readonly number[]
 }
 
 /**
- * The figures of ringcache divided by the figures of a peer. ringcache is faster if `throughput` is above 1, and has
- * the lower latency if `p50` is below 1.
+ * The results of ringcache divided by the results of another system. ringcache is faster if `throughput` is above 1,
+ * and has the lower latency if `p50` is below 1.
  */
 export interface Ratio {
   readonly workload: string
@@ -54,7 +57,7 @@ export interface Report {
   readonly ratios: readonly Ratio[]
   readonly versions: Readonly<Record<string, string>>
   readonly soak?: SoakResult
-  /** Requested peers that were not measured, with the reason. */
+  /** Maps each system that was requested but not measured to the reason why it was skipped. */
   readonly skipped: Readonly<Record<string, string>>
 }
 
@@ -127,8 +130,8 @@ const HEADINGS = [
 const CPU_HEADINGS = ['client µs/op', 'server µs/op', '× op/s', '× p50'] as const
 
 /**
- * Formats the results as a Markdown table that is also readable in a terminal. The last two columns are the ratios of
- * ringcache to the row's peer.
+ * Formats the results as a Markdown table that is also readable in a terminal. The last two columns show ringcache's
+ * throughput and median latency relative to the system in that row.
  */
 export function tableOf(cells: readonly Cell[], ratios: readonly Ratio[]): string {
   const rows: string[][] = [[...HEADINGS, ...CPU_HEADINGS]]

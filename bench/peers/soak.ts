@@ -1,9 +1,10 @@
 /**
- * Runs full load for a minute while a region is at its size limit, so that every write evicts something. The memory of
- * the client and the nodes is sampled once a second; growth between the middle and the end indicates a leak.
+ * Looks for memory leaks by running full load for a minute on a region at its size limit, where every write evicts an
+ * entry. The memory of the client and the nodes is sampled once a second. Growth between the middle and the end of the
+ * run indicates a leak.
  *
- * The region is filled before the minute starts, so that one-time allocations are complete. Keys are drawn uniformly
- * from many more than fit into the region, so that about half of the calls write a new entry.
+ * The region is filled before the measurement starts, so that one-time allocations are complete. Keys are drawn
+ * uniformly from a key space that is much larger than the region, so that about half of the calls write a new entry.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'

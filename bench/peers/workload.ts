@@ -1,9 +1,10 @@
 /**
- * The operations and their order: YCSB's A (half updates), B (5 % updates) and C (reads only) with its scrambled Zipf
- * distribution (Cooper et al., SoCC 2010; θ = 0.99), and batches of 100 distinct keys from the same distribution.
+ * Generates the operations of each workload. YCSB workload A has 50 % updates, B has 5 % updates, and C has only reads.
+ * Keys follow YCSB's scrambled Zipf distribution (Cooper et al., SoCC 2010; θ = 0.99). The batch workloads draw 100
+ * distinct keys per call from the same distribution.
  *
- * All random choices are made before the clock starts, so workers only iterate over arrays. A seeded shuffle assigns
- * ranks to keys, so that keys of neighbouring rank do not have neighbouring numbers.
+ * All random choices are made before the measurement starts, so workers only iterate over arrays. A seeded shuffle
+ * assigns popularity ranks to keys, so that similarly popular keys do not have neighbouring numbers.
  */
 
 import { integerBetween, SeededRandom, uniform } from '../../src/kernel/random.ts'
@@ -85,7 +86,10 @@ function makeBatches(update: boolean, data: DataSet, draw: () => number): BatchO
   }
 }
 
-/** Returns a generator of key numbers: rank r has weight 1 / r^θ, found by bisection of the cumulative weights. */
+/**
+ * Returns a function that draws key numbers from a Zipf distribution, in which the r-th most popular key has the weight
+ * 1 / r^θ. Each draw is a binary search in the cumulative weights.
+ */
 export function zipf(keyCount: number, random: SeededRandom): () => number {
   const cumulated = new Float64Array(keyCount)
   let sum = 0

@@ -24,7 +24,7 @@ export function isYcsbPeer(peer: PeerName, workload: WorkloadName): boolean {
   )
 }
 
-/** Returns a table with the throughput of each ringcache build, divided by the throughput of the row's peer. */
+/** Returns a table with the throughput of each ringcache build, relative to the Redis setup named in each row. */
 export function ycsbTable(cells: readonly Cell[]): string {
   const builds = (['ringcache-build', 'ringcache'] as const).filter((build) =>
     cells.some(({ peer }) => peer === build),

@@ -1,6 +1,6 @@
 /**
- * Computes what each node holds (replicas, primaries and bytes) and which replicas were copied to new nodes, from the
- * topology that clients receive and the entries that the benchmark stored.
+ * Computes what each node holds (replicas, primaries and bytes), and which replicas were copied to new nodes. The
+ * inputs are the topology that clients receive and the entries that the benchmark stored.
  *
  * Byte counts include only keys and values.
  */

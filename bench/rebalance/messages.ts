@@ -4,7 +4,7 @@ import type { SparseHistogram } from '../peers/latency-histogram.ts'
 
 export interface DriverSettings {
   readonly addresses: readonly string[]
-  /** The folder that contains dist. */
+  /** The ringcache checkout whose built client (in dist) is used. */
   readonly build: string
   readonly entries: number
   readonly valueBytes: number
@@ -22,7 +22,9 @@ export interface PhaseSamples {
   readonly writeMaxMs: number
   /** A histogram of how far behind schedule the driver issued its calls. */
   readonly late: SparseHistogram
-  /** Failed calls, and reads that found nothing although everything was stored. */
+  /**
+   * The number of failed calls. A read that finds nothing counts as failed, because all keys were stored in advance.
+   */
   readonly errors: number
   /** The number of reads that found nothing. These reads are also counted in `errors`. */
   readonly misses: number
@@ -57,7 +59,7 @@ export interface DriverMethods {
   }
   /** Starts the open-loop load at a fixed rate. `phase` is the name of its first phase. */
   open: { params: { perSecond: number; phase: string }; result: null }
-  /** Starts a new phase, under whose name all calls that are due from now on are recorded. */
+  /** Starts a new phase of the benchmark. Calls that are scheduled from now on are recorded under `name`. */
   phase: { params: { name: string }; result: null }
   stop: { params: null; result: LoadSamples }
 }

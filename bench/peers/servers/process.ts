@@ -1,6 +1,6 @@
 /**
- * Server processes that the benchmark starts and ends, each in its own temporary folder, which is deleted at the end.
- * If the benchmark ends early, they are killed.
+ * Starts and stops the server processes of a benchmark. Each process runs in its own temporary folder, which is deleted
+ * afterwards. If the benchmark exits early, the processes are killed.
  */
 
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
@@ -24,7 +24,10 @@ export class ServerProcess {
   readonly #process: Launched
   readonly #command: string
 
-  /** @param args receives the folder that the process may write to, which is also its working directory. */
+  /**
+   * Starts the server process in a new temporary folder, which is its writable working directory.
+   * @param args returns the command-line arguments, given the path of that folder
+   */
   constructor(command: string, args: (folder: string) => readonly string[], env: NodeJS.ProcessEnv = {}) {
     this.folder = mkdtempSync(join(tmpdir(), 'ringcache-bench-'))
     this.#command = command

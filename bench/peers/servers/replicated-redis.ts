@@ -1,4 +1,7 @@
-/** One redis-server with replicas and without persistence. By default there are three copies, as ringcache has. */
+/**
+ * Starts a Redis master with replicas and without persistence. By default there are three copies of the data, as in
+ * ringcache.
+ */
 
 import { join } from 'node:path'
 import { Redis } from 'ioredis'
@@ -18,8 +21,8 @@ export interface RedisSettings {
    */
   readonly certificates?: string | undefined
   /**
-   * A proxy network through which the replicas reach the master. The network must have the same first port as the
-   * servers, and no nodes yet.
+   * A network of TCP proxies through which the replicas reach the master. The network must still be empty, and its
+   * first port must be the master's port.
    */
   readonly network?: ProxyNetwork | undefined
 }

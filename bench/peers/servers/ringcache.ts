@@ -20,7 +20,10 @@ export interface RingcacheSettings {
   readonly partitions?: number | undefined
   /** The size limit of the default region in the whole cluster. By default, the region has no limit. */
   readonly regionBytes?: number
-  /** Whether the default region is coherent. */
+  /**
+   * Whether the default region is configured with `coherent: true`, which makes writes wait until clients have dropped
+   * the old value from their near caches.
+   */
   readonly isCoherent?: boolean
   /** The folder where each node writes a CPU profile of its whole run when it stops. */
   readonly profileFolder?: string
@@ -30,14 +33,17 @@ export interface RingcacheSettings {
   /** Additional lines to append to cluster.yaml. */
   readonly sections?: readonly string[]
   /**
-   * A proxy network through which the nodes reach each other. The network must have the same first port as the nodes,
-   * and no nodes yet.
+   * A network of TCP proxies through which the nodes reach each other. The network must still be empty, and its first
+   * port must be the first node's port.
    */
   readonly network?: ProxyNetwork | undefined
 }
 
 const NODES = 3
-/** The launcher, the image and the systemd unit all give this flag to their nodes. */
+/**
+ * The V8 flag that sizes the young generation. The benchmark passes it to the nodes, as the launcher, the container
+ * image and the systemd unit do.
+ */
 const YOUNG_GENERATION = '--max-semi-space-size=16'
 const healthcheck = join(THIS_BUILD, 'scripts', 'healthcheck.mjs')
 const commandOf = (build: string): string => join(build, 'dist', 'cli', 'main.js')
