@@ -44,7 +44,7 @@ describe('a read', () => {
     return replica !== undefined && reads(at).hasLease(replica)
   }
 
-  it.each([LINEARIZABLE, MAJORITY])('of kind %i is answered at once under a lease', async (kind) => {
+  it.each([LINEARIZABLE, MAJORITY])('is answered at once while the primary holds a lease (read flags: %i)', async (kind) => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -55,7 +55,7 @@ describe('a read', () => {
     expect(reads().waiting).toBe(0)
   })
 
-  it('waits until a quorum has the state that it returns, even if the key was deleted', async () => {
+  it('waits until a quorum has the state that the read returns, even if that state is a deletion', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -70,7 +70,7 @@ describe('a read', () => {
     expect(shown(await cluster.run(read))).toBe('absent')
   })
 
-  it('at a primary without a lease waits until a quorum has responded after the read arrived', async () => {
+  it('waits for a new response from a quorum if the primary has no lease', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -113,12 +113,13 @@ describe('a read', () => {
     expect(shown(await cluster.run(client.get('k')))).toBe('v')
   })
 
-  it('in majority mode with allowStale gets no value from a node that is still taking over', async () => {
+  it('gets no value in majority mode from a node that is still taking over, even with allowStale', async () => {
     await start()
     cluster.register.refuses = () => true
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('old'), { durability: 3 }))
-    // Node 1 misses a write, is made primary, and is cut off until it is isolated.
+    // Node 1 misses a write and is then made primary. The node stays cut off for so long that it considers itself
+    // isolated.
     cluster.cut(0, 1)
     cluster.cut(1, 2)
     expect(setResultOf(await cluster.run(client.set('k', text('new'))))).toBeTypeOf('number')
@@ -129,7 +130,8 @@ describe('a read', () => {
     expect(cluster.node(1).plane?.replicator.selfFencing.isIsolated).toBe(true)
     const reader = await cluster.client(1)
     cluster.register.reaches = (host) => host.name !== 'n1'
-    // The read arrives just before the write that node 1 fetches to end its takeover.
+    // Node 1 must fetch the missed write to finish its takeover. Hold that write back until just after the read has
+    // arrived.
     let isFetched = false
     const release = cluster.network.hold(({ type }) => {
       isFetched ||= type === FrameType.tail
@@ -145,7 +147,7 @@ describe('a read', () => {
     expect(shown(await cluster.run(reader.get('k', MAJORITY | Flag.allowStale)))).toBe('new')
   })
 
-  it('is not covered by a lease at an initial primary that was replaced before it learned of its partition', async () => {
+  it("cannot use a lease at a new partition's first primary if that primary was replaced before it began serving", async () => {
     await start()
     const { register } = cluster
     register.refuses = () => true
@@ -170,8 +172,9 @@ describe('a read', () => {
     await cluster.waitFor(() => cluster.replica(next, 1)?.partitionEpoch === 2)
     await cluster.time.advance(300)
     expect(cluster.replica(late, 1)).toBeUndefined()
-    // The late node now learns the outdated topology. Its streams to the other replicas predate the group, and still
-    // deliver acknowledgements.
+    // The node `late` only now receives the outdated topology that names it primary. Its streams to the other replicas
+    // were opened before the partition existed, and still deliver acknowledgements. These must not give the node a
+    // lease.
     cluster.node(late).learned(created, cluster.time.monotonicMs())
     const replica = cluster.replica(late, 1) as Replica
     expect(replica).toMatchObject({ role: 'primary', partitionEpoch: 1 })
@@ -183,7 +186,7 @@ describe('a read', () => {
     expect(hadLease).toBe(false)
   })
 
-  it('at a primary without followers is confirmed by the voters', async () => {
+  it('is confirmed by the voters if the primary has no followers', async () => {
     await start({ replicas: 1 })
     const at = cluster.primaryOf()
     const client = await cluster.client(at)
@@ -202,7 +205,7 @@ describe('a read', () => {
     [undefined, true],
     ['takeover-waits-for-leases', false],
   ])(
-    "is not served by a new primary until the unreachable old primary's lease expires (rule broken: %s)",
+    "waits at a new primary until the unreachable old primary's lease has expired (disabled safety rule: %s)",
     async (rule, waits) => {
       await start({ ...(rule === undefined ? {} : { brokenRules: new Set([rule]) }) })
       const client = await cluster.client(0)

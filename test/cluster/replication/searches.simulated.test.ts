@@ -21,7 +21,7 @@ import { ReplicaCluster } from '../../support/replicas/replica-cluster.ts'
 
 afterEach(() => vi.restoreAllMocks())
 
-it('an invalidation does not check, confirm or encode its partitions one by one', async () => {
+it("a tag invalidation handles a node's partitions together, without repeating work for each partition", async () => {
   const cluster = await createTestCluster({ node: { partitionCount: 1024 }, network: { slowShare: 0 } })
   try {
     const cache = await cluster.connect()
@@ -42,7 +42,7 @@ it('an invalidation does not check, confirm or encode its partitions one by one'
   }
 })
 
-describe('a search that names the same partitions as the previous search', () => {
+describe('a key search over the same partitions as the previous search', () => {
   const PARTITIONS = 12
   /** The partitions whose primary is the first node. */
   const FIRST_NODE_PARTITIONS = [0, 3, 6, 9]
@@ -89,7 +89,7 @@ describe('a search that names the same partitions as the previous search', () =>
     expect(await cluster.run(invalidate())).toEqual({ found: [6], left: [] })
   })
 
-  it('leaves out a partition while it is frozen', async () => {
+  it('leaves out a partition while writes to that partition are frozen', async () => {
     const replica = await start()
     replica.frozen = true
     expect(await cluster.run(invalidate())).toEqual({ found: [], left: [3] })
@@ -118,7 +118,7 @@ describe('a search that names the same partitions as the previous search', () =>
     expect(await cluster.run(answer)).toEqual({ found: [], left: [3] })
   })
 
-  it("is not confirmed by followers that leave a partition's epoch while it waits for their acknowledgements", async () => {
+  it("has an unknown outcome if a partition's followers leave its epoch before they acknowledge the search", async () => {
     const replica = await start()
     for (const peer of ['n1', 'n2']) cluster.network.delay('n0', peer, 20)
     const answer = invalidate()
@@ -131,7 +131,7 @@ describe('a search that names the same partitions as the previous search', () =>
     expect(await cluster.run(answer)).toBe('OUTCOME_UNKNOWN')
   })
 
-  it('waits for a record that only a quorum holds if its durability is `all`', async () => {
+  it('waits with durability `all` for an earlier write that has reached only a quorum', async () => {
     await start()
     cluster.cut(0, 2)
     await cluster.run(client.set(keyIn(3), text('v')))

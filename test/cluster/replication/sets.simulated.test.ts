@@ -11,7 +11,7 @@ import type { RegionRecord } from '../../../src/topology/topology.ts'
 import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 
-describe('an in-sync set', () => {
+describe("a partition's set of in-sync replicas", () => {
   let cluster: ReplicaCluster
   const loggedLines: string[] = []
   const log: Log = {
@@ -38,7 +38,7 @@ describe('an in-sync set', () => {
     return plane.replicator
   }
 
-  it('drops a silent follower, which counts towards the quorum size until the change is committed', async () => {
+  it('drops a silent follower, but keeps its quorum size until that change is committed', async () => {
     await start()
     const client = await cluster.client(0)
     cluster.register.refuses = () => true
@@ -64,7 +64,7 @@ describe('an in-sync set', () => {
     expect(cluster.replica(0)?.lastSequence).toBe(0)
   })
 
-  it('of two replicas does not drop a follower that is merely slow', async () => {
+  it('keeps a follower that is merely slow if the set has only two replicas', async () => {
     await start({ replicas: 2 })
     cluster.cut(0, 1)
     await cluster.time.advance(4000)
@@ -75,7 +75,7 @@ describe('an in-sync set', () => {
     expect(setResultOf(await cluster.run(client.set('k', text('v'))))).toBe(1)
   })
 
-  it('drops a follower whose missing records have left the backlog, and readmits it after a copy', async () => {
+  it('drops a follower that lags beyond the replication backlog, and readmits it after a new copy', async () => {
     await start({ node: { backlogBytes: 2000 } })
     const client = await cluster.client(0)
     cluster.network.cut('n0', 'n2')
@@ -122,7 +122,7 @@ describe('an in-sync set', () => {
     expect(setResultOf(await cluster.run(client.set('k', text('w'))))).toBe(2)
   })
 
-  it('that has lost its majority starts over with the best survivor once the old primary can no longer serve', async () => {
+  it('restarts from a surviving replica after losing its majority, once the old primary can no longer serve', async () => {
     await start({ nodes: 4, replicas: 3 })
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -193,7 +193,7 @@ describe('an in-sync set', () => {
     const client = await cluster.client(0)
     const { regionId: _, ...other } = cluster.register.topology.regions[0] as RegionRecord
     cluster.commit({ kind: 'RegionCreated', region: { ...other, name: 'other' } })
-    // Write as soon as the primary knows the region, which the followers learn of a little later.
+    // Write as soon as the primary knows the new region. The followers learn of the region a little later.
     await cluster.waitFor(() => replicator(0).region(1) !== undefined)
     for (let i = 0; i < 30; i++)
       await cluster.run(client.set(`k${i}`, text('v'), { regionId: 1, durability: 3, timeoutMs: 3000 }))
@@ -238,7 +238,7 @@ describe('an in-sync set', () => {
     expect(cluster.node(1).plane?.engine.stats.entries).toBe(0)
   })
 
-  it('does not begin to move its primary until the previous change of the set is settled', async () => {
+  it('does not move its primary until the primary has confirmed the previous change of the set', async () => {
     await start({ nodes: 4, replicas: 4 })
     const client = await cluster.client(0)
     cluster.register.refuses = ({ kind }) => kind === 'Settled'

@@ -80,8 +80,8 @@ describe('takeovers', () => {
     await cluster.time.advance(20)
     cluster.commit({ kind: 'PrimaryMoved', moves: [{ partition: 0, partitionEpoch: 1 as never, node: 1 }] })
     await cluster.time.advance(300)
-    // The old primary is cut off and has not learned of the move. The new primary cannot query it, and must wait for
-    // its lease to expire.
+    // The old primary is cut off and has not learned of the move. The new primary cannot reach the old primary, and
+    // must therefore wait for the old lease to expire.
     expect(cluster.replica(0)?.role).toBe('primary')
     cluster.network.healAll()
     expect((await cluster.run(waiting)).error?.code).toBe('OUTCOME_UNKNOWN')
@@ -110,7 +110,7 @@ describe('takeovers', () => {
     expect([...roles]).toEqual(['taking-over'])
   })
 
-  it('the new primary queries a replica again after its stream is replaced, and uses the new answer', async () => {
+  it('the new primary queries a replica again if the stream to that replica is replaced', async () => {
     await start({ nodes: 4, replicas: 4 })
     cluster.register.refuses = () => true
     // Nodes 0 and 2 answer at once. The answer of node 3 is held up.
@@ -131,7 +131,7 @@ describe('takeovers', () => {
     expect(setResultOf(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBeGreaterThan(0)
   })
 
-  it('the new primary waits out a lease granted by a follower that left the in-sync set and returned', async () => {
+  it('the new primary waits for the old lease to expire, even if the follower that granted it has left and rejoined', async () => {
     await start()
     const old = await cluster.client(0)
     await cluster.run(old.set('k', text('v'), { durability: 3 }))
@@ -176,7 +176,7 @@ describe('takeovers', () => {
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
   })
 
-  it('a takeover with no replica to query and no lease to wait for completes as soon as the topology arrives', async () => {
+  it('a takeover completes at once if there is no replica to query and no lease to wait for', async () => {
     await start()
     for (const dead of [cluster.crash(1), cluster.crash(0)]) cluster.fail(dead ?? expect.fail())
     const learn = () => cluster.node(2).learned(cluster.register.topology, cluster.time.monotonicMs())

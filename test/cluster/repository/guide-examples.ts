@@ -18,7 +18,7 @@ import * as testing from '../../../src/testing/index.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
 
 export interface Example {
-  /** The chapter, the heading and the number of the block under it, such as `operation: Memory 1`. */
+  /** The chapter, the heading, and the number of the code block under that heading, such as `operation: Memory 1`. */
   readonly name: string
   readonly code: string
 }

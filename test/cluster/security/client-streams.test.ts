@@ -150,7 +150,7 @@ describe('a stream', () => {
 })
 
 describe('a revocation', () => {
-  it.each([['alice'], ['id-alice']])('of %s ends the open stream within a second', async (id) => {
+  it.each([['alice'], ['id-alice']])('ends an open stream within a second (revoked name or token id: %s)', async (id) => {
     await serving()
     const [revoked, other] = [stream(`alice.${inMs(60_000)}.`), stream(`bob.${inMs(60_000)}.`)]
     await node.time.advance(20)
@@ -169,7 +169,7 @@ describe('a revocation', () => {
   })
 })
 
-it('delays the answer to repeated wrong tokens from one address more each time, but not to a valid token', async () => {
+it('a node answers repeated wrong tokens from one address ever more slowly, but accepts a valid token at once', async () => {
   await serving()
   const delays: number[] = []
   for (let i = 0; i < 8; i++) {

@@ -126,7 +126,7 @@ describe('a write', () => {
     ])
   })
 
-  it('succeeds without a follower that lags beyond the backlog, and reaches that follower after it rejoins', async () => {
+  it('succeeds while a follower lags beyond the replication backlog, and reaches that follower after it rejoins', async () => {
     bench = await ClusterBench.start({ node: { backlogBytes: 4096 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)

@@ -51,7 +51,7 @@ it('a new topology is pushed to all clients, at most STREAMS_PER_TURN per event-
 })
 
 it.each(['nextTurn', 'endOfTurn'] as const)(
-  'sends to many clients that are scheduled with %s are spread over event-loop turns, in order',
+  'a node spreads its sends to many clients over several event-loop turns, in order (scheduled with %s)',
   (when) => {
     let due: (() => void)[] = []
     const add = (task: () => void): void => void due.push(task)
@@ -70,7 +70,7 @@ it.each(['nextTurn', 'endOfTurn'] as const)(
   },
 )
 
-it('the sessions of 20,000 departed clients neither block a new client nor evict a stored outcome', async () => {
+it('the sessions of 20,000 departed clients neither block a new client nor evict a write result kept for retries', async () => {
   bench = await ClusterBench.start({ node: { memoryLimitBytes: 1024 ** 3 } })
   const key = bench.keyOf(0)
   const early = await bench.client(0)

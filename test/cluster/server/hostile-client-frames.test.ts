@@ -132,7 +132,7 @@ describe('a node that is sent hostile frames', () => {
     expect(refused).toBeGreaterThan(FRAMES / 20)
     expect(pastHeader).toBeGreaterThan(FRAMES / 2)
 
-    // The honest client's stream has stayed open throughout, and its node still serves it.
+    // The honest client's stream has stayed open throughout, and the node still serves that client.
     expect(honest.ended).toBe(false)
     let served = 0
     for (let i = 0; i < 30; i++) {
