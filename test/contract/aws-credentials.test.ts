@@ -51,7 +51,7 @@ async function signingCredentials(
   ])
 }
 
-it('takes keys from AWS_PROFILE, then the environment, then the default profile, and prints no warning', async () => {
+it('the S3 store takes its keys from AWS_PROFILE, the environment or the default profile, in that order', async () => {
   const warnings = [vi.spyOn(console, 'warn'), vi.spyOn(process, 'emitWarning')]
   writeAwsFile('credentials', `[default]\n${keys('default')}[other]\n${keys('other')}`)
   expect(await signingCredentials()).toEqual([['default', undefined]])
@@ -64,7 +64,7 @@ it('takes keys from AWS_PROFILE, then the environment, then the default profile,
   for (const warning of warnings) expect(warning).not.toHaveBeenCalled()
 })
 
-it('assumes the role of a profile', async () => {
+it('the S3 store assumes the role that the AWS profile names', async () => {
   writeAwsFile('config', ROLE_PROFILE)
   expect(await signingCredentials()).toEqual([
     ['base', undefined],
@@ -72,7 +72,7 @@ it('assumes the role of a profile', async () => {
   ])
 })
 
-it('assumes a role with a web identity token, as on Kubernetes', async () => {
+it('the S3 store assumes a role with a web identity token, as on Kubernetes', async () => {
   vi.stubEnv('AWS_ROLE_ARN', ARN)
   vi.stubEnv('AWS_WEB_IDENTITY_TOKEN_FILE', writeAwsFile('token', 'jwt'))
   expect(await signingCredentials()).toEqual([
@@ -81,7 +81,7 @@ it('assumes a role with a web identity token, as on Kubernetes', async () => {
   ])
 })
 
-it('reports PERMISSION_DENIED if STS refuses the role', async () => {
+it('the S3 store fails with PERMISSION_DENIED if STS refuses the role', async () => {
   writeAwsFile('config', ROLE_PROFILE)
   const body = '<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>'
   await expect(signingCredentials({}, () => ({ status: 403, body }))).rejects.toMatchObject({
@@ -89,7 +89,7 @@ it('reports PERMISSION_DENIED if STS refuses the role', async () => {
   })
 })
 
-it('reports a web identity token that is missing', async () => {
+it('the S3 store fails with an error that names a missing web identity token file', async () => {
   vi.stubEnv('AWS_ROLE_ARN', ARN)
   vi.stubEnv('AWS_WEB_IDENTITY_TOKEN_FILE', `${writeAwsFile('token', '')}-missing`)
   await expect(signingCredentials()).rejects.toMatchObject({
@@ -98,14 +98,14 @@ it('reports a web identity token that is missing', async () => {
   })
 })
 
-it('keeps the command line and the output of a failing credential_process out of the error', async () => {
+it('the error for a failing credential_process contains neither its command line nor its output', async () => {
   writeAwsFile('config', '[default]\ncredential_process = echo hidden >&2 && exit 3\n')
   const error = await signingCredentials().catch((thrown: unknown) => thrown)
   expect(error).toMatchObject({ code: 'CONFIGURATION', message: expect.stringContaining('AWS_PROFILE') })
   expect(inspect(error, { depth: null, showHidden: true })).not.toContain('hidden')
 })
 
-it('gives up on a credential_process that hangs', async () => {
+it('the S3 store gives up on a credential_process that hangs', async () => {
   const config = writeAwsFile('config', '')
   // The credential process hangs until the test removes the temporary home directory. The process then succeeds, so
   // that the SDK tries no other credential source.
@@ -118,7 +118,7 @@ it('gives up on a credential_process that hangs', async () => {
   })
 })
 
-it('keeps credentials that are about to expire while their source fails', async () => {
+it('the S3 store keeps using nearly expired credentials if it cannot renew them', async () => {
   const calls = writeAwsFile('calls', '')
   const Expiration = new Date(Date.now() + 280_000).toISOString()
   const granted = JSON.stringify({ Version: 1, AccessKeyId: 'brief', SecretAccessKey: 'hidden', Expiration })
@@ -133,7 +133,7 @@ it('keeps credentials that are about to expire while their source fails', async 
 })
 
 it.each(['eu_1', 'my.region', 'eu-1'])(
-  'signs requests to a custom endpoint with the region %s',
+  'the S3 store signs requests for the region %s when it uses a custom endpoint',
   async (region) => {
     writeAwsFile('credentials', `[default]\n${keys('default')}`)
     const server = new ScriptedHttp(() => ({ body: '<ListBucketResult></ListBucketResult>' }))

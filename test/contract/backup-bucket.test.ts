@@ -41,7 +41,7 @@ const deletes = ({ requests }: MemoryS3): number =>
 describe.each(['taken', 'wants-md5', 'not-implemented'] as const)(
   'with a server whose handling of multi-object deletes is "%s"',
   (many) => {
-    it('removes objects', async () => {
+    it('the S3 store removes objects', async () => {
       const { server, store } = await open(many)
       const names = Array.from({ length: 20 }, (_, i) => `x/${i}`)
       for (const name of [...names, 'stays']) await store.put(name, randomChunks(1))
@@ -49,7 +49,7 @@ describe.each(['taken', 'wants-md5', 'not-implemented'] as const)(
       expect([...server.objects.keys()]).toEqual(['day/stays'])
     })
 
-    it('reports the objects that could not be removed, and removes the other objects', async () => {
+    it('the S3 store removes the objects that it can, and fails with an error about the rest', async () => {
       const { server, store } = await open(many)
       for (const name of ['a', 'b', 'c', 'd']) await store.put(name, randomChunks(1))
       server.locked.add('day/b').add('day/c')
@@ -62,7 +62,7 @@ describe.each(['taken', 'wants-md5', 'not-implemented'] as const)(
   },
 )
 
-it('remembers that a server does not support multi-object deletes', async () => {
+it('the S3 store remembers that a server does not support multi-object deletes', async () => {
   const { server, store } = await open('not-implemented')
   await store.delete(['a'])
   expect(deletes(server)).toBe(2)
@@ -70,13 +70,13 @@ it('remembers that a server does not support multi-object deletes', async () => 
   expect(deletes(server)).toBe(3)
 })
 
-it('removes several objects with one request on a server that requires Content-MD5', async () => {
+it('the S3 store removes several objects with one request on a server that requires Content-MD5', async () => {
   const { server, store } = await open('wants-md5')
   await store.delete(['a', 'b', 'c'])
   expect(deletes(server)).toBe(1)
 })
 
-it('restores every entry of a backup that an earlier release wrote with the AWS SDK', async () => {
+it('a restore recovers every entry of a backup that an earlier release wrote with the AWS SDK', async () => {
   const { server, store } = await open('taken', { prefix: 'daily' })
   for (const [name, bytes] of readGolden('released-backup.txt'))
     server.objects.set(name, Buffer.from(bytes, 'hex'))

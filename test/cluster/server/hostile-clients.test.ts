@@ -164,7 +164,8 @@ describe('a hostile client', () => {
     }
     expect(bench.replica(0, bench.keyOf(0)).lastSequence).toBe(0)
     expect(await bench.copies(bench.keyOf(0))).toEqual(['absent', 'absent', 'absent'])
-    // A stored value that has the counter codec but is not a valid counter must not make a group fail.
+    // Store a value that has the counter codec but is not a valid counter. An atomic group must still be able to
+    // overwrite that value.
     await bench.run(
       (await bench.client(0)).request((w) => {
         writeOperationStart(w, Opcode.set, 0, 0)
@@ -177,7 +178,7 @@ describe('a hostile client', () => {
     expect(await answer(one, group(1, good))).toBe('status 0')
   })
 
-  it('that never reads its responses has its stream paused, and the queued responses stay bounded', async () => {
+  it('has its stream paused if it never reads responses, so that the response queue stays bounded', async () => {
     bench = await ClusterBench.start({ node: { creditBytes: 1024 * 1024 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -205,7 +206,7 @@ describe('a hostile client', () => {
     expect(one.paused).toBe(false)
   })
 
-  it('that sends failing conditions while nothing can be committed pins no more memory than its stream credit', async () => {
+  it("cannot exceed its stream's memory credit with failed conditional writes that wait for a commit", async () => {
     bench = await ClusterBench.start({ node: { creditBytes: 1024 * 1024, replicaTimeoutMs: 60_000 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -236,7 +237,7 @@ describe('a hostile client', () => {
     for (const body of one.take()) expect(body.length).toBeLessThanOrEqual(FRAME_BYTES_MAX)
   })
 
-  it('that never finishes its uploads uses only the memory reserved for uploads, and only until a timeout', async () => {
+  it('can occupy only limited memory with unfinished uploads, and only until they time out', async () => {
     bench = await ClusterBench.start({
       node: { valueBytesMax: 1024 * 1024, memoryLimitBytes: 256 * 1024 * 1024, timeoutMaxMs: 5000 },
     })
@@ -268,7 +269,7 @@ describe('a hostile client', () => {
     for (const one of streams) one.hangUp()
   })
 
-  it('that keeps opening streams is refused at the stream limit, while connected clients are still served', async () => {
+  it("is refused once it reaches the node's stream limit, while connected clients are still served", async () => {
     bench = await ClusterBench.start({ node: { sessionsMax: 100 } })
     const early = await bench.client(0)
     const streams = Array.from({ length: 1000 }, () => stream())
@@ -298,7 +299,7 @@ describe('a hostile client', () => {
     expect(bench.node(0).core?.status().sessions).toBe(0)
   })
 
-  it('that drops unknown uploads or sends a truncated upload id does not affect other clients', async () => {
+  it('does not affect other clients by cancelling unknown uploads or sending a truncated upload id', async () => {
     bench = await ClusterBench.start()
     const one = stream()
     one.handler?.frame(Uint8Array.from([FrameType.uploadDrop, 1, 0, 0, 0, 2, 0, 0, 0]))
@@ -320,7 +321,7 @@ describe('a hostile client', () => {
     await expectOthersServed()
   })
 
-  it('that fills the session table with one session per operation gets OVERLOADED, while others are served', async () => {
+  it("gets OVERLOADED after filling the node's session table, while other clients are still served", async () => {
     bench = await ClusterBench.start({ node: { memoryLimitBytes: 64 * 1024 ** 2 } })
     const key = text(bench.keyOf(0))
     const named = stream()
@@ -392,7 +393,7 @@ describe('a hostile client', () => {
     ).toBeGreaterThan(1)
   })
 
-  it('that sends thousands of writes in one frame has each write applied exactly once', async () => {
+  it('can send thousands of writes in one frame, and each write is applied exactly once', async () => {
     bench = await ClusterBench.start({ nodes: 1 })
     const one = stream()
     const key = text('counter')
@@ -424,7 +425,7 @@ describe('a hostile client', () => {
     expect(answers.length).toBe(2)
   })
 
-  it('that gives two large writes the same number gets an answer to both, and leaks no memory', async () => {
+  it('causes no memory leak by giving two large writes the same request id, and gets an answer to both', async () => {
     bench = await ClusterBench.start()
     const key = text(bench.keyOf(0))
     bench.cut(0, 1)

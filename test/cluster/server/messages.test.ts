@@ -46,7 +46,7 @@ it('a node answers a pattern subscription with the list of all partitions that i
   expect(partitions.sort()).toEqual([0, 1, 2, 3, 4, 5, 6, 7])
 })
 
-it('refuses oversized messages, empty channel names, unknown subscription kinds and too many subscriptions', async () => {
+it('a node refuses oversized messages, empty channel names, and invalid or too many subscriptions', async () => {
   const client = await bench.client(0)
   const large = await bench.run(publish(client, 'a', [new Uint8Array(66_000)]))
   expect(receivers(large)).toBe('VALUE_TOO_LARGE')

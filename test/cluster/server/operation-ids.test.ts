@@ -174,7 +174,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(shown(await bench.run(client.get(far ?? '')))).toBe('absent')
   })
 
-  it("is refused as stale if its id is below the session's watermark", async () => {
+  it('is refused as stale if the client has already reported that operation as complete', async () => {
     const client = await bench.client(0, SESSION)
     await bench.run(client.set(key, text('v'), { counter: 5 }))
     client.firstIncomplete = 6
@@ -182,7 +182,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
   })
 
-  it("can be recognized by the followers, which keep the outcomes from the session's watermark on", async () => {
+  it('can be recognized by the followers, which keep each outcome until the client reports the write as complete', async () => {
     const client = await bench.client(0, SESSION)
     client.firstIncomplete = 1
     for (let counter = 1; counter <= 10; counter++) {
@@ -199,7 +199,7 @@ describe('a write that is sent again under its operation id', () => {
     }
   })
 
-  it('can be recognized until no client retries any more, after which the nodes forget its session', async () => {
+  it("can be recognized until the retry period ends, when the nodes forget the client's session", async () => {
     const client = await bench.client(0, SESSION)
     await bench.run(client.set(key, text('v'), { counter: 1 }))
     const counts = (): (number | undefined)[] =>
@@ -217,7 +217,7 @@ describe('a write that is sent again under its operation id', () => {
     const client = await bench.client(0, SESSION)
     const value = 'x'.repeat(60_000)
     client.firstIncomplete = 1
-    // This many returned values do not fit into one frame between nodes.
+    // Use so many operations that their stored results do not fit into one frame when the partition is copied.
     const count = 30
     for (let i = 0; i < count; i++) {
       await bench.run(client.set(key, text(`${i}${value}`)))
@@ -244,7 +244,7 @@ describe('a write that is sent again under its operation id', () => {
     for (const i of [0, 17, count - 1]) expect(shown(await late(i))).toBe(`${i}${value}`)
   })
 
-  it('can be recognized as stale by a follower that was cut off, which learns the watermark on its return', async () => {
+  it('can be recognized as stale by a follower that was cut off when the client reported the write as complete', async () => {
     const client = await bench.client(0, SESSION)
     bench.cut(0, 2)
     for (let counter = 1; counter <= 10; counter++) {

@@ -9,7 +9,7 @@ import { ClusterBench, partitionOfKey, text } from '../../support/clusters/clust
 let bench: ClusterBench
 afterEach(() => bench.cluster.close())
 
-it('a page ends after the bucket in which its time runs out, and the next page continues from there', async () => {
+it('a SCAN page ends after the current hash bucket when time runs out, and the next page continues from there', async () => {
   bench = await ClusterBench.start()
   const keys = Array.from({ length: 300 }, (_, i) => `{tag}${i}`)
   const partition = partitionOfKey('{tag}')

@@ -42,7 +42,7 @@ function countPushes(): Map<string, number[]> {
 
 const epoch = (): number => cluster.nodes[0]?.core?.control.epoch ?? 0
 
-test("a node's failure and return cause few topology changes, and a node pushes each to a client at most once", async () => {
+test("a node's failure and return cause few topology changes, and no node pushes a change to a client twice", async () => {
   await start()
   const pushes = countPushes()
   const before = epoch()
@@ -52,7 +52,8 @@ test("a node's failure and return cause few topology changes, and a node pushes 
   await cluster.time.advance(2000)
   cluster.startNode(node)
   await cluster.time.advance(20_000)
-  // Changes must be batched, because 256 partitions each lose a copy and regain it in three steps.
+  // Each of the 256 partitions loses a copy and regains it in three steps. The number of topologies stays low only if
+  // these changes are batched.
   const epochs = epoch() - before
   expect(epochs).toBeLessThan(100)
   for (const at of ['node-1', 'node-2']) {

@@ -17,7 +17,7 @@ describe('an abandoned upload', () => {
 
   const held = (): number => bench.node(0).core?.dataPlane?.uploadRoom.heldBytes ?? -1
 
-  it('frees its memory when dropped, whether complete or partial, and does not disturb other uploads', async () => {
+  it("is freed on the client's request, whether complete or partial, without disturbing other uploads", async () => {
     bench = await ClusterBench.start()
     const client = await bench.client(0, undefined, 'bulk')
     for (let round = 0; round < 30; round++) {
@@ -35,7 +35,7 @@ describe('an abandoned upload', () => {
     expect(held()).toBe(0)
   })
 
-  it('is dropped only after the requests that were sent before the drop have run', async () => {
+  it("is freed only after the client's earlier requests have run", async () => {
     bench = await ClusterBench.start()
     const client = await bench.client(0, undefined, 'bulk')
     const key = bench.keyOf(0)

@@ -85,7 +85,7 @@ describe('a test cluster', () => {
   })
 })
 
-describe('a loader', () => {
+describe('a loader on a test cluster', () => {
   it('may wait for a real timer between calls of the cache', async () => {
     const { cluster, cache } = await connected({ nodes: 1 })
     const load = async (): Promise<unknown> => {
@@ -121,14 +121,14 @@ describe('a loader', () => {
     expect(await cluster.run(cache.getOrSet('a', async () => (await stat('.')).isDirectory()))).toBe(true)
   })
 
-  it('that hangs stops holding back virtual time once its real timer has fired', async () => {
+  it('stops holding back virtual time once its real timer has fired, even if the loader then hangs', async () => {
     const { cluster, cache } = await connected({ nodes: 1 })
     cache.getOrSet('a', () => realSleep(50).then(() => new Promise(() => {}))).catch(() => {})
     await cluster.run(new Promise<void>((resolve) => cluster.time.after(20_000, resolve)))
     expect(cluster.time.realIo.isAwaited()).toBe(false)
   })
 
-  it('that waits too long for real I/O times out', async () => {
+  it('times out if it waits too long for real I/O', async () => {
     const { cluster, cache } = await connected({ nodes: 1 })
     const loading = cache.getOrSet('a', ({ signal }) => realSleep(HOUR_MS, 1, { signal }), {
       hardTimeout: 50,
@@ -140,7 +140,7 @@ describe('a loader', () => {
 
 describe('a long advance of virtual time', () => {
   it.each([1, 3, 5])(
-    'with %i idle nodes runs few events, replaces no node, and expires entries on time',
+    'takes few events, causes no failover and expires entries on time (%i idle nodes)',
     async (nodes) => {
       const { cluster, cache } = await connected({ nodes })
       await cluster.run(cache.set('a', 1, { ttl: HOUR_MS - 1000 }))
@@ -153,7 +153,7 @@ describe('a long advance of virtual time', () => {
     },
   )
 
-  it('serves the calls that timers make meanwhile', async () => {
+  it('serves the cache calls that timers make during the advance', async () => {
     const { cluster, cache } = await connected()
     const counts: Promise<number>[] = []
     cluster.time.after(HOUR_MS / 3, () => counts.push(cache.increment('n')))

@@ -50,7 +50,7 @@ async function twoSites(options: ConnectOptions = {}, backlogBytes = 64 * MIB) {
 }
 
 describe('warming across sites', () => {
-  it('sends the entries that match, with their expiry and tags', async () => {
+  it('sends the entries that match the key patterns, with their expiry times and tags', async () => {
     const { run, here, there, warm, join } = await twoSites()
     await run(here.mset([...entries('config', 3), ...entries('popular', 2), ...entries('other', 2)]))
     await run(here.set('config:0', 'dark', { ttl: '1h', tags: ['theme'] }))
@@ -81,7 +81,7 @@ describe('warming across sites', () => {
     expect(await run(there.mget(['hot', 'cold', 'config']))).toEqual([1, undefined, 3])
   })
 
-  it('does not overwrite a newer write or removal at the other site that has not been synchronized yet', async () => {
+  it('does not overwrite a newer, not yet synchronized write or removal at the other site', async () => {
     const { eu, run, here, there, warm, join } = await twoSites()
     await run(
       here.mset([
@@ -144,7 +144,7 @@ describe('warming across sites', () => {
     expect(reports.at(-1)).toMatchObject({ stored: 0, total: 1, complete: false })
   })
 
-  it('says whether a cut link or a missing synchronizer holds up the entries', async () => {
+  it('fails with an error that says whether the link is cut or no synchronizer is running', async () => {
     const { eu, run, here, there, sync, join } = await twoSites({ keyPrefix: 'shop:' })
     await run(here.set('k', 1))
     await join()

@@ -6,7 +6,7 @@ import { Warmer } from '../../../src/warming/index.ts'
 import { examples, openCache, run } from '../repository/guide-examples.ts'
 
 it.for(examples('ts').filter(({ name }) => name.startsWith('warming: ')))(
-  'runs the example $name without errors',
+  "the guide's example $name runs without errors",
   async (example) => {
     const user = (id: number) => ({ id, name: ['Ada', 'Grace'][id - 1] })
     const db = {

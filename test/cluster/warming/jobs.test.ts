@@ -40,7 +40,7 @@ describe('a scheduled warming job', () => {
   })
 
   it.for(['dies', 'stops'])(
-    'is taken over by another process if the process that runs it %s',
+    'is taken over by another process if the current process %s',
     async (how) => {
       const { cluster, all } = await processes(['a', 'b', 'c'])
       const started: string[] = []
@@ -86,7 +86,7 @@ describe('a scheduled warming job', () => {
     expect(onError.mock.calls).toEqual(Array(2).fill([error, 'job']))
   })
 
-  it('reports an error that names the option stateRegion if that region is missing', async () => {
+  it('reports an error that names the option stateRegion if the region for job state does not exist', async () => {
     const { cluster, first, onError } = await processes(['a'], { stateRegion: 'missing' })
     first.warmer.schedule('job', { cron: '5 * * * * *', source: [] })
     await advanceTo(cluster, 10)
@@ -105,7 +105,7 @@ describe('a scheduled warming job', () => {
 })
 
 describe('events that trigger warming', () => {
-  it('cause each key to be loaded by only one process when they are published on a channel', async () => {
+  it('load each key in only one process, although all processes receive the event from a channel', async () => {
     const { cluster, all, first } = await processes(['a', 'b', 'c'])
     const loader = vi.fn(load)
     for (const { warmer } of all)
@@ -118,7 +118,7 @@ describe('events that trigger warming', () => {
     expect(await cluster.run(first.cache.publish('logins', 3))).toBe(2)
   })
 
-  it('are loaded in shared batches, are dropped when the queue is full, and fail independently', async () => {
+  it('load their keys in shared batches, even if some events fail or overflow the queue', async () => {
     const { cluster, first, onError } = await processes(['a'])
     const emitter = new EventEmitter()
     const error = new Error('no such user')

@@ -58,7 +58,7 @@ describe('a history of reads', () => {
     expect(likelyOn(21, flood)).toEqual(['daily', 'workday'])
   })
 
-  it('is the same regardless of the order in which days are added, and of repeated days', () => {
+  it('is the same if days are added in another order or more than once', () => {
     const day = fc.tuple(fc.nat(27), fc.subarray(['a', 'b', 'c']))
     const tableOf = (days: [number, string[]][]) => {
       const history = days.reduce((sum, [at, keys]) => withDay(sum, MONDAY + at, keys, LIMITS), historyOf(0))
@@ -93,7 +93,7 @@ describe("the recording of a process's reads", () => {
 })
 
 describe('processes with predictive warming', () => {
-  it('share their read history across restarts, and one process loads the keys ahead of the local hour', async () => {
+  it('share their read history across restarts, and load keys once before the local hour that needs them', async () => {
     const cluster = await createTestCluster({ nodes: 1, network: { latencyMinMs: 0, latencyMaxMs: 0 } })
     onTestFinished(() => cluster.close())
     const cache = await cluster.connect()

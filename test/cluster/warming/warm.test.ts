@@ -23,7 +23,7 @@ function warmerOf({ cluster, cache }: ClientOnCluster, region: Cache = cache): W
   return new Warmer(region, { host: cluster.clientHost('app') })
 }
 
-describe('rows given to warm', () => {
+describe('rows passed to warm()', () => {
   it('are stored from an array, a function and an async iterable', async () => {
     const on = await open()
     async function* stream() {
@@ -36,7 +36,7 @@ describe('rows given to warm', () => {
     expect(await on.run(on.cache.mget(ids(6).map(key)))).toEqual([0, 10, 20, 30, 40, 50])
   })
 
-  it('never overwrite a value that was written after the source read them', async () => {
+  it('never overwrite a value that was written after the source read the row', async () => {
     const on = await open()
     const source = async () => {
       await on.cache.set('k1', 'newer')
@@ -68,7 +68,7 @@ describe('rows given to warm', () => {
     },
   )
 
-  it('of a slow source do not wait for a full batch', async () => {
+  it('are stored without waiting for a full batch if the source is slow', async () => {
     const on = await open()
     async function* slow() {
       yield 1
@@ -87,7 +87,7 @@ describe('rows given to warm', () => {
   })
 })
 
-describe('keys given to warm', () => {
+describe('keys passed to warm()', () => {
   it('are loaded in batches if they are missing, and also if they are present when refresh is set', async () => {
     const on = await open()
     await on.run(on.cache.set('k0', 'old'))
@@ -135,7 +135,7 @@ describe('keys given to warm', () => {
   })
 })
 
-describe('bad rows', () => {
+describe('invalid rows passed to warm()', () => {
   it.for(['rows', 'loader', 'store'] as const)(
     'are counted as failed without stopping the run (values from %s)',
     async (way) => {
@@ -165,7 +165,7 @@ describe('bad rows', () => {
     expect(result).toMatchObject({ stored: 2, failed: 1, failures: [{ key: 'k1' }] })
   })
 
-  it('that a store cannot read do not fail the other keys of their query', async () => {
+  it('do not fail the other keys of their query when the store cannot decode them', async () => {
     const on = await open()
     const load = async (keys: readonly string[]) => {
       const bad = keys.find((one) => one.endsWith('3'))
@@ -180,7 +180,7 @@ describe('bad rows', () => {
   })
 })
 
-describe('keys of a region with a store', () => {
+describe('keys that are warmed in a region with a backing store', () => {
   it.for([
     [{}, {}, 0.1],
     [{ ttlJitter: 0.3 }, {}, 0.3],
@@ -198,7 +198,7 @@ describe('keys of a region with a store', () => {
     },
   )
 
-  it('are loaded again with refresh, except those with a pending write', async () => {
+  it('are reloaded if `refresh` is set, unless a write to the store is pending', async () => {
     const on = await open()
     const rows = new Map(ids(4).map((id) => [key(id), 'old']))
     const store = { load: async () => new Map(rows), write: () => Promise.reject(new Error('away')) }
