@@ -29,7 +29,7 @@ describe('copies of large values', () => {
     expect(pool.freeBytes).toBe(64 * MIB)
   })
 
-  it('leave no buffers in the pool after it was idle for a while or was closed', async () => {
+  it('leave no buffers in the pool once the pool has been idle for a while or is closed', async () => {
     const time = new VirtualTime()
     const pool = new CopyPool(time)
     const touch = (): void => pool.copy(new Uint8Array(MIB)).release()

@@ -52,7 +52,7 @@ describe('a token function', () => {
     expect(credentials.current).not.toBe(first)
   })
 
-  it('may return a token that is halfway through its lifetime, or state the expiry time explicitly', async () => {
+  it('is called again in time if it returns a half-expired token or a token with an explicit `expiresAt`', async () => {
     const cached = bench((_, at) => jwt({ iat: seconds(at, -150), exp: seconds(at, 150) }))
     void cached.credentials.current
     await cached.time.advance(74_000)
@@ -65,7 +65,7 @@ describe('a token function', () => {
     expect(opaque.credentials.current).toBe('t2')
   })
 
-  it('that fails is called again with growing delays; the last token is used until it has expired', async () => {
+  it('is retried with backoff if it fails, while the client uses the last token until that token expires', async () => {
     const { time, credentials, calls, failures } = bench((call, at) => {
       if (call > 1) throw new Error('the issuer is down')
       return jwt({ exp: seconds(at, 100) })
@@ -113,7 +113,7 @@ describe('a token function', () => {
 })
 
 describe('a token that a node refuses', () => {
-  it('is replaced at once, but a second refusal in a row is final until a new token is available', async () => {
+  it('is replaced at once, but the client does not retry if the replacement is also refused', async () => {
     const { time, credentials, calls } = bench((call) => `t${Math.min(call, 2)}`)
     void credentials.current
     await time.advance(1)

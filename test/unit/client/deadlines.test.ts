@@ -56,7 +56,7 @@ describe('the timeout handling of the client', () => {
     ])
   })
 
-  it('times out a call in an unsent frame whose earlier calls were aborted', async () => {
+  it('times out a queued call even if the earlier calls in the same unsent frame were aborted', async () => {
     const bench = await oneNode()
     const { cache, failure, time } = bench
     await stallSending(bench)
@@ -89,7 +89,7 @@ describe('the timeout handling of the client', () => {
     expect(node.received.map((op) => op.timeoutMs)).toEqual([50, 500, 1_000, 0])
   })
 
-  it('ignores an answer that comes too late', async () => {
+  it('ignores a response that arrives after the call has timed out', async () => {
     const { cache, run, failure, node, time } = await oneNode()
     let late: Uint8Array | undefined
     node.tamper = (message) => {
@@ -251,7 +251,7 @@ describe('abort signals', () => {
     expect(node.received).toHaveLength(sent)
   })
 
-  it('give each write of an mset its own outcome', async () => {
+  it('fail only the unfinished writes of an `mset`, while finished writes keep their results', async () => {
     const { cache, run, node, time } = await oneNode()
     node.behave = (op) => (op.key === 'held' ? 'hold' : undefined)
     const controller = new AbortController()

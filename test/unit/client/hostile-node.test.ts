@@ -9,7 +9,7 @@ const CODES =
   /^(PROTOCOL_ERROR|SERIALIZATION|OUTCOME_UNKNOWN|UNAVAILABLE|TIMEOUT|WRONG_CLUSTER|INTERNAL|[A-Z_]+)$/
 
 describe('a node that sends malformed responses', () => {
-  it('is disconnected, so that pending calls fail and the next call works', async () => {
+  it('is disconnected: pending calls fail, and the next call succeeds on a new connection', async () => {
     const { cache, run, failure, cluster, time } = await openBench({}, { nodes: 1 })
     const node = cluster.node(0)
     await run(cache.set('k', 1))
@@ -41,7 +41,7 @@ describe('a node that sends malformed responses', () => {
     })
   })
 
-  it('never makes a call hang or the process fail, whatever it sends', async () => {
+  it('cannot make a call hang or crash the client process', async () => {
     const mutation = fc.record({ at: fc.double({ min: 0, max: 1, noNaN: true }), byte: fc.nat(255) })
     const tampering = fc.oneof(
       {

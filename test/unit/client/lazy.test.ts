@@ -72,7 +72,7 @@ describe('a client that connects in the background', () => {
   })
 
   it.each(CALLS)(
-    'fails %s with the connection errors after its timeout, and fails later calls at once',
+    "fails %s at the call's timeout if no node is reachable, and fails later calls at once",
     async (_what, call) => {
       const { cache, cluster, time, failure, startCluster, run } = openLazyBench()
       const error = await failure(call(cache))
@@ -89,7 +89,7 @@ describe('a client that connects in the background', () => {
     },
   )
 
-  it('reports each change of its connection once, in order', async () => {
+  it('emits one event for each change of its connection status, in order', async () => {
     const { cache, cluster, events, time, startCluster } = openLazyBench()
     await time.advance(10_000)
     expect(events).toEqual(['disconnected'])
@@ -111,7 +111,7 @@ describe('a client that connects in the background', () => {
     expect(cache.status).toBe('closed')
   })
 
-  it('reports that a cluster without a topology is still starting', async () => {
+  it('fails calls with NOT_READY while the cluster is starting and has no topology', async () => {
     const { cache, cluster, failure, startCluster, run, time } = openLazyBench()
     for (const node of cluster.nodes) node.notReady = true
     startCluster()
@@ -129,7 +129,7 @@ describe('a client that connects in the background', () => {
     expect(cache.status).toBe('connected')
   })
 
-  it('refuses invalid arguments at once, and an unknown region as soon as it has connected', async () => {
+  it('rejects invalid arguments before connecting, and rejects an unknown region after connecting', async () => {
     const { cache, time, failure, startCluster } = openLazyBench({ region: 'none' })
     expect(await failure(cache.atomic().execute())).toMatchObject({ code: 'INVALID_ARGUMENT' })
     expect(time.monotonicMs()).toBe(0)

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { OperationIds } from '../../../src/client/calls/operation-ids.ts'
 
 describe('operation ids', () => {
-  it('keep the watermark at the oldest unfinished write, in whatever order writes finish', () => {
+  it('keep `firstIncomplete` at the id of the oldest unfinished write, in whatever order writes finish', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(99), { maxLength: 400 }), (choices) => {
         const ids = new OperationIds('0123456789abcdef')
@@ -25,7 +25,7 @@ describe('operation ids', () => {
     )
   })
 
-  it('track more and more ids while the oldest write is unfinished, and throw at a limit', () => {
+  it('can be issued only up to a limit while the oldest write stays unfinished', () => {
     const ids = new OperationIds('0123456789abcdef')
     const first = ids.next()
     for (let i = 0; i < 10_000; i++) ids.finish(ids.next())

@@ -39,7 +39,7 @@ describe('once no node has answered for a whole timeout', () => {
 
   describe.each(ways)('%s', (_way, stop, start) => {
     it.each([1, 3])(
-      'calls to %i nodes fail at once, and succeed again when the nodes are back',
+      'calls to a cluster of %i nodes fail at once, and succeed again when the nodes are back',
       async (nodes) => {
         const bench = await openBench({}, { nodes })
         const { cache, cluster, time } = bench
@@ -49,7 +49,8 @@ describe('once no node has answered for a whole timeout', () => {
         expect(first.ended).toMatchObject({ code: expect.stringMatching(/^(TIMEOUT|UNAVAILABLE)$/) })
         expect(first.ms).toBeGreaterThan(1_850)
         expect(first.ms).toBeLessThan(2_050)
-        // The first call contacted only the key's primary. A second call gives the client time to probe the other nodes.
+        // The first call contacted only the key's primary. A second call gives the client time to probe the other
+        // nodes.
         await timed(bench, () => cache.get('k'))
         expect(time.monotonicMs()).toBeLessThan(3_000)
         for (const make of [
@@ -105,7 +106,8 @@ describe('once no node has answered for a whole timeout', () => {
     cluster.kill(0)
     await time.advance(4_000.1)
     expect(cache.status).toBe('disconnected')
-    // The loop crosses several powers of two, where floating-point sums of times get rounded.
+    // During this loop the clock passes several powers of two. Sums of fractional times can be rounded at those points,
+    // and the calls must still fail at once.
     while (time.monotonicMs() < 17_000) {
       const { ms, ended } = await timed(bench, () => cache.get('k'))
       expect({ ms, ended }).toMatchObject({ ms: 0, ended: { code: 'UNAVAILABLE' } })
@@ -128,7 +130,7 @@ describe('once no node has answered for a whole timeout', () => {
     expect(await bench.run(early)).toMatchObject({ sequence: expect.any(Number) })
   })
 
-  it('a fully restarted cluster counts as disconnected until its nodes have their roles again', async () => {
+  it('the client stays disconnected from a restarted cluster until the topology lists the new node processes', async () => {
     const bench = await openBench({}, { nodes: 2 })
     const { cache, cluster, time } = bench
     for (const i of [0, 1]) cluster.kill(i)
@@ -207,8 +209,8 @@ describe('once no node has answered for a whole timeout', () => {
   })
 })
 
-describe('a client whose cluster still answers', () => {
-  it("is only degraded by one dead node, and lets calls to that node's keys wait for a failover", async () => {
+describe('a client that can still reach at least one node', () => {
+  it('has the status "degraded" if one node is dead, and lets calls for that node\'s keys wait for a failover', async () => {
     const bench = await openBench()
     const { cache, cluster, time } = bench
     await bench.run(cache.mset(KEYS.map((key) => [key, key] as const)))
@@ -222,7 +224,7 @@ describe('a client whose cluster still answers', () => {
     expect(await timed(bench, () => cache.get(other))).toEqual({ ms: 0, ended: 'ok' })
   })
 
-  it('fails calls at once to keys that no node has served for 10 s, until their node is back', async () => {
+  it("fails a call at once if the key's primary has been down for 10 s, and recovers when that node is back", async () => {
     const bench = await openBench({}, { nodes: 2 })
     const { cache, cluster, time } = bench
     await bench.run(cache.mset(KEYS.map((key) => [key, key] as const)))
@@ -254,7 +256,7 @@ describe('a client whose cluster still answers', () => {
     expect(await bench.run(waiting)).toBe(own)
   })
 
-  it('fails calls at once to a node that has refused them for 10 s, because it lost its cluster', async () => {
+  it("fails a call at once if the key's primary has been answering UNAVAILABLE for 10 s", async () => {
     const bench = await openBench({}, { nodes: 2 })
     const { cache, cluster, time } = bench
     const node = cluster.node(0)
@@ -279,7 +281,7 @@ describe('a client whose cluster still answers', () => {
     expect((await timed(bench, () => cache.get(own))).ms).toBeGreaterThan(1_850)
   })
 
-  it('fails calls at once to partitions that have had no primary for 10 s', async () => {
+  it("fails a call at once if the key's partition has had no primary for 10 s", async () => {
     const bench = await openBench({}, { nodes: 2 })
     const { cache, cluster, time } = bench
     const own = KEYS.find((key) => cluster.primaryOf(key) === cluster.nodes[0]) as string
@@ -296,7 +298,7 @@ describe('a client whose cluster still answers', () => {
     expect(ms).toBe(0)
   })
 
-  it('does not become disconnected when the only node in use hangs', async () => {
+  it('does not report "disconnected" if all its calls go to one node and that node hangs', async () => {
     const bench = await openBench()
     const { cache, cluster } = bench
     const node = cluster.primaryOf('k')

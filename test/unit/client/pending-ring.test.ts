@@ -10,7 +10,7 @@ function requestOf(id: number): Request {
   return { id, call: {} as Call, slot: 0, partition: 0, frame, start: 0, end: 1, state: 'awaited' }
 }
 
-it.each([1, 2, 3])('finds each pending operation, however many have followed it (seed %i)', (seed) => {
+it.each([1, 2, 3])('PendingRing finds each pending operation, however many operations were added later (seed %i)', (seed) => {
   const random = new SeededRandom(seed)
   const ring = new PendingRing()
   const pending = new Map<number, Request>()
@@ -36,7 +36,7 @@ it.each([1, 2, 3])('finds each pending operation, however many have followed it 
   expect(ring.find(id)).toBeUndefined()
 })
 
-it('keeps long-pending operations while millions of later operations complete', () => {
+it('PendingRing keeps long-pending operations while millions of later operations complete', () => {
   const ring = new PendingRing()
   for (let id = 0; id < 3_000_000; id++) {
     const request = requestOf(id)

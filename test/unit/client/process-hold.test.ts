@@ -19,7 +19,7 @@ class CountedHold implements ProcessHold {
 }
 
 describe('a client without sockets keeps the process alive', () => {
-  it('exactly while a call is pending', async () => {
+  it('while a call is pending, and at no other time', async () => {
     const { time, network, cluster, run, failure } = makeBench({ nodes: 1 })
     const processHold = new CountedHold()
     const ports = { clock: time, scheduler: time, random: new SeededRandom(1), dialer: network.dialer() }
@@ -39,7 +39,7 @@ describe('a client without sockets keeps the process alive', () => {
     expect(processHold.held).toBe(0)
   })
 
-  it('also between the steps of a call on a whole region', async () => {
+  it('between the requests of a region-wide call such as `clear`', async () => {
     const { time, network, cluster, run } = makeBench({ nodes: 1, partitions: 64 })
     const processHold = new CountedHold()
     const ports = { clock: time, scheduler: time, random: new SeededRandom(1), dialer: network.dialer() }
@@ -66,7 +66,7 @@ describe('a client without sockets keeps the process alive', () => {
     expect(processHold.held).toBe(0)
   })
 
-  it('also while a call waits for its next attempt or for a large value', async () => {
+  it('while a call waits for a retry, including a write of a large value', async () => {
     const { time, network, cluster, run } = makeBench({ nodes: 1 })
     const processHold = new CountedHold()
     const ports = { clock: time, scheduler: time, random: new SeededRandom(1), dialer: network.dialer() }

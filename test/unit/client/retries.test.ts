@@ -83,7 +83,7 @@ describe('the retry logic of the client', () => {
     await time.advance(5)
     node.behave = undefined
     for (const stream of node.streams) stream.close(true)
-    expect(await run(write)).toBe(10) // Only the fake node applies a retry twice.
+    expect(await run(write)).toBe(10) // The fake node does not deduplicate retries.
     expect(await run(read)).toBeUndefined()
     const ids = node.received
       .filter((op) => op.opcode === Opcode.increment)
@@ -105,7 +105,7 @@ describe('the retry logic of the client', () => {
     expect(await read).toMatchObject({ code: 'UNAVAILABLE', retryable: true, node: 'node-1' })
   })
 
-  it('waits for a new primary until the timeout and then names the dead node, while other keys still work', async () => {
+  it('retries a call to a dead primary until the timeout, and then names the dead node in the error', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ timeout: 1_500 })
     const key = 'k0'
     const dead = cluster.nodes.indexOf(cluster.primaryOf(key))
@@ -249,7 +249,7 @@ describe('a restarted node', () => {
     return { ...bench, node, own, other }
   }
 
-  it('gets no requests, and calls that need it as primary fail with NO_ROLE at their timeout', async () => {
+  it('gets no requests, so calls for the keys that it was primary of fail with NO_ROLE at their timeout', async () => {
     const { cache, run, failure, node, own, other, time } = await restarted()
     const before = time.monotonicMs()
     const calls = [cache.get(own), cache.set(own, 1), cache.increment(own), cache.mget(keys), cache.keys()]
@@ -287,7 +287,7 @@ describe('a restarted node', () => {
     expect(node.received).toHaveLength(1)
   })
 
-  it('is dialed at once when a newer topology lists its new incarnation, however long it was down', async () => {
+  it('is reconnected to without backoff once a newer topology lists its new incarnation', async () => {
     const { cache, run, cluster, time } = await openBench()
     const node = cluster.node(0)
     const own = keys.find((key) => cluster.primaryOf(key) === node) as string
@@ -334,7 +334,7 @@ describe('a restarted node', () => {
     expect(node.received.filter((op) => op.opcode === Opcode.set && op.key === own[1])).toHaveLength(2)
   })
 
-  it('that has no topology yet makes calls wait until it is ready', async () => {
+  it('makes calls wait until it has learned the topology', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
     const node = singleNodeOf(cluster.nodes)
     node.notReady = true
@@ -358,7 +358,7 @@ describe('a restarted node', () => {
 })
 
 describe('replica reads', () => {
-  it('that were queued for a replica that dies are answered by another replica', async () => {
+  it('are answered by another replica if the chosen replica dies while they are queued', async () => {
     const { cache, cluster, run, time } = await openBench()
     await run(cache.set('k', 'v'))
     const primary = cluster.primaryOf('k')
@@ -390,7 +390,7 @@ describe('connecting', () => {
     await bench.run(cache.set('a', 1))
   })
 
-  it('reports why no node could be used', async () => {
+  it('fails with an error that says whether the nodes are unreachable or still starting', async () => {
     const bench = makeBench()
     bench.cluster.kill(0)
     const error = await bench.connect({ connectTimeout: '1s' }).catch((reason: unknown) => reason)
@@ -428,7 +428,7 @@ describe('connecting', () => {
   })
 
   for (const epoch of [1, 2]) {
-    it(`refuses a recreated cluster whose id arrives only after WELCOME, in a topology of epoch ${epoch}`, async () => {
+    it(`refuses a recreated cluster whose id arrives only after the handshake, in a topology of epoch ${epoch}`, async () => {
       const { cache, run, failure, cluster, time } = await openBench({ newCluster: 'refuse' }, { nodes: 1 })
       const node = singleNodeOf(cluster.nodes)
       await run(cache.set('k', 1))

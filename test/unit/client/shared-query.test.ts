@@ -25,7 +25,7 @@ function databaseThatTakes(queryMs: number) {
   return { time, counts, request }
 }
 
-it('a request waits only one millisecond if just one other query is running', async () => {
+it('SharedQuery delays a request by only one millisecond if just one other database query is running', async () => {
   const { time, request } = databaseThatTakes(12)
   void request('other')
   await time.advance(1)
@@ -37,7 +37,7 @@ it.each([
   { queryMs: 10, runningMax: 5 },
   { queryMs: 100, runningMax: 15 },
 ])(
-  'a steady stream of requests needs at most $runningMax concurrent queries of $queryMs ms',
+  'SharedQuery runs at most $runningMax concurrent queries under steady load if a query takes $queryMs ms',
   async (expected) => {
     const { time, counts, request } = databaseThatTakes(expected.queryMs)
     const waits: Promise<number>[] = []

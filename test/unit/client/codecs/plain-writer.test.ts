@@ -10,7 +10,10 @@ import { sized } from '../../../support/runner/test-size.ts'
 
 const newWriter = (): PlainWriter => new PlainWriter((value) => packr.pack(value))
 
-/** Asserts that the writer refuses the value if `isPlain` does, and otherwise writes the same bytes as msgpackr. */
+/**
+ * Asserts that the writer refuses a value for which `isPlain` is false, and writes the same bytes as msgpackr for any
+ * other value.
+ */
 function expectAsMsgpackr(writer: PlainWriter, value: unknown): void {
   const end = writer.write(value)
   if (!isPlain(value)) expect(end).toBe(NEEDS_GRAPH)
@@ -156,7 +159,7 @@ describe('PlainWriter', () => {
     expect(roundTrip(value, codec)).toStrictEqual({ first: 'kept', inner: [{ other: 'value' }, 'text'] })
   })
 
-  it('leaves values of several MiB to msgpackr, and keeps no buffer of their size', () => {
+  it('delegates values of several MiB to msgpackr instead of growing its own buffer', () => {
     const large = 'x'.repeat(5 * 2 ** 20)
     const writer = newWriter()
     for (const value of [large, { large }, [Buffer.from(large)], [new Uint8Array(large.length)]]) {

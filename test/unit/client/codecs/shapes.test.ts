@@ -8,7 +8,10 @@ function add(shapes: Shapes, parent: Shape, key: string): Shape | undefined {
   return shapes.add(parent, key, bytes, 0, bytes.length)
 }
 
-/** Returns the shape for `keys`, after building it often enough that it gets a generated builder function. */
+/**
+ * Returns the shape (cached list of property names) for `keys`. Builds enough objects with that shape to make `shapes`
+ * generate a builder function for it.
+ */
 function shapeWithBuilder(shapes: Shapes, keys: readonly string[], from: Shape = shapes.empty): Shape {
   const shape = keys.reduce((parent, key) => add(shapes, parent, key) as Shape, from)
   for (let i = 0; i < 300; i++) shapes.build(shape, keys)
@@ -45,7 +48,7 @@ describe('Shapes', () => {
     expect(add(shapes, shapes.empty, 'x'.repeat(65))).toBeUndefined()
   })
 
-  it('builds objects where code generation is disallowed, and tries it only once', () => {
+  it('still builds objects if code generation is disallowed, and attempts code generation only once', () => {
     let attempts = 0
     vi.stubGlobal(
       'Function',
@@ -66,7 +69,7 @@ describe('Shapes', () => {
     expect(attempts).toBe(1)
   })
 
-  it('generates at most 256 functions, keeps 4,096 shapes, and starts again after 65,536 more names', () => {
+  it('limits its generated functions and cached shapes, and resets a full cache after 65,536 more names', () => {
     const shapes = new Shapes()
     const { empty } = shapes
     const all = [empty]

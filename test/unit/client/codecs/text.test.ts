@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { decodeText, LONG_TEXT_BYTES } from '../../../../src/client/codecs/text.ts'
 import { sized } from '../../../support/runner/test-size.ts'
 
-it('a long string is decoded like `Buffer.toString` does, even with a byte order mark or invalid bytes', () => {
+it('`decodeText` matches `Buffer.toString` for long strings, even with a byte order mark or invalid bytes', () => {
   const part = fc.oneof(
     fc.string({ unit: 'binary' }).map((text) => Buffer.from(text)),
     fc.constantFrom('', '\ufeff', '\ufffe', 'é', '\0').map((text) => Buffer.from(text)),

@@ -23,7 +23,7 @@ function roundTrip(value: unknown, codec: ValueCodec = codecOf()): unknown {
   const frame = Buffer.alloc(bytes.length + 20, 0xaa)
   frame.set(bytes, 7)
   const decoded = codec.decode(codec.codec, frame, 7, 7 + bytes.length)
-  // Overwrites the frame, to check that the decoded value does not refer to the frame's memory, which is reused.
+  // Overwrites the frame, as the client does when it reuses a buffer. The decoded value must not change.
   frame.fill(0x55)
   return decoded
 }
@@ -222,7 +222,7 @@ describe('the value codec', () => {
     )
   })
 
-  it('never stores more than the raw bytes when it compresses', () => {
+  it('never makes a value larger by compressing it', () => {
     const raw = codecOf('msgpack', Number.POSITIVE_INFINITY)
     const compressing = codecOf('msgpack', 1)
     const value = fc.oneof(
@@ -265,7 +265,7 @@ describe('the value codec', () => {
     expect(codec.end - codec.start).toBeLessThan(100)
   })
 
-  it('refuses compressed bytes that claim to be huge, without allocating', () => {
+  it('refuses a compressed value whose header claims a huge size, without allocating that size', () => {
     const w = new ByteWriter()
     w.varint(2 ** 40)
     w.raw(new Uint8Array(100))
@@ -330,7 +330,7 @@ describe('the value codec', () => {
     expect(thrownBy(() => json.encode(1n)).code).toBe('SERIALIZATION')
   })
 
-  it('gives a custom serializer bytes that it can keep and transfer', () => {
+  it('passes a custom serializer its own copy of the bytes, which the serializer may keep or transfer', () => {
     const serializer = { encode: (value: unknown) => serialize(value), decode: deserialize }
     const custom = new ValueCodec({ serializer, compressFromBytes: 1024, rawBytesMax: RAW_BYTES_MAX })
     const { image } = roundTrip({ image: Buffer.from('hello') }, custom) as { image: Buffer<ArrayBuffer> }
