@@ -19,8 +19,8 @@ class Loop {
   nowMs = 0
   checked: () => void = () => {}
   /**
-   * The intervals between checks. `countedMs` is the part that counts as running time, which for a stall is the planned
-   * interval plus the 50 ms that a check may be late.
+   * The intervals between checks. `countedMs` is the part of an interval that counts as running time. If the loop
+   * stalled, only the planned interval plus a tolerance of 50 ms counts.
    */
   readonly turned: { readonly fromMs: number; readonly toMs: number; readonly countedMs: number }[] = []
   #checkedMs = 0
@@ -85,7 +85,7 @@ function run(loop: Loop, step: Step): void {
 }
 
 describe('SilenceMeter', () => {
-  it('reports a node as silent only after a request was unanswered for a whole timeout of event-loop running time', () => {
+  it('reports a node as silent only if a request is unanswered for a whole timeout, not counting event-loop stalls', () => {
     let silences = 0
     fc.assert(
       fc.property(steps, (all: Step[]) => {
@@ -123,7 +123,7 @@ describe('SilenceMeter', () => {
     )
   })
 
-  it('does not report silence after hour-long event-loop stalls with answers in between', () => {
+  it("does not report a responsive node as silent when the client's own event loop stalls for hours", () => {
     const loop = new Loop(1)
     const [node] = loop.nodes as [Node]
     for (let round = 0; round < 20; round++) {
@@ -133,7 +133,7 @@ describe('SilenceMeter', () => {
     }
   })
 
-  it('gives a silent node a whole new timeout once another node of the cluster answers again', () => {
+  it('restarts the timeout of a silent node when another node answers again after a full outage', () => {
     const loop = new Loop(2)
     const [first, second] = loop.nodes as [Node, Node]
     first.unansweredSinceMs = 0

@@ -10,8 +10,8 @@ import type { FakeNode } from '../../support/protocol/fake-node.ts'
 const LARGE = 'x'.repeat(200_000)
 
 /**
- * Sets up two nodes with one partition. The first node holds back its responses, and is the primary until `succeed` is
- * called.
+ * Sets up two nodes with one partition. The first node is the primary and holds back its responses. Calling `succeed`
+ * makes the second node the primary.
  */
 async function hungPrimary(
   options: ConnectOptions = {},
@@ -59,7 +59,7 @@ async function hungPrimary(
 }
 
 describe('a call that a hung primary has not answered', () => {
-  it('is sent to the new primary at once, and a write keeps its operation id', async () => {
+  it('is resent to the new primary at once, with the same operation id if it is a write', async () => {
     const { cache, run, first, second, succeed, time } = await hungPrimary()
     const calls = [cache.set('k', 1), cache.get('k'), cache.mset({ a: 1, b: 2 }), cache.clear()]
     await time.advance(500)

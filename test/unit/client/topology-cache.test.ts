@@ -1,4 +1,4 @@
-/** A topology that was decoded is not decoded again while the same bytes are received. */
+/** Tests that `TopologyCache` decodes a topology only once if it receives the same bytes repeatedly. */
 
 import { expect, it } from 'vitest'
 import { TopologyCache } from '../../../src/client/connection/topology-cache.ts'
@@ -24,7 +24,7 @@ function encoded(epoch: number): Uint8Array {
   return encodeTopology(topology, 'client')
 }
 
-it('returns the cached topology for equal bytes, and decodes different bytes even in a reused buffer', () => {
+it('TopologyCache returns the cached topology for equal bytes, and notices new bytes in a reused buffer', () => {
   const topologies = new TopologyCache()
   const first = topologies.decode(encoded(1))
   expect(topologies.decode(encoded(1))).toBe(first)
@@ -34,13 +34,13 @@ it('returns the cached topology for equal bytes, and decodes different bytes eve
   expect(topologies.decode(buffer).epoch).toBe(3)
 })
 
-it('does not cache bytes that are not a valid topology', () => {
+it('TopologyCache does not cache bytes that are not a valid topology', () => {
   const topologies = new TopologyCache()
   for (let i = 0; i < 2; i++)
     expect(() => topologies.decode(new Uint8Array([99]))).toThrow('unknown topology format')
 })
 
-it('reuses the objects of unchanged partitions only', () => {
+it('TopologyCache reuses the objects of unchanged partitions when it decodes a newer topology', () => {
   const before = makeTopology({ nodes: 4, partitions: 16 })
   const after: Topology = {
     ...withPartition(before, 3, { partitionEpoch: 9 as PartitionEpoch }),

@@ -25,7 +25,7 @@ it('a call that follows a long computation in the same event-loop turn gets its 
   expect(clock.nowMs()).toBe(3000)
 })
 
-it('the first 16 clock readings of an event-loop turn are exact, however many the previous turn had', () => {
+it('TurnClock reads the real clock for the first 16 calls of every event-loop turn', () => {
   for (let earlier = 0; earlier < 200; earlier++) {
     const { time, clock, endTurn } = createTurnClock()
     for (let call = 0; call < earlier; call++) clock.nowMs()

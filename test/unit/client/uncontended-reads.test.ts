@@ -8,7 +8,7 @@ interface Read {
   ticket?: UncontendedRead<Read>
 }
 
-test('`take` delivers every pending read of a key slot exactly once and in order', () => {
+test('`UncontendedReads.take` delivers all pending reads with the given `keySlot` exactly once and in order', () => {
   const step = fc.record({
     action: fc.constantFrom('add', 'pass', 'answer', 'take'),
     count: fc.oneof(fc.nat(5), fc.nat(900)),

@@ -13,7 +13,7 @@ it('access rules are refused unless callers can authenticate', () => {
   expect(config.access).toHaveLength(1)
 })
 
-it('a rule accepts role names from identity providers, and warns about an unknown region', () => {
+it('an access rule may use role names from identity providers, and causes a warning if its region is unknown', () => {
   const text = RULES.replace('[web]', "['system:serviceaccount:shop:web'], regions: [default, carts]")
   const { access, warnings } = parseClusterConfig(`${text}tls: {}\n`, 'c.yaml', SURROUNDINGS)
   expect(access[0]?.roles).toEqual(['system:serviceaccount:shop:web'])

@@ -16,7 +16,7 @@ function clusterOf({ access, regions, groups }: Applied): LiveSettings {
   }
 }
 
-describe('the plan for access rules', () => {
+describe('the plan that applies the access rules of cluster.yaml to a running cluster', () => {
   const rule: fc.Arbitrary<AccessRule> = fc.record({
     pattern: fc.constantFrom('*', 'user:*'),
     regions: fc.shuffledSubarray(['a', 'b']),
@@ -31,7 +31,7 @@ describe('the plan for access rules', () => {
     )
   const applied = (access: readonly AccessRule[]): Applied => ({ access, regions: [], groups: [] })
 
-  it("applies the file's edits and keeps all other grants, without wrong grants at any intermediate step", () => {
+  it('changes only the grants that were edited in the file, and no step adds or removes any other grant', () => {
     fc.assert(
       fc.property(rules, rules, fc.option(rules, { nil: undefined }), (wanted, used, earlier) => {
         const [now, had, before] = [grantsOf(wanted), grantsOf(used), grantsOf(earlier ?? used)]
@@ -60,10 +60,10 @@ describe('the plan for access rules', () => {
   })
 })
 
-describe('the plan for regions', () => {
+describe('the plan that applies the regions of cluster.yaml to a running cluster', () => {
   const earlier = fileWith({ regions: { pages: { ttl: '1s' }, old: {} } })
 
-  it('creates a group before its region, and drops nothing', () => {
+  it('creates a placement group before the region that uses it, and drops no region', () => {
     const wanted = fileWith({
       groups: { two: { factor: 2 } },
       regions: { fresh: { group: 'two', ttl: '2s' } },
@@ -74,7 +74,7 @@ describe('the plan for regions', () => {
     ])
   })
 
-  it('reverts changes made by commands only if no earlier file is given for comparison', () => {
+  it('keeps changes made by CLI commands if the previous file is given, and reverts them otherwise', () => {
     const used = clusterOf(fileWith({ regions: { pages: { ttl: '1s', policy: 'fifo' } } }))
     const wanted = fileWith({ regions: { pages: {}, old: {} } })
     const altered = { kind: 'alter region', name: 'pages', group: 'default' }

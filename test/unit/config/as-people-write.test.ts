@@ -1,6 +1,6 @@
 /**
- * Tests cluster.yaml in the forms that editors save and people write. Each form must give the expected configuration,
- * or an error that names the cause.
+ * Tests cluster.yaml with the encodings of different editors and with common hand-written syntax. Each file must give
+ * either the expected configuration or an error that names the cause.
  */
 
 import { writeFile } from 'node:fs/promises'
@@ -64,7 +64,7 @@ describe('a file saved by a text editor', () => {
       Buffer.concat([Buffer.from(`${NODES}name: Gr`), Buffer.from([0x94, 0xe1]), Buffer.from('e')]),
       'code page 850 or 437 (DOS)',
     ],
-  ])('is refused with its likely encoding if a value is not valid UTF-8: %s', async (_, bytes, encoding) => {
+  ])('is refused if a value is not valid UTF-8, and the error names the likely encoding: %s', async (_, bytes, encoding) => {
     await expect(load(bytes)).rejects.toThrow(
       `c.yaml:4:9: this character is not valid UTF-8. The file is probably in ${encoding}: save it as UTF-8`,
     )
@@ -99,19 +99,19 @@ describe('an environment variable', () => {
     ['NONE', 'the environment variable NONE is not set: set it, or add a default: ${NONE:-default}'],
     ['EMPTY', 'the environment variable EMPTY is empty: set it, or add a default: ${EMPTY:-default}'],
     ['1', '${1} is not a valid variable reference'],
-  ])('without a value is an error: %s', (name, said) => {
+  ])('causes an error if it is unset, empty or has an invalid name: %s', (name, said) => {
     expect(() => path(`/a/\${${name}}`)).toThrow(`c.yaml:7:11: ${said}`)
   })
 })
 // biome-ignore-end lint/suspicious/noTemplateCurlyInString: the placeholders are variables in cluster.yaml
 
-it('replaces a leading ~/ with the home folder, and no other ~', () => {
+it('the config parser expands a leading ~/ in a path to the home folder, and leaves any other ~ unchanged', () => {
   expect(path('~/b')).toBe('/users/me/b')
   expect(path('/a/~/b')).toBe('/a/~/b')
   expect(path('~b')).toBe('~b')
 })
 
-it("supports YAML merge keys, and lets a map's own options override merged options", () => {
+it("the config parser supports YAML merge keys, and lets a map's own options override merged options", () => {
   const { nodes } = parse(`x-common: &common { zone: z1, weight: 2 }
 nodes:
   - { <<: *common, id: a, address: '127.0.0.1:7401' }
@@ -174,7 +174,7 @@ describe('a valid value that is probably a mistake', () => {
     ])
   })
 
-  it.each(['0.0.0.0', '[::]'])('causes a warning if it is %s as the address of a single node', (host) => {
+  it.each(['0.0.0.0', '[::]'])('causes a warning if it is the wildcard address %s in a single-node cluster', (host) => {
     expect(parse(`insecure: true\nnodes: [{ id: a, address: '${host}:7401' }]`).warnings).toEqual([
       expect.stringContaining('insecure is true, and nodes listen on non-loopback addresses'),
       expect.stringContaining(
@@ -184,7 +184,7 @@ describe('a valid value that is probably a mistake', () => {
   })
 
   it.each(['0.0.0.0', '[::]'])(
-    'is refused if it is the address %s and other nodes must reach the node',
+    'is refused if it is the wildcard address %s in a cluster with several nodes',
     (host) => {
       const text = `insecure: true\n${NODES.replace('127.0.0.1:7401', `${host}:7401`)}`
       expect(() => parse(text)).toThrow(

@@ -25,7 +25,7 @@ function accepted(text: string): ClusterConfig {
   return parseClusterConfig(NODES + text, 'c.yaml')
 }
 
-describe('a valid file', () => {
+describe('a valid cluster.yaml', () => {
   it.each([
     ['memory: { limit: 128mb }', 1000],
     ['memory: { limit: 4gb }', 16_384],
@@ -130,7 +130,7 @@ maintenance:
     ])
   })
 
-  it('is provided as cluster.yaml in the repository root', () => {
+  it('is included in the repository root as an example', () => {
     const root = resolve(import.meta.dirname, '../../..')
     const config = parseClusterConfig(readFileSync(join(root, 'cluster.yaml'), 'utf8'), 'cluster.yaml')
     expect(config.nodes.map(({ address }) => address)).toEqual([
@@ -141,7 +141,7 @@ maintenance:
     expect(config.regions.map(({ name }) => name)).toEqual(['default', 'sessions', 'products'])
   })
 
-  it('reads durations and sizes with their units', () => {
+  it('may give durations and sizes with units', () => {
     const config = accepted(`
 replication: { replicaTimeout: 250ms, backlog: 16777216 }
 limits: { timeoutMax: 1500 }
@@ -180,7 +180,7 @@ regions:
     ])
   })
 
-  it('lists the default region first, wherever it appears in the file', () => {
+  it('yields a region list that starts with the default region, whatever the order in the file', () => {
     const config = accepted('regions: { z: {}, default: { ttl: 1m }, a: {} }')
     expect(config.regions.map(({ name, ttlMs }) => [name, ttlMs])).toEqual([
       ['default', 60_000],
@@ -189,11 +189,11 @@ regions:
     ])
   })
 
-  it('treats a map whose lines are all commented out as empty', () => {
+  it('may contain a section whose lines are all commented out', () => {
     expect(accepted('memory:\n  # limit: 2gb\nregions:\nlog:\n').memory.limitBytes).toBe(1024 ** 3)
   })
 
-  it('keeps as many copies as there are nodes, up to three, when no factor is given', () => {
+  it('defaults the replication factor to the number of nodes, up to three', () => {
     const factor = (count: number): number => {
       const nodes = Array.from({ length: count }, (_, i) => ({
         id: `n${i}`,
@@ -212,7 +212,7 @@ regions:
     ])
   })
 
-  it("allows a time to live up to the protocol's maximum, and no longer", () => {
+  it("may set a time to live up to the protocol's maximum, but not above it", () => {
     const ttlMs = accepted('regions: { default: { ttl: 36525d } }').regions[0]?.ttlMs
     expect(ttlMs).toBe(TTL_MS_MAX)
     expect(errorLinesOf(`${NODES}regions: { default: { ttl: 36526d } }`)).toHaveLength(1)
@@ -228,7 +228,7 @@ regions:
   })
 })
 
-describe('a mistake', () => {
+describe('a mistake in the cluster configuration', () => {
   // Each case has a description, the YAML to append after the nodes, the expected line and column, and a part of the
   // expected message.
   const cases: readonly (readonly [string, string, string, string])[] = [
@@ -424,7 +424,7 @@ describe('a mistake', () => {
     expect(lines[0]).toMatch(new RegExp(`^c\\.yaml:${where}: `))
   })
 
-  it("in the list of nodes is reported with the node's index", () => {
+  it("is reported with the node's index if it is in the list of nodes", () => {
     expect(
       errorLinesOf('nodes:\n  - id: a\n    address: 127.0.0.1\n  - id: a b\n    address: 127.0.0.1:0'),
     ).toEqual([
@@ -468,7 +468,7 @@ describe('a mistake', () => {
     ['two documents', 'name: a\n---\nname: b\n', 'c.yaml:2:'],
     ['an unknown tag', 'name: !!js/function a\n', 'c.yaml:1:7: Unresolved tag'],
     ['an unknown anchor', 'name: *nothing\n', 'c.yaml:1:7: '],
-  ])('in the syntax or structure of the YAML is reported: %s', (_, text, said) => {
+  ])('is reported if it concerns the syntax or structure of the YAML: %s', (_, text, said) => {
     expect(errorLinesOf(text).join('\n')).toContain(said)
   })
 
@@ -488,7 +488,7 @@ describe('a mistake', () => {
     expect(lines[20]).toBe('… and 10 more')
   })
 
-  it('in a configuration object is reported without a line number', () => {
+  it('is reported without a line number if the configuration is given as an object', () => {
     expect(() => resolveClusterConfig({ nodes: [] }, 'options')).toThrow(
       /^options: nodes is an empty list; allowed/,
     )
@@ -514,7 +514,7 @@ describe('a file on disk', () => {
   })
 })
 
-it('lets nodes share an HTTP address only if they run on different machines', () => {
+it('the configuration lets nodes share an HTTP address only if they run on different machines', () => {
   const file = (...hosts: string[]) =>
     `insecure: true\nnodes:\n${hosts.map((host, i) => `  - { id: n${i}, address: '${host}:740${i}', http: '127.0.0.1:7501' }\n`).join('')}`
   expect(parseClusterConfig(file('10.0.0.1', '10.0.0.2'), 'c.yaml').nodes).toHaveLength(2)

@@ -41,17 +41,17 @@ describe('the default of memory.limit', () => {
     })
   })
 
-  it('stays 1 GB for commands and embedded nodes', () => {
+  it('stays 1 GB for CLI commands and embedded nodes, even on a machine with less memory', () => {
     expect(read('', 512).memory.limitBytes).toBe(1024 * MIB)
   })
 
-  it("does not replace an explicit limit, which gets a warning if it exceeds the machine's memory", () => {
+  it("does not override an explicit limit, even if that limit exceeds the machine's memory", () => {
     const { memory, memoryChoice, warnings } = read('memory: { limit: 1gb }', 512, 1)
     expect([memory.limitBytes, memoryChoice]).toEqual([1024 * MIB, undefined])
     expect(warnings).toEqual([expect.stringContaining('is 1024mb, but this machine or container has 512mb')])
   })
 
-  it('shrinks an explicit backlog only if the backlog would take more than half of the limit', () => {
+  it('reduces a configured `replication.backlog` only if the backlog would take more than half of the limit', () => {
     expect(read('replication: { backlog: 150mb }', 512, 1).replication.backlogBytes).toBe(150 * MIB)
     expect(read('replication: { backlog: 512mb }', 512, 1)).toMatchObject({
       replication: { backlogBytes: 192 * MIB },
@@ -66,7 +66,7 @@ describe('the default of memory.limit', () => {
     },
   )
 
-  it.each([512, 8192])('does not change which files are valid on a machine with %i MB', (memoryMib) => {
+  it.each([512, 8192])('does not affect the validation of `replication.backlog` on a machine with %i MB', (memoryMib) => {
     expect(() => read('replication: { backlog: 513mb }', memoryMib, 1)).toThrow('more than half')
   })
 })

@@ -28,7 +28,7 @@ function createdWith(more: object = {}): Topology {
 }
 
 describe('placement groups', () => {
-  it("default to the cluster's replication factor, capped by their node count, as does write-behind's `minInSync`", () => {
+  it('cap their default replication factor, and the `minInSync` of write-behind regions, at their node count', () => {
     const { groups, regions } = configOf({
       groups: { lone: { nodes: ['n1'] }, wide: { partitions: 7 }, default: { nodes: ['n0', 'n2'] } },
       regions: { carts: { group: 'lone', write: 'behind' } },
@@ -54,7 +54,7 @@ describe('placement groups', () => {
   })
 })
 
-describe('the differences between a file and a cluster', () => {
+describe('the reported differences between cluster.yaml and a running cluster', () => {
   const tls = { clients: 'certificate-or-token' }
   const maintenance = { tasks: [{ type: 'compact' }] }
   const access = [{ pattern: '*', permissions: ['read'], roles: ['web'] }]
@@ -109,7 +109,7 @@ describe('the differences between a file and a cluster', () => {
     ])
   })
 
-  it('name the sections that need a restart, without their values', () => {
+  it('name the edited sections that need a node restart, without showing their values', () => {
     const edited = configOf({ memory: { limit: '2gb' }, replication: { factor: 2, onMajorityLoss: 'block' } })
     expect(edits(edited, configOf(), 'n0')[0]?.text).toMatch(/^was edited in memory, replication since n0/)
     expect(edits(configOf({ regions: { r: {} } }), configOf(), 'n0')).toEqual([])

@@ -27,7 +27,7 @@ describe('ConsensusStore', () => {
     expect(second.kept.topology).toEqual(topology)
   })
 
-  it('syncs the next write if a synced write of the topology has failed', async () => {
+  it('syncs the next topology write to disk if the previous synced write failed', async () => {
     const disk = new MemoryStore()
     const store = await ConsensusStore.open(disk, new SeededRandom(1))
     const write = vi.spyOn(disk, 'write').mockRejectedValueOnce(new Error('full'))
@@ -45,7 +45,7 @@ describe('ConsensusStore', () => {
     ])
   })
 
-  it('saves the topology together with the next slot if the earlier write of the topology failed', async () => {
+  it('retries a failed topology write when it saves the acceptor state of the next slot', async () => {
     const disk = new MemoryStore()
     let fails = true
     const store = await ConsensusStore.open(
@@ -149,7 +149,7 @@ describe('topology records in which only partitions changed', () => {
     )
   })
 
-  it('are stored as small changes, and outdated changes are removed', async () => {
+  it('are stored as small deltas, and outdated deltas are removed', async () => {
     const disk = new MemoryStore()
     const store = await ConsensusStore.open(disk, new SeededRandom(1))
     for (const topology of history(200)) await store.saveRecord(topology, encode(topology), { sync: false })

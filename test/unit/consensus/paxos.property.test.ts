@@ -21,7 +21,7 @@ interface Voter {
   acceptor: Acceptor
   /** The acceptor state that has been synced to the disk. */
   disk: AcceptorState | undefined
-  /** The writes that are not synced yet, each with a callback that sends the reply that waits for the write. */
+  /** The disk writes that are not synced yet. Once a write is synced, its `synced` callback sends the voter's reply. */
   writing: { state: AcceptorState; synced: () => void }[]
 }
 

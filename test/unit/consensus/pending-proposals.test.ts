@@ -19,7 +19,7 @@ describe('proposals', () => {
     expect([...proposals.due(310 + 610)]).toEqual([[2, [pause]]])
   })
 
-  it('wait longer before they are resent if they are allowed an extra delay', () => {
+  it('are resent later than usual if they were added with an extra delay', () => {
     const proposals = new PendingProposals(new SeededRandom(1))
     proposals.add(pause, 0, undefined, 400)
     expect([...proposals.due(0)]).toEqual([[0, [pause]]])

@@ -5,7 +5,7 @@ import { encodeTopology } from '../../../src/topology/codec.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { makeTopology } from '../../support/clusters/topologies.ts'
 
-/** Returns a consensus value that pauses or resumes the ring, based on the newest topology in `chain`. */
+/** Returns a consensus value that pauses or resumes rebalancing, based on the newest topology in `chain`. */
 function draftNextValue(chain: TopologyLog, paused: boolean): Uint8Array {
   const { value } = draftValue(chain.topology as Topology, [{ kind: 'RingPaused', paused }])
   if (value === undefined) throw new Error('nothing applies')
@@ -38,7 +38,7 @@ describe('TopologyLog', () => {
     expect(whole.since(3)).toBeUndefined()
   })
 
-  it('rejects a value that gives a different topology than on its proposer, and keeps its own topology', () => {
+  it('rejects a decided value if applying it gives a different topology than the proposer computed', () => {
     const chain = started()
     const other = new TopologyLog()
     const topology = makeTopology({ nodes: 3 })

@@ -9,8 +9,8 @@ function hear(contact: VoterContact, answer: Contacted, epoch: number, voters: s
   contact.review(epoch, voters)
 }
 
-describe('contact with the voters', () => {
-  it('is confirmed by a majority of answers, and dates from when the round was sent', () => {
+describe("a node's contact with the voters", () => {
+  it('is confirmed once a majority answers a round of queries, and is dated to the start of that round', () => {
     const contact = new VoterContact()
     expect(contact.contactMs).toBe(Number.NEGATIVE_INFINITY)
     const round = contact.begin(100)
@@ -41,7 +41,7 @@ describe('contact with the voters', () => {
     }
   })
 
-  it('needs a majority of the voters of the epoch that the node knows now', () => {
+  it('needs answers from a majority of the current voters if the voter set changes during a round', () => {
     const contact = new VoterContact()
     const round = contact.begin(100)
     for (const voter of ['a', 'b']) hear(contact, { round, voter, epoch: 5, accepted: 6 }, 5, VOTERS)
@@ -51,7 +51,7 @@ describe('contact with the voters', () => {
     expect(contact.contactMs).toBe(100)
   })
 
-  it('does not move back in time when an earlier round is answered late', () => {
+  it('keeps its latest confirmation time when answers to an earlier round of queries arrive late', () => {
     const contact = new VoterContact()
     const early = contact.begin(100)
     const late = contact.begin(200)
@@ -60,7 +60,7 @@ describe('contact with the voters', () => {
     expect(contact.contactMs).toBe(200)
   })
 
-  it('confirms a request only with a round that begins after it, and runs one such round at a time', () => {
+  it('is confirmed on request only by a round of queries that begins after the request', () => {
     const contact = new VoterContact()
     const answer = (round: number): void => {
       for (const voter of VOTERS) hear(contact, { round, voter, epoch: 5, accepted: 5 }, 5, VOTERS)
@@ -81,7 +81,7 @@ describe('contact with the voters', () => {
     expect(contact.isDue).toBe(true)
   })
 
-  it("confirms a request with the next round if the request's own round was not answered", () => {
+  it('is confirmed by the next round of queries if the requested round was not answered', () => {
     const contact = new VoterContact()
     const requested = contact.request()
     contact.begin(100)

@@ -167,15 +167,15 @@ class World {
 const founder = (digit: string): Founder => ({ incarnation: digit.repeat(16), diskId: digit.repeat(32) })
 
 describe('bootstrapping a cluster', () => {
-  it('gives each process at most one topology, which all its nodes have accepted, despite faults', () => {
+  it('gives all nodes the same, unanimously accepted topology despite restarts and broken connections', () => {
     let commits = 0
     let settled = 0
     for (let seed = 0; seed < sized(30, 800); seed++) {
       const world = new World(seed)
       for (let i = 0; i < 60; i++) world.step(true)
       for (let i = 0; i < 400; i++) world.step(false)
-      // Once the faults stop, every process gets a topology. The topologies could differ only if one was decided before
-      // restarts and another after them.
+      // Once the faults stop, every process must have a topology, and all topologies must have the same cluster id.
+      // Different ids would mean that a second cluster was founded after restarts.
       expect(world.processes.every((one) => one.topology !== undefined)).toBe(true)
       const ids = new Set(world.processes.map((one) => one.topology?.clusterId))
       expect(ids.size).toBe(1)

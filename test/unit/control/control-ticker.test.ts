@@ -1,4 +1,4 @@
-/** Tests when `ControlTicker` ticks, which makes a node check for pending work on its topology. */
+/** Tests when `ControlTicker` ticks. On each tick, a node checks its topology for pending work. */
 
 import { expect, it } from 'vitest'
 import { ControlTicker } from '../../../src/control/control-ticker.ts'
@@ -15,14 +15,14 @@ class Bench {
   })
 }
 
-it('ticks ten times a second while there may be work', async () => {
+it('ControlTicker ticks ten times a second while there may be work', async () => {
   const { time, beats, pulse } = new Bench()
   pulse.start()
   await time.advance(1050)
   expect(beats).toHaveLength(10)
 })
 
-it('pauses after a tick that found no work, until it is woken', async () => {
+it('ControlTicker pauses after a tick that found no work, and resumes on `wake`', async () => {
   const bench = new Bench()
   const { time, beats, pulse } = bench
   bench.restMs = 5000
@@ -35,7 +35,7 @@ it('pauses after a tick that found no work, until it is woken', async () => {
   expect(beats).toHaveLength(5)
 })
 
-it('does not postpone its ticks when it is woken repeatedly', async () => {
+it('ControlTicker does not postpone its ticks when `wake` is called repeatedly', async () => {
   const { time, beats, pulse } = new Bench()
   pulse.start()
   for (let i = 0; i < 20; i++) {
@@ -45,7 +45,7 @@ it('does not postpone its ticks when it is woken repeatedly', async () => {
   expect(beats.length).toBeGreaterThanOrEqual(9)
 })
 
-it('ticks once at the end of an event-loop turn, however often `tickSoon` was called', async () => {
+it('ControlTicker ticks once at the end of an event-loop turn, however often `tickSoon` was called', async () => {
   const { time, beats, pulse } = new Bench()
   pulse.tickSoon()
   pulse.tickSoon()
@@ -53,7 +53,7 @@ it('ticks once at the end of an event-loop turn, however often `tickSoon` was ca
   expect(beats).toHaveLength(1)
 })
 
-it('does not tick after it is closed, even if a tick was scheduled', async () => {
+it('ControlTicker does not tick after it is closed, even if a tick was scheduled', async () => {
   const { time, beats, pulse } = new Bench()
   pulse.start()
   pulse.tickSoon()
