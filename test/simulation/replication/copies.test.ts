@@ -14,7 +14,10 @@ import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
 import { COLD_REGIONS } from '../harness/whole-data.ts'
 
 const LARGE = 'v'.repeat(70_000)
-/** Enough keys to put an entry in every hash bucket, because a copied range of entries ends at an empty bucket. */
+/**
+ * Enough keys to put an entry in every hash bucket. A partition is copied in batches of entries, and an empty bucket
+ * would end a batch early.
+ */
 const IN_EVERY_BUCKET = keysOf(300, 's')
 const SNAPSHOTS = { intervalMs: 300_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
 
@@ -32,8 +35,8 @@ async function withoutFollower(fill: () => Promise<unknown>, node = {}) {
   return { primary, follower, learner }
 }
 
-describe('copying a partition to a learner', () => {
-  it('skips no entry when a range is lost while the next range waits for its large values', async () => {
+describe('copying a partition to a new replica', () => {
+  it('skips no entry if one batch of entries is lost while the next batch waits for its large values', async () => {
     const { primary, learner } = await withoutFollower(async () => {
       await cluster.fill(keysOf(1500), 'v'.repeat(300))
       await cluster.fill(keysOf(40, 'large'), LARGE)
@@ -48,7 +51,7 @@ describe('copying a partition to a learner', () => {
     expect(cluster.content(learner)).toEqual(cluster.content(primary))
   })
 
-  it('transfers the stored results of operations even if their frame is lost once', async () => {
+  it('transfers the results kept for client retries, even if the frame with these results is lost once', async () => {
     const { primary, follower, learner } = await withoutFollower(async () => {})
     await cluster.read(['count'])
     cluster.network.cut(primary.nodeId, 'app')
@@ -64,10 +67,10 @@ describe('copying a partition to a learner', () => {
     expect(await cluster.run(counted)).toBe(1)
   })
 
-  it('keeps the result of a write that arrives through the log before the first range', async () => {
+  it('keeps a retry from repeating a write that was replicated before the first batch of entries', async () => {
     const { primary, follower, learner } = await withoutFollower(() => cluster.fill(keysOf(40), LARGE))
-    // After this wait, the primary has no stored results left to send. Its first range is then delayed by holding back
-    // a large value.
+    // Wait until the results that the primary keeps for client retries have expired, so that it has none to copy. The
+    // test then delays the first batch of copied entries by holding back a large value.
     await cluster.time.advance(70_000)
     await cluster.read(['count'])
     cluster.startNode(learner)
@@ -84,7 +87,7 @@ describe('copying a partition to a learner', () => {
     expect(await cluster.run(counted)).toBe(1)
   })
 
-  it('frees the staged large values that were sent by a node that is then removed', async () => {
+  it('frees the large values received in advance if their sender is removed from the cluster', async () => {
     const { primary, follower, learner } = await withoutFollower(() => cluster.fill(keysOf(40), LARGE))
     cluster.startNode(learner)
     await cluster.holdNext(FrameType.syncRange)
@@ -103,7 +106,7 @@ describe('copying a partition to a learner', () => {
     expect(largeValuesIn.stageCount).toBe(0)
   })
 
-  it('does not give an old value a new version after a range could not be applied', async () => {
+  it('does not give an old value a new version after a batch of entries could not be applied', async () => {
     const keys = keysOf(600)
     const { primary, learner } = await withoutFollower(() => cluster.fill(keys, 'old'), {
       snapshots: SNAPSHOTS,
@@ -116,7 +119,8 @@ describe('copying a partition to a learner', () => {
     staged.release()
     const range = await cluster.holdNext(FrameType.syncRange)
     await cluster.time.advance(100)
-    // Reset the bulk connection, which makes the learner drop the staged values that arrived on it.
+    // Reset the bulk connection. The learner then drops the large values that it received on that connection ahead of
+    // their entries.
     cluster.network.reset(primary.nodeId, learner.nodeId, 'bulk')
     await cluster.time.advance(10)
     range.release()
@@ -146,7 +150,7 @@ describe('copying a partition to a learner', () => {
     expect(cluster.delivered(FrameType.syncBegin)).toBe(1)
   })
 
-  it('completes when there is little memory for staged values', async () => {
+  it('completes even if there is little memory for large values in transit', async () => {
     const fill = async () => {
       await cluster.fill(IN_EVERY_BUCKET, 1)
       for (const key of keysOf(40)) await cluster.fill([key], LARGE)
@@ -157,7 +161,7 @@ describe('copying a partition to a learner', () => {
     expect(cluster.delivered(FrameType.syncBegin)).toBe(1)
   })
 
-  it('completes during writes on a link that breaks after every few ranges', async () => {
+  it('completes during writes even if the link breaks after every few batches of entries', async () => {
     const keys = keysOf(sized(4000, 60_000))
     const { primary, learner } = await withoutFollower(() => cluster.fill(keys, 'v'.repeat(200)))
     let ranges = 0
@@ -190,7 +194,7 @@ describe('copying a partition to a learner', () => {
     },
   )
 
-  it('frees a staged value that an entry shares with its pending record', async () => {
+  it('does not leak a large value that a cache entry shares with a pending database write', async () => {
     const { primary, learner } = await withoutFollower(() => cluster.fill(IN_EVERY_BUCKET, 1))
     const rows = cluster.cache.region(COLD_ROWS, { store: memoryStore(), flushInterval: '1d' })
     for (const key of keysOf(8)) await cluster.run(rows.set(key, LARGE))
@@ -200,7 +204,7 @@ describe('copying a partition to a learner', () => {
     expect(cluster.plane(primary).replicator.stagedValues).toBe(0)
   })
 
-  it('frees the staged value of a write that the learner had missed', async () => {
+  it('does not leak the large value of a write whose log record the replica had missed', async () => {
     cluster = await ScriptedCluster.start({ node: { partitionCount: 1, mediumBytesMax: 0 } })
     const [primary, , stalled] = cluster.replicas()
     const release = cluster.network.hold(
@@ -221,8 +225,8 @@ describe('soon after all nodes have started from their snapshots', () => {
   const keys = keysOf(300)
 
   /**
-   * Restarts all nodes from their snapshots. Returns when the primaries serve but have not yet begun to copy to any
-   * learner.
+   * Restarts all nodes from their snapshots. Returns when the primaries serve but have not yet begun to copy their
+   * partitions to the other nodes.
    */
   async function restartAll(partitionCount: number) {
     cluster = await ScriptedCluster.start({ node: { partitionCount, snapshots: SNAPSHOTS } })
@@ -246,7 +250,7 @@ describe('soon after all nodes have started from their snapshots', () => {
     expect(await cluster.read(keys)).toEqual(before)
   })
 
-  it('a second learner keeps its snapshot data while the attempts to copy to the first learner fail', async () => {
+  it('the third replica keeps its snapshot data while copying to the second replica keeps failing', async () => {
     const release = await restartAll(1)
     await cluster.fill(['added'], LARGE)
     cluster.network.hold(({ type }) => type === FrameType.staged)
@@ -259,7 +263,7 @@ describe('soon after all nodes have started from their snapshots', () => {
   it.each([
     ['equal', []],
     ['behind', ['added']],
-  ])("the learners' snapshot data survives a crash of the primary if their logs are %s", async (_, added) => {
+  ])('replicas keep their snapshot data if the primary crashes while copying to them (logs: %s)', async (_, added) => {
     const release = await restartAll(1)
     await cluster.fill(added, 1)
     const [primary] = cluster.replicas()
@@ -273,7 +277,7 @@ describe('soon after all nodes have started from their snapshots', () => {
 })
 
 describe('after two of three nodes have crashed', () => {
-  it('a partition gets a primary even if the Settled change of its in-sync set is committed after the crashes', async () => {
+  it('a partition gets a primary even if the previous takeover is confirmed only after the crashes', async () => {
     cluster = await ScriptedCluster.start({ nodes: 5, node: { partitionCount: 1, onMajorityLoss: 'block' } })
     await cluster.fill(['key'], 1)
     const release = cluster.withhold('Settled')
@@ -289,8 +293,8 @@ describe('after two of three nodes have crashed', () => {
   })
 
   /**
-   * Stalls the last follower until it needs a new copy. Then kills the other two replicas before a frame of the given
-   * type from that copy arrives.
+   * Stalls the last follower until the partition must be copied to it again. During the copying, holds back the first
+   * frame of the given type and kills the other two replicas.
    */
   async function crashBefore(type: number) {
     const [primary, follower, stalled] = cluster.replicas()
@@ -302,7 +306,7 @@ describe('after two of three nodes have crashed', () => {
     return { dead: [primary, follower], stalled }
   }
 
-  it('stopping the third node saves the data that it had retained', async () => {
+  it('the surviving node saves its data when it stops, although it had fallen out of sync', async () => {
     cluster = await ScriptedCluster.start({ node: { partitionCount: 1, snapshots: SNAPSHOTS } })
     await cluster.fill(['key'], 1, { durability: 'all' })
     const { stalled } = await crashBefore(FrameType.syncBegin)
@@ -311,7 +315,7 @@ describe('after two of three nodes have crashed', () => {
     expect(await cluster.read(['key'])).toEqual([1])
   })
 
-  it('a learner that has all entries still recognizes retries of the operations that wrote them', async () => {
+  it('a retried increment takes effect once, although the surviving node had not finished resynchronizing', async () => {
     cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
     await cluster.run(cluster.cache.increment('count'))
     for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
@@ -323,7 +327,7 @@ describe('after two of three nodes have crashed', () => {
     expect(await cluster.run(counted)).toBe(2)
   })
 
-  it.each([1500, 8000])('the copy of a node that had stalled for %i ms is used', async (stallMs) => {
+  it.each([1500, 8000])('the data is recovered from the surviving node, even if that node had stalled for %i ms', async (stallMs) => {
     cluster = await ScriptedCluster.start()
     const keys = keysOf(100)
     await cluster.fill(keys, 1, { durability: 'all' })
@@ -340,7 +344,7 @@ describe('after two of three nodes have crashed', () => {
   })
 })
 
-it('routine operations with faults aimed at single frames pass the check of all data', async () => {
+it('all data stays intact when single frames are disrupted during restarts, crashes and joins', async () => {
   for (let seed = 1; seed <= sized(1, 6); seed++) {
     const { violations, coverage } = await simulateCopies(seed)
     expect(violations, `seed ${seed}`).toEqual([])

@@ -44,7 +44,7 @@ it('an upload that began before the node had a topology fails with NOT_READY, an
   expect([result.error?.code, raw.ended]).toEqual(['NOT_READY', false])
 })
 
-it('uploads whose writes are refused do not count towards the limit of their stream', async () => {
+it("refused uploads do not count towards a stream's limit on open uploads", async () => {
   const { cluster, raw } = await startingNode()
   for (let i = 0; i < 300; i++)
     expect((await cluster.run(raw.setLarge('k', VALUE.subarray(0, 10)))).error?.code).toBe('NOT_READY')

@@ -40,8 +40,8 @@ async function fill(cache: Cache, count: number, prefix = '{a}', ttl?: number): 
 }
 
 /**
- * @returns a function that gives the most entries that any of the nodes has read from its index in one event-loop turn
- * since this call
+ * Starts counting how many entries each node reads from its index in one event-loop turn.
+ * @returns a function that gives the highest count so far
  */
 function trackEntriesPerTurn(nodes: readonly TestNode[] = running()): () => number {
   let most = 0
@@ -111,7 +111,7 @@ describe('a clear', () => {
     expect(changes.map(({ type }) => type)).toEqual(['delete'])
   })
 
-  it('is answered in time, and with its count, while its entries are still being removed', async () => {
+  it('returns the number of cleared entries before its timeout, while they are still being removed', async () => {
     const cache = await start(SLOW)
     await fill(cache, COUNT)
     expect(await run(cache.clear({ timeout: 400 }))).toBe(COUNT)
@@ -133,7 +133,7 @@ describe('a clear', () => {
     expect(await run(cache.keys('y:*'))).toHaveLength(100)
   })
 
-  it('is finished by the next primary, and its retry keeps entries that were written after it', async () => {
+  it('is finished by the next primary after a crash, without removing entries written after the clear', async () => {
     const cache = await start(SLOW)
     await fill(cache, COUNT)
     const cleared = cache.clear()
@@ -217,7 +217,7 @@ it('a node that returns with many outdated entries removes only a few thousand p
 })
 
 it.runIf(isFull)(
-  'listing a page of pending records visits only a few thousand entries, and a flush still finds all',
+  'a write-behind flush stores all pending writes, but visits only a few thousand entries at a time',
   async () => {
     const cache = await start({
       nodes: 1,

@@ -1,6 +1,6 @@
 /**
- * Tests that clients that have made many writes, and clusters that have lost nodes, behave like new clients and
- * clusters.
+ * Tests that age does not change behaviour: a client still works normally after many writes, and so does a cluster
+ * after it has lost nodes.
  */
 
 import { expect, it, onTestFinished } from 'vitest'
@@ -67,11 +67,12 @@ it.each(sized([MANY_WRITES], [60_000, 132_000, MANY_WRITES]))(
   },
 )
 
-it('retries from an expired session take effect once in any order, and all replicas get its watermark', async () => {
+it('retries from an expired client session take effect exactly once, in whatever order they arrive', async () => {
   const bench = await startBench()
   const client = await bench.client(0)
   const counters = [0, -1, 4, -65_535, 65_535].map((distance) => 2 ** 40 + distance)
-  // The first attempt makes the node ask its peers whether it may assume a watermark.
+  // The first attempt is refused. The node must first ask its peers whether it may guess the unknown session's
+  // watermark (the operation number below which all writes are complete).
   expect(await retry(bench, client, 1, 2 ** 40)).toBeNaN()
   await bench.cluster.time.advance(100)
   const results: number[] = []
@@ -80,17 +81,18 @@ it('retries from an expired session take effect once in any order, and all repli
   for (const table of tablesOf(bench.cluster)) expect(table.session(0, 1).watermark).toBe(2 ** 40 - 65_536)
 })
 
-it('no watermark is assumed for a counter that fits the window without one', async () => {
+it("a node accepts the oldest write of an unknown session if the session's operation numbers are still low", async () => {
   const bench = await startBench()
   const client = await bench.client(0)
-  // The retry of another session makes the node ask its peers, so that it could assume a watermark afterwards.
+  // Send a retry from another session first. The node then gets its peers' permission to guess which writes of an
+  // unknown session are complete, so a missing permission cannot explain the result below.
   await retry(bench, client, 2, MANY_WRITES)
   await bench.cluster.time.advance(100)
   const count = await retry(bench, client, 1, 131_071)
   expect((await retry(bench, client, 1, 1)) - count).toBe(1)
 })
 
-it('no watermark is assumed until the last node of an older release has been upgraded', async () => {
+it('a retry from an expired session with many writes is refused until all nodes are upgraded', async () => {
   const bench = await startBench()
   const { cluster } = bench
   const client = await bench.client(0)
@@ -129,7 +131,7 @@ it('followers accept a log record whose client session has expired on all nodes 
   expect(holders).toHaveLength(2)
 })
 
-it('the limit on sessions that retry through one stream counts only recently used sessions', async () => {
+it("only recently used sessions count towards a stream's limit on retrying sessions", async () => {
   const bench = await startBench()
   const client = await bench.client(0)
   for (let session = 1; session <= 64; session++) await retry(bench, client, session, 1)
@@ -138,7 +140,7 @@ it('the limit on sessions that retry through one stream counts only recently use
   expect(await retry(bench, client, 65, 1)).toBe(65)
 })
 
-it("nodes keep no state of a removed node, and do not retain a closed client's session for a failed node", async () => {
+it("nodes forget a removed node and a closed client's session, even while another node is down", async () => {
   const snapshots = { intervalMs: 300_000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
   const cluster = await createTestCluster({ nodes: 4, node: { snapshots }, network: { slowShare: 0 } })
   onTestFinished(() => cluster.close())

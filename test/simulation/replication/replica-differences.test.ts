@@ -184,7 +184,7 @@ describe('when a node leaves', () => {
   })
 
   it.each(['down', 'silent'])(
-    'the last comparison does not wait its full time limit for a replica that is %s',
+    'the final comparison of replicas gives up early on a replica that is %s',
     async (fault) => {
       const [primary, follower, absent] = await start()
       for (const kind of ['SilentRemoved', 'InSyncShrunk'] as const) cluster.withhold(kind)
@@ -198,7 +198,7 @@ describe('when a node leaves', () => {
     },
   )
 
-  it('the node stops even if the answers to its last comparison never arrive', async () => {
+  it('the node stops even if no replica answers its final request to compare data', async () => {
     const [primary, follower] = await start()
     cluster.network.hold(({ type }) => type === FrameType.compared)
     await cluster.run(cluster.stopNode(primary))
@@ -228,7 +228,7 @@ describe('cluster verify', () => {
     ['medium', 200_000, FrameType.recordValue],
     ['large', 1_200_000, FrameType.stage],
   ])(
-    'reports one corrupt byte in a %s value until the affected node has been copied again',
+    'reports one corrupt byte in a %s value until the affected node has received a new copy',
     async (_, bytes, type) => {
       const [, , odd] = await start()
       await cluster.fill(keysOf(2500, 'more'), 1, { durability: 'all' })

@@ -12,8 +12,8 @@ import { isFull } from '../../support/runner/test-size.ts'
 const SEEDS = Array.from({ length: 16 }, (_, i) => i + 1)
 
 /**
- * The rules whose absence shows within a few random runs. broken-rules.test.ts has scripted schedules for the other
- * rules.
+ * The safety rules that cause a violation within a few random runs when they are disabled. broken-rules.test.ts tests
+ * the other rules with scripted fault scenarios.
  */
 const QUICKLY_DETECTED_RULES: readonly Rule[] = [
   'takeover-longest-log',

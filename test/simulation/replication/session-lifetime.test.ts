@@ -78,7 +78,7 @@ it.each([1000, 5000, 30_000])(
   },
 )
 
-it('a primary that got a session back from a follower announces its watermark again', async () => {
+it('a primary that gets a session back from a follower announces again which of its writes are complete', async () => {
   const { bench, client } = await afterOneIncrement(1_000_000)
   const { time, network, nodes } = bench.cluster
   await time.advance(70_000)

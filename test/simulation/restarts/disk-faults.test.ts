@@ -23,7 +23,10 @@ type OpenStore = (disk: SimulatedDisk) => DurableStore
 const storeWithoutReopening: OpenStore = (disk) => disk.open()
 const SEEDS_MAX = 30
 
-/** Returns a voter's answer to a proposal that is older than its promise, after a failed write and a restart. */
+/**
+ * Makes a voter promise a ballot after a failed disk write, and restarts the voter. Returns its answer to a proposal
+ * with a lower ballot.
+ */
 async function voteAfterRestart(open: OpenStore): Promise<string> {
   const time = new VirtualTime()
   const host = new SimulatedHost('a', time)

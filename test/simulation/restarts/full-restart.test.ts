@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
 
-it("replicated partitions are restored from snapshots even if each node's heap reaches the high watermark", async () => {
+it("partitions are restored from snapshots even if each node's heap alone reaches the high-memory threshold", async () => {
   const snapshots = { intervalMs: 60_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
   const node = { snapshots, partitionCount: 16, memoryLimitBytes: 128 * 1024 * 1024, memoryHighShare: 0.5 }
   const cluster = await createTestCluster({ nodes: 3, seed: 1, node })
@@ -13,8 +13,8 @@ it("replicated partitions are restored from snapshots even if each node's heap r
 
   for (const one of cluster.nodes) {
     cluster.startNode(one)
-    // Simulate a heap as large as the high watermark, which a process with the smallest memory limit nearly reaches.
-    // Such a process can still use an eighth of its limit for entries.
+    // Simulate a heap that alone reaches the high-memory threshold, as nearly happens in a process with the smallest
+    // memory limit. Such a process can still use an eighth of its limit for entries.
     one.core?.memory.add('rest', one.core.memory.highBytes)
   }
   expect(await cluster.run(cache.mget(keys))).toEqual(keys)

@@ -91,7 +91,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     }
   })
 
-  it('wait five minutes even if the coordinator changes, and no deleted entry reappears afterwards', async () => {
+  it('wait five minutes for the node even if the coordinator changes, and then start over empty for good', async () => {
     const { cluster, cache, read, nodes } = await full({}, 5)
     const [coordinator, , stopped] = nodes
     await stop(cluster, stopped)
@@ -121,7 +121,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     expect(await read()).toEqual(values)
   })
 
-  it('wait even if the stop ended the voter majority, and do not keep other nodes from becoming ready', async () => {
+  it('wait for the node even if its stop left the voters without a majority', async () => {
     const { cluster, read, nodes } = await full()
     const [first, second] = nodes
     await stop(cluster, first)
@@ -135,7 +135,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
   })
 
   it.each(sized([1], [0, 1]))(
-    'wait for both of their replicas if these stopped at the same time (replica %i returns first)',
+    'wait for both replicas if two replicas stopped at the same time (replica %i returns first)',
     async (first) => {
       const { cluster, read, nodes } = await full({ replicationFactor: 2 }, 5)
       const inSync = nodes[0].core?.control.topology?.partitions[0]?.inSync ?? []
@@ -166,7 +166,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     expect(await read()).toEqual(ALL)
   })
 
-  it('cannot wait until all nodes are upgraded, and the stopping node reports this as an error', async () => {
+  it('make the stop report an error if the cluster still has nodes of an earlier release', async () => {
     const { cluster, read, nodes } = await full({ featureLevels: { min: 1, max: 8 } })
     const error = await cluster.run(cluster.stopNode(nodes[0]))
     expect(error?.message).toMatch(/no other node has room.*back within 10 s.*all nodes are upgraded/)

@@ -111,7 +111,7 @@ describe('a disk that hangs', () => {
     await expectAllValues('c')
   })
 
-  it('at startup does not keep the node from rejoining, empty, before the cluster replaces it', async () => {
+  it('at startup does not keep the node from rejoining in time without its snapshot', async () => {
     await start(2)
     await fill('a')
     await snapshot(at(2))
@@ -136,7 +136,7 @@ describe('a disk that hangs', () => {
     expect(metricValue(at(2), 'ringcache_snapshot_last_failed')).toBe(0)
   })
 
-  it('while snapshots are loaded aborts the loading, and data that it delivers later is ignored', async () => {
+  it('makes the node give up loading its snapshots and ignore data that arrives late', async () => {
     await start(3)
     await fill('old')
     // Write more data than the loader reads ahead, so that loading takes several disk reads.
@@ -240,7 +240,7 @@ describe('snapshot corruption', () => {
     expect(next?.fields['kind']).toBe('full')
   })
 
-  it('in a manifest makes that snapshot unusable, and is reported', async () => {
+  it('in a manifest makes the node skip that snapshot and record a snapshot.unusable event', async () => {
     await start(7)
     await fill('a')
     await snapshot(at(1))
@@ -295,7 +295,7 @@ describe('the snapshot of an orderly stop', () => {
     disk.slowness = 2000
   }
 
-  it('is awaited on a slow disk', async () => {
+  it('is completed before the node exits, even on a slow disk', async () => {
     const { unsaved, tookMs } = await stop(slow)
     expect(unsaved).toBeUndefined()
     expect(tookMs).toBeGreaterThan(3000)
@@ -316,7 +316,7 @@ describe('the snapshot of an orderly stop', () => {
     expect(tookMs).toBeLessThan(25_000)
   })
 
-  it('reports a full disk', async () => {
+  it('fails with an error that names the cause if the disk is full', async () => {
     const { unsaved } = await stop((disk) => {
       disk.full = true
     })
@@ -343,7 +343,7 @@ describe('the snapshot of an orderly stop', () => {
     return hasLeftEarly
   }
 
-  it('saves the last changes only after the node has left, so clients need not wait, if other nodes remain', async () => {
+  it('is finished after the node has left a running cluster, so that clients need not wait', async () => {
     expect(await stopUnderLoad(1)).toBe(true)
     expect(statusOf(at(0))?.entries).toBe(400)
   })

@@ -140,7 +140,7 @@ describe('with little memory', () => {
     // The remaining nodes have room for the partitions of either stopping node, but not of both.
     { nodes: 5, stopping: 2, count: 1900 },
   ])(
-    '$stopping of $nodes nodes stop with the partitions that fit nowhere else, and restore them on restart',
+    '$stopping of $nodes nodes save and later restore the partitions for which no other node has room',
     async ({ nodes, stopping, count }) => {
       const cluster = await withPages(nodes, count)
       const stopped = cluster.nodes.slice(0, stopping)
@@ -211,7 +211,7 @@ describe('on slow disks', () => {
     expect(longestMs).toBeLessThan(300)
   })
 
-  it('nodes that are still saving do not make the partitions of an already stopped node start over', async () => {
+  it("a stopped node's partitions are not reset to empty while the other nodes are still saving", async () => {
     const { cluster, cache } = await filled(3, { replicationFactor: 1 })
     await cluster.run(cache.mset(pages(150)))
     // Slow down two disks, so that saving takes longer than the cluster waits for an absent node.
@@ -257,7 +257,7 @@ describe('with another site', () => {
     await expectAll(eu, us)
   })
 
-  it('a full node that has left keeps its entries and logs until it has saved them', async () => {
+  it('a full node keeps its entries and logs after leaving the cluster, until its snapshot is saved', async () => {
     const { eu, run } = await sites(3, { memoryLimitBytes: 16 * MIB, backlogBytes: MIB })
     const { cluster } = eu
     const [node, ...others] = cluster.nodes as [TestNode, ...TestNode[]]
@@ -293,7 +293,7 @@ describe('with another site', () => {
     await expectAll(eu, us)
   })
 
-  it('undelivered changes are saved, however much other regions have written since', async () => {
+  it('changes not yet sent to the other site survive a restart, even after many writes to other regions', async () => {
     const { eu, us, run } = await sites(1, { partitionCount: 1 })
     await run(eu.sync.close())
     await run(eu.cache.set('undelivered', 1))
