@@ -149,8 +149,8 @@ describe('a node that restarts', () => {
     const [first] = cluster.nodes as [TestNode]
     const own = Array.from({ length: 100 }, (_, i) => i).filter((i) => leads(first, `key-${i}`))
     expect(own.length).toBeGreaterThan(10)
-    // Cut the node off, so that only it has the following writes. They enter its snapshot while the other nodes
-    // continue without them.
+    // Cut the node off, so that no other node receives the following writes. The writes still end up in this node's
+    // snapshot.
     for (const other of cluster.nodes.slice(1)) cluster.network.cut(first.nodeId, other.nodeId)
     const alone = await cluster.connect({ timeout: 300 }, 'beside')
     const writes = own.map((i) => alone.set(`key-${i}`, 'rolled back', { durability: 'one' }))

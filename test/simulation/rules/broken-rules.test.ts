@@ -18,7 +18,7 @@ describe.each(SCHEDULES.map((schedule) => [schedule.what, schedule] as const))('
 })
 
 describe('the rules of the protocol', () => {
-  it('are each covered by a schedule that fails without the rule', () => {
+  it('each have a scripted fault scenario that fails without the rule', () => {
     expect(rulesWithoutSchedule()).toEqual([])
   })
 })

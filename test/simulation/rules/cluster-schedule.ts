@@ -36,7 +36,7 @@ export function clusterSchedule(
 }
 
 export class RuleCluster extends TestCluster {
-  /** The most recently opened stream for each combination of machine, lane and address. */
+  /** The most recently opened stream for each combination of machine, kind of stream (lane) and target address. */
   readonly #streams = new Map<string, FrameStream>()
 
   constructor(options: TestClusterOptions) {

@@ -1,6 +1,6 @@
 /**
- * Schedules in which a faulty node sends impossible claims. The other nodes must keep working, and must still believe a
- * node whose topology really is newer.
+ * Scripted scenarios in which a faulty node sends false topologies, epochs or ballots. The other nodes must keep
+ * working, and must still believe a node whose topology really is newer.
  */
 
 import type { Epoch } from '../../../src/kernel/ids.ts'
@@ -56,8 +56,8 @@ async function checkClusterStillWorks(cluster: RuleCluster, limitMs?: number): P
 }
 
 /**
- * Lets the third node miss many epochs, and then kills the other nodes, which keep only the latest topology. Returns
- * its epoch.
+ * Keeps the third node down during many topology changes. Then kills the other nodes, which store only the latest
+ * topology. Returns the epoch of that topology.
  */
 async function leaveBehind(cluster: RuleCluster): Promise<number> {
   cluster.killNode(cluster.node(2))

@@ -1,4 +1,7 @@
-/** Schedules that show how clients and the coordinator handle a node that hangs but has not been declared dead yet. */
+/**
+ * Scripted scenarios that show how clients and the coordinator handle a node that hangs but has not been declared dead
+ * yet.
+ */
 
 import { clusterSchedule } from './cluster-schedule.ts'
 import type { Schedule } from './schedule.ts'

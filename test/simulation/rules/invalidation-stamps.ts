@@ -1,6 +1,6 @@
 /**
- * Schedules for tag invalidations that are sent as one request to each node. Entries covered by an invalidation must
- * stay invalidated, and newer entries must be kept.
+ * Scripted fault scenarios for tag invalidations that are sent as one request to each node. Entries covered by an
+ * invalidation must stay invalidated, and newer entries must be kept.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -54,8 +54,8 @@ async function takeOver(bench: RuleBench): Promise<RawClient> {
 }
 
 /**
- * @returns a description of the failure if `answer` succeeded, which implies that `k` is gone, but the next primary
- * still has `k`
+ * If `answer` reports success, kills the primary and checks that the key `k` is still gone on the next primary.
+ * @returns a description of the failure if `k` has reappeared
  */
 async function returns(bench: RuleBench, answer: Promise<RawResult>): Promise<string | undefined> {
   if ((await bench.run(answer)).status !== Status.ok) return undefined
@@ -63,7 +63,7 @@ async function returns(bench: RuleBench, answer: Promise<RawResult>): Promise<st
   return found === 'absent' ? undefined : 'an entry whose deletion was rolled back outlasts the invalidation'
 }
 
-/** Returns enough tags with the same hash bucket as the tag `page` to fill that bucket. */
+/** Returns enough other tags to fill the hash bucket of the tag `page`. */
 function neighbours(bench: RuleBench): string[] {
   const bucketOf = (tag: string): number =>
     (bench.node(0).plane?.engine.hashTag(0, Buffer.from(tag), 0, tag.length) ?? 0) >>> 18
@@ -249,8 +249,8 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
     LEVEL,
     async (bench) => {
       const client = await withEntry(bench)
-      // Wait until the other follower has just sent a heartbeat. Its next heartbeat, which would carry the invalidation
-      // stamp, is then as late as possible.
+      // Wait until machine 2 has just sent a heartbeat to machine 1. The next heartbeat, which would tell machine 1
+      // about the invalidation, is then as late as possible.
       const sender = bench.node(2).plane?.replicator.shipping.peer(1)
       const sentMs = sender?.lastSentMs
       await bench.waitFor(() => sender?.lastSentMs !== sentMs)

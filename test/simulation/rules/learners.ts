@@ -1,6 +1,6 @@
 /**
- * Schedules for learners (replicas that are still being copied). A learner does not count as a replica until it holds
- * all data, and the data that it held before is never trusted.
+ * Scripted fault scenarios for learners (nodes that are still receiving a copy of a partition). A learner does not
+ * count as a replica until it holds all data, and the data that it held before is never trusted.
  */
 
 import type { Epoch } from '../../../src/kernel/ids.ts'
@@ -124,7 +124,8 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
     bench.commit({ kind: 'LearnerDropped', learners: [learner] })
     bench.network.cut('n0', 'n3')
     bench.addLearner(3)
-    // Commit the promotion from the first copy session, as if that proposal had arrived late.
+    // Commit the promotion that belongs to the first, abandoned attempt to copy the partition, as if that proposal had
+    // arrived late.
     return bench.commit({ kind: 'LearnerPromoted', learners: [learner] })
       ? 'n3 is in sync by what it held in an earlier session'
       : undefined
@@ -141,7 +142,8 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
       bench.commit({ kind: 'ReplicaRemoved', replicas: [follower] })
       await bench.waitFor(() => bench.record.unsettled.length === 0)
       await bench.run(client.delete('k'))
-      // Add the node as a learner. It starts from its old data, and never receives the copied ranges.
+      // Add the node as a learner, but hold back the entries that the primary copies to it, so that it has only its old
+      // data.
       bench.network.hold(({ type }) => type === FrameType.syncRange)
       bench.addLearner(1)
       await bench.waitFor(() => bench.replica(1)?.lastSequence === bench.replica(0)?.lastSequence)

@@ -1,6 +1,6 @@
 /**
- * Schedules for leases and linearizable reads. A new primary waits until the old primary's lease has expired, and no
- * node returns data that another primary may have changed.
+ * Scripted fault scenarios for leases and linearizable reads. A new primary waits until the old primary's lease has
+ * expired, and no node returns data that another primary may have changed.
  */
 
 import { shown, text } from '../../support/clusters/cluster-bench.ts'
@@ -9,7 +9,7 @@ import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedul
 
 const UNANSWERABLE = 'a linearizable read was answered'
 
-/** Makes the partition start over on machine 1 while its only replica is cut off but still alive. */
+/** Recreates the partition empty on machine 1, while the partition's only replica is cut off but still alive. */
 async function startsOver(bench: RuleBench): Promise<string | undefined> {
   await bench.time.advance(300)
   bench.isolate(0)
@@ -20,9 +20,9 @@ async function startsOver(bench: RuleBench): Promise<string | undefined> {
 }
 
 /**
- * Suspends the primary's machine and cuts it off from the other machines. When it resumes, another node has taken over,
- * but by its own clocks no time has passed. Two simultaneous leases are not a violation here, because a lease is only
- * as reliable as the clocks.
+ * Suspends the primary's machine and cuts it off from the other machines. When the machine resumes, another node has
+ * taken over, but the old primary's monotonic clock has not advanced. Both nodes may then hold a lease. That is not
+ * counted as a violation here, because leases depend on working clocks.
  */
 async function runWithSuspendedPrimary(
   broken: Parameters<Schedule['run']>[0],
@@ -104,8 +104,8 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
     bench.network.cut('n0', 'n1')
     bench.network.cut('n0', 'n2')
     await bench.run(client.delete('k', { durability: 1 }))
-    // Check a read under a lease, where only this rule delays the answer. A confirmation round would usually commit the
-    // pending write anyway.
+    // Check a read that relies on the lease, because only the rule under test delays such a read. A read that asks the
+    // followers for confirmation would usually commit the pending write as a side effect.
     return bench.answersAtOnce(0) ? `${UNANSWERABLE} with what no quorum holds` : undefined
   }),
   schedule(

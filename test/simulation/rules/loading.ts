@@ -1,6 +1,6 @@
 /**
- * Schedules for fill leases, which give one client the right to load an entry. An entry is loaded only once, and a
- * value that was loaded before a change is never stored after that change.
+ * Scripted fault scenarios for fill leases, which give one client the right to load an entry. An entry is loaded only
+ * once, and a value that was loaded before a change is never stored after that change.
  */
 
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'

@@ -1,6 +1,6 @@
 /**
- * Schedules for locks. Only one client at a time holds a lock, whatever happens to nodes, streams and clients, and
- * fencing tokens never decrease.
+ * Scripted fault scenarios for locks. Only one client at a time holds a lock, whatever happens to nodes, streams and
+ * clients, and fencing tokens never decrease.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'

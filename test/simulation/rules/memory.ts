@@ -1,4 +1,4 @@
-/** Schedules that show which entries a cluster with full memory evicts and which it keeps. */
+/** Scripted scenarios that show which entries a cluster with full memory evicts and which it keeps. */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { drainedRing, ringChange } from '../../../src/control/rebalance/ring-change.ts'

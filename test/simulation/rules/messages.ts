@@ -1,6 +1,6 @@
 /**
- * Schedules for published messages. Only one primary at a time forwards them, so that no subscriber misses a message
- * without being notified.
+ * Scripted fault scenarios for publish/subscribe. Only one primary at a time may forward messages, so that no
+ * subscriber misses a message without being notified.
  */
 
 import { Status } from '../../../src/wire/results.ts'

@@ -1,6 +1,6 @@
 /**
- * Tests that the simulation detects disabled safety rules. It covers a few rules whose absence shows within few seeds.
- * Run `npm run simulate -- --mutations` to check all rules.
+ * Tests that the random simulation detects disabled safety rules. This file covers only rules for which a few seeds are
+ * enough. Run `npm run simulate -- --mutations` to check all rules.
  */
 
 import { describe, expect, it } from 'vitest'

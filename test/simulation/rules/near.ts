@@ -1,6 +1,6 @@
 /**
- * Schedules for near caches. A cached value is never outdated by more than `maxStaleness`, whatever happens to nodes,
- * streams and the client.
+ * Scripted fault scenarios for near caches. A cached value is never outdated by more than `maxStaleness`, whatever
+ * happens to nodes, streams and the client.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -56,8 +56,8 @@ function handOver(cluster: TestCluster): void {
 }
 
 /**
- * Ways to change the key `k`, which has the tag `t`, that notify clients about a whole partition instead of a single
- * key.
+ * Ways to change the key `k`, which has the tag `t`. With each of them, the node notifies clients about the whole
+ * partition instead of the single key.
  */
 const WHOLE_PARTITION: Record<string, (cache: Cache, cluster: TestCluster) => Promise<unknown>> = {
   'a clear': (cache) => cache.clear(),

@@ -1,6 +1,6 @@
 /**
- * Schedules for operation ids. An operation takes effect once however often it is sent, and its reported result is
- * correct.
+ * Scripted fault scenarios for retried operations. An operation must take effect once however often it is sent, and its
+ * reported result must be correct.
  */
 
 import { text } from '../../support/clusters/cluster-bench.ts'

@@ -1,4 +1,7 @@
-/** Schedules that check that the calls of one client on one key take effect in the order in which they were made. */
+/**
+ * Scripted fault scenarios for call order. The calls of one client on one key must take effect in the order in which
+ * they were made.
+ */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'

@@ -1,4 +1,7 @@
-/** Schedules that check that a restarted node is treated as a new process, distinct from its previous incarnation. */
+/**
+ * Scripted fault scenarios for restarts. A restarted node must be treated as a new process, distinct from its previous
+ * incarnation.
+ */
 
 import { ClusterBench, shown, text } from '../../support/clusters/cluster-bench.ts'
 import type { Schedule } from './schedule.ts'
@@ -9,8 +12,8 @@ export const PROCESS_SCHEDULES: readonly Schedule[] = [
     rules: ['restart-is-another-node'],
     run: async (broken) => {
       const bench = await ClusterBench.start({
-        // With `block`, no partition starts over, so an acknowledged write may be unavailable but must never appear
-        // absent.
+        // With `block`, a lost partition is never recreated empty. An acknowledged write may therefore be unavailable,
+        // but must never appear absent.
         node: { replicationFactor: 1, onMajorityLoss: 'block' },
         ...(broken === undefined ? {} : { brokenRules: broken }),
       })

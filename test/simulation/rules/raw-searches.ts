@@ -1,6 +1,6 @@
 /**
- * Sends searches (requests that visit whole partitions) through a `RawClient`, as well as operations that depend on
- * their invalidation stamps.
+ * Helpers that send tag invalidations and scans, which visit whole partitions, through a `RawClient`. Another helper
+ * sends a rewrite, which must not undo an earlier invalidation.
  */
 
 import {
