@@ -1,5 +1,6 @@
 /**
- * Schedules for quorums and in-sync sets. Every set of replicas that may take over must hold every acknowledged write.
+ * Scripted fault scenarios for quorums and in-sync sets. Every set of replicas that may take over must hold every
+ * acknowledged write.
  */
 
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'

@@ -1,6 +1,6 @@
 /**
- * Schedules for processes that hang or are cut off. Such processes must soon be replaced in their partitions, and
- * healthy processes must not be replaced.
+ * Scripted scenarios in which processes hang or are cut off. Other replicas must soon replace such a process, but must
+ * not replace a healthy process.
  */
 
 import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
@@ -64,8 +64,8 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
       keepMembers(bench)
       bench.cut(0, 1)
       hang(bench, 2)
-      // Delay the primary's frames, so that when machine 2 resumes, it first reads the other follower's query, which
-      // arrives on another stream.
+      // Delay the primary's frames to machine 2. On resuming, machine 2 then first reads the other follower's query
+      // about the primary, which arrives on another stream.
       bench.network.delay('n0', 'n2', 1850)
       await bench.time.advance(2150)
       bench.network.delay('n0', 'n2', 0)

@@ -1,6 +1,6 @@
 /**
- * Schedules for regions that are backed by a database. The cache and the rows must agree, and no acknowledged write may
- * be lost or replaced by an older write.
+ * Scripted fault scenarios for regions that are backed by a database. The cache and the database must agree, and no
+ * acknowledged write may be lost or replaced by an older write.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -126,8 +126,8 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     async (bench) => {
       const { cluster, store, first, second, run, begin, primary, pass } = bench
       await run(first.set('other', 'makes the partition worth a visit'))
-      // Block the flusher after it has found the partition, while it asks the store for its generation number and
-      // before it lists the pending records.
+      // Block the flush in its call to `store.generation`. At that point, the flush has found the partition but has not
+      // yet listed the pending writes.
       const list = store.hold('beforeGeneration')
       await begin(second.flush())
       for (const { nodeId } of cluster.nodes)
@@ -163,7 +163,8 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     'behind',
     async (bench) => {
       const { cluster, store, first, run } = bench
-      // Store a row with a high stamp, like the stamps of a cluster that has run for longer.
+      // Store a row with a high `stamp` (the version number that orders database writes), as a cluster that has run for
+      // longer would do.
       await store.write([{ key: 'k', value: 'of an earlier life', stamp: 1000n << 48n }])
       await recreateRegion(cluster, 'rows')
       await run(first.set('k', 'new'))

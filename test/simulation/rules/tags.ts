@@ -1,4 +1,7 @@
-/** Schedules for tag invalidation. Invalidated entries must stay hidden on every replica and on every later primary. */
+/**
+ * Scripted fault scenarios for tag invalidation. Invalidated entries must stay hidden on every replica and on every
+ * later primary.
+ */
 
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { shown, text } from '../../support/clusters/cluster-bench.ts'

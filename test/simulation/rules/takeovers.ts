@@ -1,6 +1,6 @@
 /**
- * Schedules for takeovers. A new primary must hold every acknowledged write, and the previous primary must be unable to
- * acknowledge any further write.
+ * Scripted fault scenarios for takeovers. A new primary must hold every acknowledged write, and the previous primary
+ * must be unable to acknowledge any further write.
  */
 
 import { setResultOf, text } from '../../support/clusters/cluster-bench.ts'

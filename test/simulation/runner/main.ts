@@ -19,7 +19,10 @@ import { WorkerPool } from './pool.ts'
 
 /** The number of seeds that a worker receives in one task. */
 const SEEDS_PER_TASK = 5
-/** The number of seeds from which a batch must reach every required situation. Smaller batches are exempt. */
+/**
+ * A batch with at least this many seeds fails if a required situation, such as a takeover, never occurs. Smaller
+ * batches are exempt.
+ */
 const BATCH_MIN = 100
 const PROGRESS_MS = 10_000
 

@@ -5,8 +5,8 @@ import { fileURLToPath } from 'node:url'
 import type { SeedAnswer, SeedTask } from './worker.ts'
 
 /**
- * The TypeScript loader for the workers. Unlike tsx, this loader injects no code that runs whenever a function is
- * created.
+ * The TypeScript loader for the workers. It is used instead of tsx, which adds overhead to every creation of a
+ * function.
  */
 const LOADER = new URL('../../support/runner/typescript.mjs', import.meta.url).href
 

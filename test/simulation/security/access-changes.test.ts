@@ -59,7 +59,7 @@ describe('access rules', () => {
     })
   })
 
-  it('that several operators add concurrently are all kept', async () => {
+  it('are all kept when several operators add them concurrently', async () => {
     guarded = await GuardedCluster.open({ seed: 32 })
     await Promise.all([0, 1, 2].map((node) => change('ALLOW', { pattern: `k${node}` }, { node })))
     const { rules } = await run(adminOf(0).listAccess())
@@ -90,7 +90,7 @@ describe('access rules', () => {
     expect(await run(web.get('b'))).toBeUndefined()
   })
 
-  it('from a backup are applied only once, even with more revocations than fit into one proposal', async () => {
+  it('are restored from a backup only once, even if its revoked tokens do not fit into one proposal', async () => {
     guarded = await GuardedCluster.open({ seed: 38 })
     const core = guarded.cluster.nodes[0]?.core
     if (core === undefined) throw new Error('a node is down')
@@ -118,7 +118,7 @@ describe('access rules', () => {
       })
   })
 
-  it('that change under load decide each call by either the old rules or the new rules', async () => {
+  it('can change under load, and each call is checked against either the old or the new rules', async () => {
     guarded = await GuardedCluster.open({ seed: 36 })
     const { cluster } = guarded
     await guarded.allow({ pattern: 'a*', permissions: ['read', 'write'], roles: ['web'] })

@@ -150,7 +150,7 @@ it.runIf(isFull)('a connection receives only values that its roles may read at t
   expect(delivered).toBeGreaterThan(20)
 })
 
-it('a near cache gets no updates for keys that an earlier client cached, or that a new rule forbids', async () => {
+it('a near cache is not sent updates for keys that its client may not read, even after a rule change', async () => {
   const guarded = await GuardedCluster.open({ nodes: 1 })
   const { cluster } = guarded
   const reads = (role: string, pattern: string): GivenRule => ({

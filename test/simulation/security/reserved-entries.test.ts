@@ -48,7 +48,7 @@ async function expectHiddenFrom(cache: Cache, key: string): Promise<void> {
   expect((await run(cache.atomic().delete(key).execute())).ok).toBe(true)
 }
 
-it('a caller without the role can neither find nor change a reserved entry', async () => {
+it('a caller without the required role can neither find nor change a role-restricted entry', async () => {
   guarded = await GuardedCluster.open({ seed: 21 })
   const [staff, web, admin] = [
     await guarded.connect('staff+other'),
@@ -66,7 +66,7 @@ it('a caller without the role can neither find nor change a reserved entry', asy
   expect(await run(web.getEntry('salary'))).not.toHaveProperty('accessControl')
 })
 
-it('entries stay reserved after a takeover and after a restart from snapshots', async () => {
+it('entries stay restricted to their roles after a takeover and after a restart from snapshots', async () => {
   const snapshots = { intervalMs: 3000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
   guarded = await GuardedCluster.open({ seed: 22, node: { snapshots } })
   const { cluster } = guarded
@@ -93,7 +93,7 @@ it('entries stay reserved after a takeover and after a restart from snapshots', 
   expect(await run(staff.get('b'))).toBe(large)
 })
 
-it('watches and near caches do not reveal reserved entries to a caller without the role', async () => {
+it('watches and near caches do not reveal role-restricted entries to a caller without the required role', async () => {
   guarded = await GuardedCluster.open({ seed: 23 })
   const [staff, web] = [
     await guarded.connect('staff'),
