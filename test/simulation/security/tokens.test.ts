@@ -47,7 +47,7 @@ it('tokens are renewed under load without a failed call, a lost message or a los
   expect(received).toEqual(ticks)
 })
 
-it('a client that cannot renew its token works until it expires, then fails, and recovers with a new token', async () => {
+it("a client's calls fail once its token has expired without renewal, and succeed again with a new token", async () => {
   let isDown = false
   const token = (): ReturnType<typeof issue> => {
     if (isDown) throw new Error('the issuer is down')

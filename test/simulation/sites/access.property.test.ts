@@ -1,7 +1,8 @@
 /**
- * Checks the access control property of ../access.property.test.ts for the data paths between sites: streams,
- * conflicts, copies and imports. No value or key that a synchronizer may not read reaches its machine, and its imports
- * replace no entry that is reserved for other roles.
+ * Checks the access control property of ../security/access.property.test.ts for replication between sites: change
+ * streams, conflicts, explicit copies and incoming changes. A synchronizer (the process that forwards changes between
+ * sites) must not receive a value or key that it may not read. The changes that it applies must not replace an entry
+ * that is reserved for other roles.
  */
 
 import fc from 'fast-check'
@@ -22,7 +23,8 @@ const CALLS: Readonly<Record<string, (cache: Cache, key: string) => Promise<unkn
   'large set': (cache, key) => cache.set(key, `SECRET${LARGE}`, FOR_PAY),
   load: (cache, key) => cache.getOrSet(key, () => 'SECRET', FOR_PAY),
   'open set': async (cache, key) => key === 'SECRET-KEY' || cache.set(key, 'OPEN'),
-  // Set the key before deleting it, because a delete that finds no reserved entry does not keep its key secret.
+  // Set the key before deleting it, because the key of a delete is kept secret only if the delete finds a
+  // role-restricted entry.
   delete: (cache, key) => cache.set(key, 'SECRET', FOR_PAY).then(() => cache.delete(key)),
   stale: (cache, key) => cache.set(key, 'SECRET', FOR_PAY).then(() => cache.delete(key, { mode: 'stale' })),
   expire: (cache, key) => cache.set(key, 'SECRET', FOR_PAY).then(() => cache.expire(key, '1h')),
@@ -76,8 +78,8 @@ it('a synchronizer receives neither the value nor the key of an entry that is re
     async (mode, steps) => {
       const { syncs, pay, seen, run, time, settle, close } = await guardedSites(mode)
       try {
-        // Count the deletes that may each reveal the secret key once. This happens if an import removes the entry
-        // between a step's set and its delete.
+        // Count the deletes that find no entry, because each such delete reveals the secret key once. A delete finds
+        // nothing if a change from the other site removes the entry between the step's set and its delete.
         let named = 0
         for (const { site, key, call, pauseMs } of steps) {
           if (call !== 'copy') {
@@ -90,8 +92,8 @@ it('a synchronizer receives neither the value nor the key of an entry that is re
         expect(seen.bytes.match(/SECRET[-A-Z]*/g) ?? []).toEqual(Array(named).fill('SECRET-KEY'))
         if (seen.bytes.includes('OPEN')) open++
         const [here, there] = [await run(pay[0].mget(KEYS)), await run(pay[1].mget(KEYS))]
-        // If both sites have a value, both must be the unreserved one. Reserved values never leave their site, so two
-        // of them would be different writes.
+        // If both sites have a value, both values must be the unrestricted 'OPEN'. Role-restricted values are never
+        // replicated, so any other pair would mean that the sites hold different writes.
         if (mode === 'copy')
           for (const [i, value] of here.entries())
             if (value !== undefined && there[i] !== undefined)
@@ -109,7 +111,7 @@ it('a synchronizer receives neither the value nor the key of an entry that is re
   expect(open).toBeGreaterThan(0)
 })
 
-it("a set that is concurrent with another site's reserved entry raises no conflict and does not replace it", async () => {
+it('a concurrent set from another site neither replaces a role-restricted entry nor raises a conflict', async () => {
   const { pay, seen, run, time, settle, close } = await guardedSites()
   await run(pay[1].mset({ b: 'old', other: 'stays' }))
   await settle()

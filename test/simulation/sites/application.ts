@@ -1,6 +1,6 @@
 /**
- * Simulates the application of one site. It changes and reads a few keys with every kind of call, and reports each call
- * to the witness that checks the results.
+ * Simulates the application of one site. The application changes and reads a few keys with every kind of call, and
+ * reports each call to the consistency checker (`world.witness`).
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -30,8 +30,8 @@ export class Application {
   readonly #isCutOff: () => boolean
   readonly #hasLargeValues: boolean
   /**
-   * The probability that a chosen clear or pattern invalidation is really made. It varies by run, because frequent
-   * clears leave little data to compare.
+   * The probability that a randomly drawn clear or pattern invalidation is executed rather than replaced by a set. The
+   * probability varies by run, because frequent clears leave little data to compare.
    */
   readonly #wideShare: number
 
@@ -82,8 +82,8 @@ export class Application {
     const sinceMs = world.nowMs() - STALENESS_MS
     if (this.near?.peek(key) !== undefined) world.tally('near hits')
     const value = await this.near?.get(key)
-    // Skip the check while the site has node faults, because a primary that was replaced while it was paused may answer
-    // once more.
+    // Skip the check while the site has node faults. A paused primary may have been replaced, and may still answer a
+    // read with an outdated value when it resumes.
     if (!this.#site.isTroubled) world.witness.check('a near cache', this.#site.name, key, value, sinceMs)
     return value
   }

@@ -83,7 +83,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.get('plain', { tags: ['t'] }))).toBeUndefined()
   })
 
-  test('replicate a value that was written after its tag was invalidated, whichever site invalidated it', async () => {
+  test('replicate a value written after an invalidation of its tag, whichever site made the invalidation', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { cluster: { nodes: 3 } })
     await run(eu.cache.invalidateTags('t'))
     await run(
@@ -108,7 +108,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.get('a', { allowStale: true }))).toBe(1)
   })
 
-  test('notify near caches and watches of imported changes, and keep encrypted values readable', async () => {
+  test("notify near caches and watches of the other site's changes, and keep encrypted values readable", async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       cluster: { regions: [{ coherent: true }] },
       client: { nearCache: true, encryption: { keys: keysText('one') } },
@@ -123,7 +123,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.get('a'))).toBe(2)
   })
 
-  test('keep the later of two concurrent sets, and let a resolver merge them unless the entry has changed', async () => {
+  test('keep the later of two concurrent sets, and let resolveConflict replace it until the next write', async () => {
     const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'])
     const raised = new Map<string, ConflictVersions>()
     eu.sync.on('conflict', (key, versions) => raised.set(key, versions))
@@ -148,7 +148,7 @@ describe('two active sites', () => {
     expect(await us.from(eu)).toMatchObject({ conflicts: 2 })
   })
 
-  test('replicate a large set as a delete, and send the full value with syncAcrossRegions', async () => {
+  test('replicate the write of a large value as a delete, but send the value with syncAcrossRegions', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { client: { compression: false } })
     const large = Buffer.alloc(500_000, 'ringcache')
     await run(eu.cache.mset({ 'x:large': 0, 'x:small': 1 }))
@@ -209,7 +209,8 @@ describe('two active sites', () => {
     }
     await run(synchronizer(eu.cache, { bus: direct({ us: far }) }))
     await settle()
-    // Warm up with one write, because the first imported value has to wait until its write stamp is known.
+    // Warm up with one write. The first value from another site is slower, because it waits for the logical timestamp
+    // that orders it against tag invalidations.
     await run(eu.cache.set('first', 0))
     await settle()
     const lags: number[] = []
@@ -304,7 +305,7 @@ describe('linked sites under faults', () => {
     expect(await run(us.cache.get('a'))).toBe(1)
   })
 
-  test("send a delete for a reserved entry if the synchronizer lacks the entry's role", async () => {
+  test('send a delete instead of a role-restricted value that the synchronizer may not read', async () => {
     const identify = ({ address }: { address: string }): Identity => ({
       name: address,
       roles: address.endsWith('operator') ? ['admin'] : ['web'],

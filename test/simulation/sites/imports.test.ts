@@ -1,6 +1,6 @@
 /**
- * Tests how a site imports changes that arrive late, twice or after lost messages, or that conflict with its own
- * changes.
+ * Tests how a site applies changes from another site that arrive late, twice or after lost messages, or that conflict
+ * with local changes.
  */
 
 import { describe, expect, test } from 'vitest'
@@ -26,7 +26,7 @@ async function deliveredByHand() {
     return { messageBytesMax: 200_000, inFlightMax: 1, isBroadcast: false, send, close: () => inner.close() }
   }
   await run(synchronizer(eu.cache, { bus: { open } }))
-  /** Delivers the messages in one event-loop turn, and waits until they are imported. */
+  /** Delivers the messages in one event-loop turn, and waits until the site `us` has applied them. */
   const deliver = (...messages: Message[]) => run(Promise.all(messages.map((message) => message())))
   await settle()
   await deliver(...waiting.splice(0))
@@ -47,7 +47,7 @@ function conflictsOf({ sync }: LinkedSite): unknown[][] {
 }
 
 describe('messages from another site', () => {
-  test('that arrive together are imported even if messages between them were lost', async () => {
+  test('are applied when they arrive together, even if messages between them were lost', async () => {
     const { eu, us, run, deliver, messagesOf } = await deliveredByHand()
     const arriving: Message[] = []
     for (const value of [1, 2, 3, 4, 5]) {
@@ -59,11 +59,12 @@ describe('messages from another site', () => {
     expect(await us.from(eu)).toMatchObject({ gaps: 2, imported: 3 })
   })
 
-  test('that contain a duplicate invalidation and a new invalidation import each only once', async () => {
+  test('apply each invalidation once when a duplicate arrives together with a new invalidation', async () => {
     const { eu, us, deliver, messagesOf } = await deliveredByHand()
     const first = await messagesOf(eu.cache.invalidateTags('a'))
     const second = await messagesOf(eu.cache.invalidateTags('b'))
-    // The duplicate and the second invalidation wait until the first is imported, and are then imported together.
+    // The duplicate and the second invalidation wait until the first invalidation has been applied, and are then
+    // processed as one batch.
     await deliver(...first, ...first, ...second)
     expect(await us.from(eu)).toMatchObject({ gaps: 0, imported: 2 })
   })
@@ -127,8 +128,8 @@ test('in invalidate mode, another site can shorten the time to live of an entry 
 
 test('a new site receives no value that was written before the site was added', async () => {
   const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
-  // Stop the synchronizer of `eu` before the set. `us` then lacks the set, so the next synchronizer starts reading the
-  // log before it.
+  // Stop the synchronizer of `eu`, so that `us` does not receive the following write. The next synchronizer must then
+  // start reading the log from before that write.
   await run(eu.sync.close())
   await run(eu.cache.set('k', 'replaced'))
   await run(us.cache.set('k', 'new'))

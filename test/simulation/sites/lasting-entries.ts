@@ -1,5 +1,5 @@
 /**
- * Checks that entries of the linked region that are never changed still exist in every site after graceful restarts.
+ * Writes entries that are never changed afterwards, and checks that every site still has them after graceful restarts.
  */
 
 import { sleep } from '../../../src/kernel/sleep.ts'

@@ -1,4 +1,7 @@
-/** Simulates the delays and cuts of the network between sites, which only the synchronizers use. */
+/**
+ * Simulates delays and cuts on the network links between sites. Only the synchronizers, which forward changes between
+ * sites, use these links.
+ */
 
 import { sleep } from '../../../src/kernel/sleep.ts'
 import type { Site } from './site.ts'
@@ -12,7 +15,7 @@ const SERVERS = ['node-1', 'node-2', 'node-3', 'node-4', 'log']
 export class Links {
   readonly #world: World
   readonly #sites: readonly Site[]
-  /** The sites at the ends of the present cut. */
+  /** The sites on both sides of the current network cut. */
   #cutOff: readonly Site[] = []
 
   constructor(world: World, sites: readonly Site[]) {

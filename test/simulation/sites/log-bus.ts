@@ -17,7 +17,7 @@ interface Log {
   readonly messages: Uint8Array[]
   /** The offset of the oldest message that is kept. */
   first: number
-  /** Maps each reading site to the offset after the last message that it has imported. */
+  /** Maps each reading site to the offset after the last message that the site has applied. */
   readonly committed: Map<string, number>
 }
 

@@ -29,7 +29,7 @@ export class Operator {
     this.#admit(sites[0])
   }
 
-  /** Links all sites, except for the last site in a run that adds it later. */
+  /** Links the sites. The last site is left out if this run is going to add it later. */
   async link(): Promise<void> {
     for (const site of this.#sites.slice(1, this.#world.upheaval === 'add' ? -1 : undefined))
       await this.#add(site)
@@ -96,7 +96,8 @@ export class Operator {
     await this.#attempt(`adds ${site.name}`, (given) =>
       addSite(given(site), this.#members.map(given), { ...OPTIONS, ...settings }),
     )
-    // Record that the entries which the site wrote while unlinked are removed. They have reached no other site.
+    // Tell the consistency checker that adding the site has removed the entries written there while it was unlinked.
+    // These entries have reached no other site.
     const addition = { site: site.name, what: 'the addition', isOrdered: false }
     witness.removed(
       addition,

@@ -17,8 +17,8 @@ import { unhealed } from '../harness/healing.ts'
 
 const DELAY_MS = 100
 /**
- * The longest allowed replication lag, in virtual time. The slowest value waits for two rounds of importing
- * invalidations, each of which takes three round trips.
+ * The longest allowed replication lag, in virtual time. In the worst case, a value waits until the receiving site has
+ * applied two batches of invalidations. Each batch takes three round trips.
  */
 const LAG_MS_MAX = 15 * DELAY_MS
 
@@ -115,7 +115,7 @@ test.each(['copy', 'invalidate'] as const)(
 )
 
 test.runIf(isFull)(
-  'redeploying synchronizers and a rolling restart cause no gap, and drop only values in transit',
+  'redeploying the synchronizers and restarting the nodes loses only values that were in transit',
   async () => {
     const { eu, us, run, settle, deploy } = await farApart({ node: { partitionCount: 16 } })
     const { time } = eu.cluster
@@ -208,7 +208,7 @@ test('a full region accepts replicated values, and its evictions are not replica
   ])
 })
 
-test('an entry copied to another site after an invalidation is announced but before it runs is still removed', async () => {
+test('a tag invalidation also removes an entry that is copied to another site while the invalidation runs', async () => {
   const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
   await run(eu.cache.set('page', 'old', { tags: ['t'] }))
   const client = new SiteClient(eu.cache, 'default')
@@ -224,7 +224,7 @@ test('an entry copied to another site after an invalidation is announced but bef
   expect([await run(eu.cache.get('page')), await run(us.cache.get('page'))]).toEqual([undefined, undefined])
 })
 
-test('thousands of invalidations during a cut that overflows the send queue remove no unrelated entry', async () => {
+test('unrelated entries survive when the send queue overflows with thousands of invalidations pending', async () => {
   const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'], {
     queueBytes: 512 * 1024,
     client: { compression: false },

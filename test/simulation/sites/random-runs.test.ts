@@ -8,7 +8,10 @@ import type { Rule } from '../../../src/kernel/rule-switch.ts'
 import { isFull } from '../../support/runner/test-size.ts'
 import { missingEvents, simulateSites } from './simulation.ts'
 
-/** The rules whose absence shows within a few seeds. `npm run simulate -- --sites --mutations` checks all rules. */
+/**
+ * The safety rules that cause a violation within a few seeds when they are disabled. `npm run simulate -- --sites
+ * --mutations` checks all rules.
+ */
 const BROKEN: readonly Rule[] = ['site-logs-absent-delete', 'site-reads-backlog', 'site-loads-stay']
 /** The minimum number of runs. More seeds follow, up to `SEEDS_MAX`, until every required event has occurred. */
 const SEEDS_MIN = 24

@@ -18,8 +18,8 @@ export interface Member {
 }
 
 /**
- * The time allowed for the sites to catch up. It is long because no lock is granted for 30 s after a data loss, so no
- * sender can be elected meanwhile.
+ * The time allowed for the sites to catch up. It is long because a site elects its sending process with a lock, and no
+ * lock is granted for 30 s after a data loss.
  */
 const SETTLING_MS_MAX = 75_000
 const QUIET_MS = 1500
@@ -44,8 +44,8 @@ export class FinalChecks {
   }
 
   /**
-   * Waits until the lag that each site reports says that it has caught up with the last write. Because the later checks
-   * rely on this, they also detect a wrongly reported lag.
+   * Waits until every site has caught up with the last write, judging by the lag that the site reports. If a site
+   * reports too small a lag, the later checks fail.
    */
   async settle(): Promise<void> {
     const { nowMs, skewMs } = this.#world

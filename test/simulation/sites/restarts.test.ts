@@ -51,7 +51,7 @@ describe.each([1, 3])('a site of %i nodes', (nodes) => {
     }
   })
 
-  test('exchanges the changes made while no synchronizer ran, even if the synchronizers start late', async () => {
+  test('catches up with the other site after a restart, even if the synchronizers start late', async () => {
     const { eu, us, run, settle } = await filled(nodes)
     await run(Promise.all([eu.sync.close(), us.sync.close()]))
     await run(eu.cache.mset(KEYS.slice(0, 16).map((key) => [key, 'of eu'] as const)))
@@ -69,7 +69,7 @@ describe.each([1, 3])('a site of %i nodes', (nodes) => {
     for (const site of [eu, us]) expect(await run(site.cache.mget(KEYS))).toEqual(wanted)
   })
 
-  test('does not serve the snapshot of a graceful stop after a later crash, and both sites report being emptied', async () => {
+  test('is emptied after a crash instead of serving the snapshot of an earlier graceful stop', async () => {
     const { eu, us, run, settle } = await filled(nodes)
     await stop(eu.cluster)
     await start(eu.cluster)
@@ -86,7 +86,7 @@ describe.each([1, 3])('a site of %i nodes', (nodes) => {
   })
 })
 
-test('a write that cannot reach a quorum on the last node to stop causes no loss of other entries', async () => {
+test('no existing entry is lost if the last node stops while its writes cannot reach a quorum', async () => {
   const { eu, us, run, settle } = await filled(3)
   const { cluster } = eu
   const [first, second, last] = cluster.nodes as [TestNode, TestNode, TestNode]
@@ -148,7 +148,7 @@ test('a shutdown snapshot is not trusted if a replica that joined later took wri
   expect(emptied(eu)).toContain('restart')
 })
 
-test('entries loaded after a crash stay untrusted even if the nodes stop gracefully during the recovery', async () => {
+test('outdated snapshot entries are discarded after a crash, even if a graceful stop interrupts the recovery', async () => {
   const { eu, run } = await filled(3)
   const { cluster } = eu
   await stop(cluster)

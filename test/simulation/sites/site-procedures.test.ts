@@ -111,7 +111,7 @@ it('addSite finishes only once every primary of the new site has the list of sit
   expect({ knows: knows(), leads }).toEqual({ knows: false, leads: false })
 })
 
-it('an entry that a site writes while it is being added, before it is linked, is removed', async () => {
+it('addSite removes an entry that the new site writes just before it is linked', async () => {
   const world = new World()
   const [eu, us] = [await world.site('eu', WITH_CARTS), await world.site('us', WITH_CARTS)]
   const carts = us.cache.region('carts')
