@@ -99,7 +99,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('replaces an object as a whole', async () => {
+  it('replaces the whole content of an existing object', async () => {
     const store = await open()
     await store.put('x', once('a longer text'))
     await store.put('x', once('short'))

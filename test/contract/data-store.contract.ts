@@ -42,7 +42,7 @@ export function keyValueStoreContract(open: (table: string) => Required<DataStor
     expect(rows.map(({ key, value }) => loaded.get(key) === value)).toEqual([true, true, true, true])
   })
 
-  it('does not write once its signal has fired', async () => {
+  it('does not write once the abort signal has fired', async () => {
     const store = open('varied')
     const writing = store.write([{ key: 'aborted', value: 1, stamp: 1n }], AbortSignal.abort())
     await expect(writing).rejects.toMatchObject({ code: 'ABORTED' })

@@ -31,7 +31,7 @@ describe('the in-memory store', () => {
   })
 })
 
-describe('the contract', () => {
+describe('the contract test suite', () => {
   type Mistake = (store: MemoryDataStore<unknown>) => Partial<DataStore<unknown>>
   const changing =
     (change: (rows: readonly StoreRow<unknown>[]) => StoreRow<unknown>[]): Mistake =>
@@ -104,7 +104,7 @@ describe('the contract', () => {
     expect(failed).toContainEqual(expect.stringContaining(rule))
   })
 
-  it('omits the tests of stamps for a store that has no generation method', async () => {
+  it('omits the tests of write ordering (stamps) for a store without a generation() method', async () => {
     const store = memoryStore()
     const write: DataStore<unknown>['write'] = async (rows) =>
       store.seed(Object.fromEntries(rows.map(({ key, value }) => [key, value])))
@@ -115,7 +115,7 @@ describe('the contract', () => {
   })
 })
 
-describe('values as JSON', () => {
+describe('values that a store encodes as JSON', () => {
   const json = new TaggedJson<unknown>('the table')
   const copy = (value: unknown): unknown => json.read('k', json.write('k', value))
 
@@ -145,7 +145,7 @@ describe('values as JSON', () => {
   })
 })
 
-it('tables whose long names differ only at the end get distinct side table names', () => {
+it('tables whose long names differ only at the end get distinct names for their auxiliary tables', () => {
   const names = ['1', '2'].map((end) => sideTableName('a'.repeat(62) + end, 'generations', 63))
   expect(names.map((name) => name.length)).toEqual([63, 63])
   expect(names[0]).not.toBe(names[1])

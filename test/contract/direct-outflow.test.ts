@@ -1,6 +1,6 @@
 /**
- * All direct connections of a process write small frames from one shared buffer. Tests that reusing this buffer does
- * not corrupt a frame that is still queued on a full socket.
+ * Tests that a frame which is still queued on a full socket is not corrupted by later writes. The risk exists because
+ * all connections that use ringcache's own HTTP/2 framing write their small frames from one shared buffer.
  */
 
 import { once } from 'node:events'

@@ -70,8 +70,8 @@ async function turnsUntil(isReached: () => boolean): Promise<void> {
 
 const data = (payload: Uint8Array) => http2Frame(Http2Frame.data, 0, 1, payload)
 
-describe('the choice between the direct path and node:http2', () => {
-  it('uses the same opening bytes by which released versions recognise each other', () => {
+describe("the choice between ringcache's own HTTP/2 framing (the direct path) and node:http2", () => {
+  it('uses the same opening bytes as earlier releases', () => {
     const text = (...parts: Buffer[]) => Buffer.concat(parts).toString('latin1')
     const settings = '\0\0\x12\x04\0\0\0\0\0\xf0\xca\0\0\0\x01\0\x02\0\0\0\0\0\x05\0\xff\xff\xff'
     expect(text(frames.OFFER)).toBe(`PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n${settings}`)
@@ -92,7 +92,7 @@ describe('the choice between the direct path and node:http2', () => {
     ['off', 'http2'],
     [' FALSE ', 'http2'],
   ])(
-    'with RINGCACHE_DIRECT=%j results in the path %s, whether the node or the client sets it',
+    'follows RINGCACHE_DIRECT=%j and picks %s, whether the node or the client sets the variable',
     async (text, path) => {
       for (const end of ['node', 'client']) {
         vi.stubEnv('RINGCACHE_DIRECT', end === 'node' ? text : '')
@@ -130,7 +130,7 @@ describe('the choice between the direct path and node:http2', () => {
     expect(answer.subarray(0, frames.SETTINGS.length)).toEqual(frames.SETTINGS)
   })
 
-  it('sends an ordinary HTTP/2 server only one request, and turns direct once a node replaces that server', async () => {
+  it('costs no extra request with an ordinary HTTP/2 server, and is made again when a node replaces that server', async () => {
     let requests = 0
     const earlier = createHttp2Server().on('stream', (stream) => {
       requests++
@@ -153,7 +153,7 @@ describe('the choice between the direct path and node:http2', () => {
     dialer.close()
   })
 
-  it('is correct for opening bytes that are split at any position, or that differ only in the last byte', async () => {
+  it('is correct however the opening bytes are split, even if only their last byte tells the paths apart', async () => {
     await listen()
     const ordinary = Buffer.concat([
       frames.OFFER.subarray(0, -1),
@@ -191,7 +191,7 @@ describe('the choice between the direct path and node:http2', () => {
   })
 })
 
-describe('a node on the direct path', () => {
+describe("a node that uses ringcache's own HTTP/2 framing", () => {
   const increment = (bytes: number) => frames.windowUpdates(bytes)
 
   it.each([
@@ -217,7 +217,7 @@ describe('a node on the direct path', () => {
     expect(server?.streams).toBe(0)
   })
 
-  it('buffers a flow-control window of tiny frames in little memory while paused, and refuses one byte more', async () => {
+  it('needs little memory for a full flow-control window of tiny frames, and refuses data beyond the window', async () => {
     await listen()
     const connection = await raw(Buffer.concat([frames.OFFER, frames.request('cluster')]))
     await until(() => accepted.length === 1)
@@ -247,7 +247,7 @@ describe('a node on the direct path', () => {
     expect(accepted[0]).toMatchObject({ bodies: [], ends: [{ code: 'UNAVAILABLE' }] })
   })
 
-  it('sends the frames that follow a call of join in a single socket write', async () => {
+  it('batches frames into a single socket write after join() is called', async () => {
     await listen()
     const near = dial()
     await until(() => accepted.length === 1)
@@ -290,7 +290,7 @@ describe('a node on the direct path', () => {
     ['nothing', Buffer.alloc(0)],
     ['half of an opening', frames.OFFER.subarray(0, 30)],
     ['no request after its opening', frames.OFFER],
-  ])('ends a connection that sends %s after ten seconds', async (_, bytes) => {
+  ])('waits ten seconds, and then ends a connection that has sent %s', async (_, bytes) => {
     await listen()
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
     const connection = await raw(bytes)
@@ -300,7 +300,7 @@ describe('a node on the direct path', () => {
     expect(accepted).toHaveLength(0)
   })
 
-  it('closes without waiting for a connection that has not chosen its path', async () => {
+  it('shuts down without waiting for a connection that has sent nothing yet', async () => {
     await listen()
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
     const connection = await raw(Buffer.alloc(0))
@@ -326,7 +326,7 @@ describe('a node on the direct path', () => {
     expect([live.closed, server?.streams]).toEqual([false, 1])
   })
 
-  it('ends a silent stream before its keepalive is due when the stream limit is reached', async () => {
+  it('pings a silent stream early and ends it, once the stream limit is reached', async () => {
     await listen({ streamsMax: { cache: 1, cluster: 1 } })
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
     const dead = await raw()

@@ -1,7 +1,9 @@
 /**
- * Tests that the direct path is valid gRPC. The bytes that each end has sent are replayed to grpc-js, which must read
- * the same messages. A sender may rely on the flow-control windows and the frame size that its peer announced, so
- * grpc-js is configured with equally large limits.
+ * Tests that ringcache's own HTTP/2 framing (the direct path) is valid gRPC. The bytes that each end has sent are
+ * replayed to grpc-js, which must read the same messages.
+ *
+ * grpc-js is configured with large flow-control windows and a large frame size, because the recorded bytes rely on the
+ * large limits that the original peer announced.
  */
 
 import { once } from 'node:events'
@@ -67,7 +69,7 @@ beforeAll(async () => {
 })
 afterAll(() => void vi.restoreAllMocks())
 
-it('a grpc-js server reads the bytes of the dialler as a call that ends cleanly', async () => {
+it('a grpc-js server reads the bytes of a ringcache client as a call that ends cleanly', async () => {
   const server = new Server(WIDE)
   onTestFinished(() => server.forceShutdown())
   const received = new Promise<Buffer[]>((resolve) => {

@@ -60,7 +60,7 @@ const untilWorkersExit = (): Promise<void> => expect.poll(processes).toEqual([])
 
 describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
   it.each([1, 4])(
-    'that hangs blocks neither topology writes nor DNS look-ups, with a pool of %i threads',
+    'blocks neither topology writes nor DNS look-ups when it hangs (thread pool size: %i)',
     async (threads) => {
       const { stdout } = await promisify(execFile)(
         process.execPath,
@@ -152,7 +152,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     expect(await store.put('x', randomChunks(10))).toBe(10)
   })
 
-  it('reuses a worker that is passed in, and leaves it running on close', async () => {
+  it('reuses a worker process that the caller supplies, and leaves that process running when closed', async () => {
     const worker = new FolderWorker(folder, { idleMs: Number.POSITIVE_INFINITY })
     await worker.start()
     const present = processes()

@@ -36,7 +36,7 @@ const STATUSES = [
   [504, 'UNAVAILABLE'],
 ] as const
 
-describe('an address where no ringcache node answers', () => {
+describe('at an address where something other than a ringcache node answers', () => {
   const cleanups: (() => unknown)[] = []
   afterEach(async () => {
     for (const cleanup of cleanups.splice(0).reverse()) await cleanup()

@@ -107,7 +107,7 @@ describe('the port of a node', () => {
     },
   )
 
-  it('reserves its last file descriptors for other nodes, and names the limit to refused clients', async () => {
+  it('reserves the last file descriptors for other nodes, and tells refused clients about the file limit', async () => {
     const accepted = await listen({ filesMax: 16 })
     for (let i = 0; i < 12; i++) await expectServed(accepted)
     dialer.open(`127.0.0.1:${PORT}`, { service: 'cluster' }, new Recorder())

@@ -86,7 +86,7 @@ describe('gRPC transport', () => {
     hung.close()
   })
 
-  it('flushes the frames of closing streams, and does not wait for streams that stay open', async () => {
+  it('sends the queued frames of closing streams on flush(), without waiting for streams that stay open', async () => {
     const [closing, staying] = [open(), open()]
     await until(() => accepted.length === 2)
     closing.stream.send(frame(10, 1))
@@ -240,7 +240,7 @@ describe('gRPC transport', () => {
     client.close()
   })
 
-  it('loads a lazy service on its first call, retries after a failure, and does not load it for other paths', async () => {
+  it('loads a lazy service only when that service is called, and tries again if loading fails', async () => {
     const events: string[] = []
     const path = '/test.Late/Echo'
     const service = {
@@ -293,7 +293,7 @@ describe('gRPC transport', () => {
     await late.close(0)
   })
 
-  it('loads services that are marked isUsual before it begins to listen', async () => {
+  it('loads commonly used services (isUsual) before it begins to listen', async () => {
     let isAdded = false
     const load = async (): Promise<GrpcService> => {
       await new Promise((resolve) => setImmediate(resolve))

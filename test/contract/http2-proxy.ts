@@ -1,6 +1,6 @@
 /**
- * A proxy that answers the pings of HTTP/2 itself, and carries all streams on one connection to the node, as Envoy
- * does.
+ * An HTTP/2 proxy that behaves like Envoy. The proxy answers pings instead of forwarding them, and carries all streams
+ * on one connection to the node.
  */
 
 import { once } from 'node:events'

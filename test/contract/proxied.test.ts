@@ -108,7 +108,7 @@ describe('a dead peer behind a proxy', () => {
     },
   )
 
-  it('is noticed by a node that has paused the stream because the peer does not read its responses', async () => {
+  it('is noticed even after the node has paused the stream because responses are piling up', async () => {
     const { far, lose } = await open()
     lose()
     far.stream.send(LARGE)
@@ -132,7 +132,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
     },
   )
 
-  it('if it runs an earlier release, and is not sent ping frames that it would not understand', async () => {
+  it("if the peer runs an earlier release that does not understand ringcache's ping frames", async () => {
     proxy.droppedHeader = PINGS_HEADER
     const { near, far, toNode, toDialler } = await open()
     const before = [toNode.bytes, toDialler.bytes]
@@ -153,7 +153,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
   })
 
   it.each(['near', 'far'] as const)(
-    'while the %s end does not read, and the other has filled the window',
+    'while the %s end does not read, and the other end has filled the flow-control window',
     async (end) => {
       const { near, far } = await open()
       const [reader, writer] = end === 'near' ? [near, far] : [far, near]
@@ -185,7 +185,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
   )
 })
 
-it('the flow-control window of a shared connection is widened despite earlier calls, and stays wide', async () => {
+it("a node widens the flow-control window of a proxy's connection even after earlier calls, and keeps it wide", async () => {
   const windows = (): unknown[] => [
     proxy.toNode.remoteSettings.initialWindowSize,
     (proxy.toNode.state.remoteWindowSize ?? 0) > WINDOW_BYTES / 2,
