@@ -79,7 +79,10 @@ async function* zeros(bytes: number): AsyncIterable<Uint8Array> {
 }
 
 describe('a wrong local clock', () => {
-  /** Acts as a server whose clock is 20 minutes ahead, and which accepts only requests signed with its own time. */
+  /**
+   * Acts as a server whose clock is 20 minutes ahead. The server accepts a request only if the time in the signature is
+   * close to the server's time.
+   */
   const ahead = ({ headers }: RecordedRequest): ScriptedResponse => {
     const nowMs = Date.now() + 1_200_000
     const date = new Date(nowMs).toUTCString()
@@ -152,7 +155,7 @@ describe('a bucket that requires Content-MD5', () => {
     expect(server.asked.map(({ method }) => method)).toEqual(['GET', 'PUT', 'PUT', 'PUT'])
   })
 
-  it('receives the header in the retries of several requests that it has refused concurrently', async () => {
+  it('receives the header in every retry after refusing several concurrent uploads', async () => {
     const { server, endpoint } = await serve(locked)
     const store = await open(endpoint)
     const sizes = [1, 2, 3, 20 * MIB]
@@ -162,7 +165,7 @@ describe('a bucket that requires Content-MD5', () => {
   })
 })
 
-it('picks up renewed credentials from the shared AWS credentials file', async () => {
+it('the S3 store picks up renewed credentials from the shared AWS credentials file', async () => {
   vi.stubEnv('AWS_ACCESS_KEY_ID', undefined)
   const save = (id: string): void =>
     void writeAwsFile('credentials', `[default]\naws_access_key_id=${id}\naws_secret_access_key=s`)
@@ -231,7 +234,7 @@ describe('a multipart upload', () => {
     expect(server.asked).toContainEqual(expect.objectContaining(abortOfUpload))
   })
 
-  it('is aborted by the signal, even if its content hangs', async () => {
+  it('is aborted by its abort signal, even if the content stream hangs', async () => {
     const stop = new AbortController()
     const { server, endpoint } = await serve((asked) => {
       if (asked.method === 'PUT') stop.abort()
@@ -256,8 +259,8 @@ describe('a multipart upload', () => {
       while (readMib++ < 48) yield* zeros(MIB)
     }
     expect(await (await open(endpoint)).put('x', content())).toBe(48 * MIB)
-    // The limit is two parts of 8 MiB plus one chunk of 1 MiB, which the store reads to learn that the second part is
-    // not the last.
+    // The limit is two parts of 8 MiB plus one chunk of 1 MiB. The store reads that extra chunk to find out whether the
+    // second part is the last.
     expect(aheadMib).toBeLessThanOrEqual(17)
   })
 })
@@ -291,7 +294,7 @@ describe('the request that completes a multipart upload', () => {
   })
 })
 
-it('reads a byte range from a server that ignores ranges and sends no content length', async () => {
+it('the S3 store reads a byte range from a server that ignores ranges and sends no content length', async () => {
   const { endpoint } = await serve(({ path }) => (path.startsWith('/b/x') ? { body: 'abcdefgh' } : undefined))
   const store = await open(endpoint)
   const ranges = [{}, { from: 2 }, { from: 2, to: 5 }, { from: 8 }]
@@ -299,7 +302,7 @@ it('reads a byte range from a server that ignores ranges and sends no content le
   expect(read.map(String)).toEqual(['abcdefgh', 'cdefgh', 'cde', ''])
 })
 
-it('reports a configuration error if the server does not speak the S3 protocol', async () => {
+it('the S3 store reports a configuration error if the server does not speak the S3 protocol', async () => {
   const { endpoint } = await serve(() => ({ body: '<!doctype html><html><body>Welcome!</body></html>' }))
   await expect(open(endpoint)).rejects.toMatchObject({
     code: 'CONFIGURATION',
@@ -307,7 +310,7 @@ it('reports a configuration error if the server does not speak the S3 protocol',
   })
 })
 
-it("keeps secrets and the server's control characters out of errors", async () => {
+it('errors of the S3 store contain neither secrets nor control characters sent by the server', async () => {
   const echo = ({ headers }: RecordedRequest): ScriptedResponse => ({
     status: 403,
     body: `<Error><Code>SignatureDoesNotMatch</Code><Message>a\n\u001b[31mb</Message><StringToSign>${headers.authorization}</StringToSign></Error>`,
@@ -321,7 +324,7 @@ it("keeps secrets and the server's control characters out of errors", async () =
   expect((error.cause as Error).message).toBe('a [31mb')
 })
 
-it('refuses a region that is not valid', async () => {
+it('the S3 store refuses an invalid AWS region name', async () => {
   const { endpoint } = await serve(() => undefined)
   await expect(open(endpoint, { region: 'no region' })).rejects.toMatchObject({
     code: 'CONFIGURATION',

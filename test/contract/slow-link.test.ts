@@ -78,7 +78,7 @@ async function linked() {
   return { near, far, step }
 }
 
-describe.each([16_000, 125_000])('the direct path at %i bytes a second', (rate) => {
+describe.each([16_000, 125_000])("a connection with ringcache's own HTTP/2 framing, on a link of %i bytes per second", (rate) => {
   it.each(['an upload', 'a download', 'both'])('delivers %s of 900 kB', async (kind) => {
     const { near, far, step } = await linked()
     const pairs = [
@@ -91,7 +91,7 @@ describe.each([16_000, 125_000])('the direct path at %i bytes a second', (rate) 
     expect(ends()).toEqual([])
   })
 
-  it('keeps the connection open during an upload to a paused stream', async () => {
+  it('stays open during an upload to a paused stream', async () => {
     const { near, far, step } = await linked()
     far.stream.pause()
     near.stream.send(frame(VALUE_BYTES, 2))
@@ -99,7 +99,7 @@ describe.each([16_000, 125_000])('the direct path at %i bytes a second', (rate) 
     expect([...near.ends, ...far.ends]).toEqual([])
   })
 
-  it('detects a link that is cut during an upload within 9 s, as an idle client does', async () => {
+  it('notices within 9 s that the link was cut during an upload', async () => {
     const { near, step } = await linked()
     near.stream.send(frame(VALUE_BYTES, 2))
     for (let ms = 0; ms < 6000; ms += STEP_MS) await step(rate)

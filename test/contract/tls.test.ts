@@ -50,7 +50,9 @@ describe('TLS', () => {
     })
   }
 
-  /** Resolves with the error that ends the stream, or with `open` once the node has accepted it. */
+  /**
+   * Opens a stream. Resolves with 'open' once the node has accepted the stream, or with the error that ends the stream.
+   */
   async function dial(
     tls: TlsConnector | undefined,
     address = ADDRESS,
@@ -197,7 +199,7 @@ describe('TLS', () => {
     expect(await dial(await trusting(await authority.client()))).toBe('open')
   })
 
-  it('reports that the node requires TLS, or that it does not support TLS', async () => {
+  it('explains the mismatch if only the node or only the client uses TLS', async () => {
     await listen({})
     const plain = (await dial(undefined)) as CacheError
     expect(plain.code).toBe('UNAUTHENTICATED')

@@ -140,7 +140,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(near.stream.send(frame(10, 0))).toBe(true)
     })
 
-    it('holds frames back while paused, slows the sender down, and loses none', async () => {
+    it('slows the sender down while the receiver is paused, and loses no frame', async () => {
       for (const turned of [false, true]) {
         const { near, far } = await connect()
         const [sender, receiver] = turned ? [far, near] : [near, far]
@@ -219,7 +219,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       }
     })
 
-    it('drops queued frames on an abort and ends the other side, with UNAVAILABLE if that side dialled', async () => {
+    it('drops queued frames when a stream is aborted, and reports an abort by the accepting side as UNAVAILABLE', async () => {
       for (const turned of [false, true]) {
         const pair = await connect()
         const [aborter, other] = turned ? [pair.far, pair.near] : [pair.near, pair.far]
@@ -261,7 +261,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(near.stream.queuedBytes).toBe(0)
     })
 
-    it('delivers frames that are sent in parts, and calls back once when their buffers may be reused', async () => {
+    it('delivers a frame that is sent in parts, and notifies the sender when the buffers may be reused', async () => {
       const { near, far } = await connect()
       const count = 40
       for (const [sender, receiver] of [[near, far] as const, [far, near] as const]) {
@@ -374,8 +374,8 @@ function chunkHead(bytes: number): Uint8Array {
 }
 
 /**
- * Returns a frame of a type whose bytes the receiver may retain. The body has `bodyBytes` bytes, and every byte after
- * the first equals `mark`.
+ * Returns a frame whose body has `bodyBytes` bytes. Every byte after the first equals `mark`. The frame's type allows
+ * the receiver to keep the bytes after its handler returns.
  */
 export function frame(bodyBytes: number, mark: number): Uint8Array {
   const w = new ByteWriter(bodyBytes + 16)

@@ -70,8 +70,8 @@ transportContract('simulated', async (): Promise<TransportHarness> => {
 })
 
 /**
- * Returns a harness for the gRPC transport. Its `close` fails the test if any stream used a path (direct or http2)
- * other than the path expected for `ends`.
+ * Returns a harness for the gRPC transport. `ends` says which ends offer ringcache's own HTTP/2 framing (the direct
+ * path) instead of node:http2. Closing the harness fails the test if any stream used the wrong implementation.
  */
 function overGrpc(tls?: TlsPortOptions, connector?: TlsConnector, ends = 'direct'): TransportHarness {
   const dialer = new GrpcDialer(connector, ends === 'direct' || ends === 'only the dialler direct')

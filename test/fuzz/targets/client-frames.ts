@@ -1,6 +1,6 @@
 /**
- * Fuzz targets for the frames between clients and nodes other than REQUEST, and for the envelope that wraps every
- * frame.
+ * Fuzz targets for the frames between clients and nodes, and for the envelope that wraps every frame. REQUEST frames
+ * have a separate target.
  */
 
 import { MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'

@@ -1,6 +1,6 @@
 /**
- * Fuzz targets for the HTTP/2 frames of the direct path, as the node and the dialler read them. The outcome must be the
- * same however the input is split into chunks.
+ * Fuzz targets for ringcache's own HTTP/2 frame parser, at both the accepting and the connecting end. The outcome must
+ * be the same however the input is split into chunks.
  */
 
 import { deepStrictEqual } from 'node:assert'
@@ -15,8 +15,8 @@ import { type Target, target } from '../target.ts'
 type End = 'node' | 'dialler'
 
 /**
- * The length to which inputs are truncated. The limit exceeds any control frame, but is too small to trigger a window
- * update, whose timing would depend on how the input is split.
+ * The length to which inputs are truncated. Every control frame fits into this length. A longer input could trigger a
+ * flow-control window update, whose timing would depend on how the input is split.
  */
 const INPUT_BYTES_MAX = 2048
 

@@ -214,8 +214,8 @@ export const requests: Target = target<ReadFrame>({
   headBytes: 10,
   samples,
   refusals: ['PROTOCOL_ERROR'],
-  // Allow twice the default number of steps, because members of atomic groups are parsed twice, and each parsed
-  // operation is encoded again for comparison.
+  // Allow twice the default number of steps, because this target does extra work. It parses the members of atomic
+  // groups twice, and encodes each parsed operation again for comparison.
   stepsPerByte: 16,
   read(body) {
     if (body[0] !== 0x02) return { frameNumber: 0, firstIncomplete: 0, operations: [] }
