@@ -1,6 +1,6 @@
 /**
- * Installs the Helm chart into a real kube-apiserver. No real pods run. Instead, the workloads that the API server
- * holds are run as local processes.
+ * Installs the Helm chart into a real kube-apiserver. No real pods run. Instead, the tests read the pod specifications
+ * from the API server and run their commands as local processes.
  */
 
 import { execFile } from 'node:child_process'
@@ -83,7 +83,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
   const templateOf = async ({ namespace }: Site): Promise<ApiObject> =>
     (await api.call(`/apis/apps/v1/namespaces/${namespace}/statefulsets/${SET}`)).spec.template
 
-  it('runs a secured cluster that is updated, grows and shrinks, and keeps its entries', async () => {
+  it('runs a secured cluster that keeps its entries through a rolling update, a scale-up and a scale-down', async () => {
     const site = await createNamespace('life')
     const notes = await install(site)
     const [first, second, third, fourth] = podsOf(site, 4) as [Pod, Pod, Pod, Pod]
@@ -133,7 +133,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     expect(await count()).toBe('200')
   })
 
-  it('applies edited rules and regions on upgrade and rollback, and changes nothing if an edit is invalid', async () => {
+  it('applies changed access rules and regions on upgrade and rollback, and rejects an invalid change as a whole', async () => {
     const site = await createNamespace('edits')
     const notes = await install(site, 'replicas=1')
     const [pod] = podsOf(site, 1) as [Pod]
@@ -194,7 +194,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     ['config.groups.pages.factor=2', true],
     ['config.groups.pages.factor=1', false],
     ['config.groups.pages.nodes={ringcache-0}', false],
-  ])('derives from %s whether a pod waits for a safe cluster (expected: %s)', async (setting, waits) => {
+  ])('with %s, decides whether pods wait for `ringcache cluster safe` (expected: %s)', async (setting, waits) => {
     const values = ['-f', join(folder, 'values.json'), '--set', setting]
     const rendered = await api.helm('template', SET, CHART, ...values)
     expect(rendered.includes('ringcache cluster safe')).toBe(waits)
@@ -209,7 +209,8 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     const pods = podsOf(site, 3)
     const [first] = pods as [Pod]
     const zones = ['north', 'south', '3']
-    // Start the first pod before any pod is scheduled. As the founder of the cluster, it must wait for the other pods.
+    // Start the first pod before any pod is scheduled to a machine. This pod creates the cluster, so it must wait for
+    // the other pods.
     const founder = first.start()
     for (const [i, zone] of zones.entries()) {
       await api.call('/api/v1/nodes', {

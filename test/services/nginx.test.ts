@@ -79,7 +79,7 @@ describe.skipIf(spawnSync('nginx', ['-v'], { env: ENV }).status !== 0).concurren
   it.for([
     ['between nginx and the node', 'behind'],
     ['to an nginx that was reloaded', 'before'],
-  ] as const)('a subscriber reconnects after the silent loss of the connection %s', async ([, place]) => {
+  ] as const)('a subscriber reconnects if the connection %s is silently dropped', async ([, place]) => {
     await using node = await proxiedNode()
     await using subscriber = await connect(node.options)
     let received = 0

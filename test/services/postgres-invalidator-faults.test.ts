@@ -110,7 +110,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     await server?.stop()
   })
 
-  it('survive the death of all applications', async () => {
+  it('leave no stale entry after all applications are killed and restarted', async () => {
     const kill = async (): Promise<void> => {
       await Promise.all(apps.map(({ remote }) => remote[Symbol.asyncDispose]()))
       await fill(10)
@@ -136,7 +136,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     expect((await compare(BUSY_ROWS)).outdated).toEqual([])
   })
 
-  it('survive a killed node', async () => {
+  it('leave no stale entry when a cache node is killed', async () => {
     await expectConsistentAfterFault(
       () => nodes.kill('node1').then(() => commits(20)),
       async () => {},
@@ -150,7 +150,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     await until(isWhole, 200)
   })
 
-  it('survive 30 s without the cluster, and hold no transaction open meanwhile', async () => {
+  it('catch up after a cluster outage of 30 s, and hold no transaction open during the outage', async () => {
     const signalAll = async (signal: NodeJS.Signals): Promise<void> => {
       for (const { child } of nodes.nodes) child.kill(signal)
     }
@@ -176,7 +176,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     )
   })
 
-  it('process a transaction that commits after many transactions that began later', async () => {
+  it('do not miss a long transaction that commits after many newer transactions', async () => {
     const session = await pool.connect()
     await session.query(`begin; update products set cents = cents + 1 where id = ${BUSY_ROWS}`)
     await expectConsistentAfterFault(

@@ -27,7 +27,7 @@ const raise = (table = 'products'): string => `update ${table} set cents = cents
 const migration = (more: Partial<InvalidationTrigger> = {}, schema?: string) =>
   invalidatorSql({ schema, triggers: [{ ...PRODUCTS, ...more }] })
 
-describe.skipIf(!postgresInstalled)('in a shared database', () => {
+describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared database', () => {
   const server = sharePostgres(PORT)
   let databases = 0
   beforeAll(async () => {
@@ -105,7 +105,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
   }
 
   describe('a migration', () => {
-    it('does not touch the triggers of other outboxes and regions', async () => {
+    it('leaves alone the triggers that belong to other outbox tables or cache regions', async () => {
       const { sql, open, objects } = await database()
       await sql('create schema green')
       await sql(migration().up + migration({}, 'green').up + migration({ region: 'other' }).up)
@@ -115,7 +115,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect([await blue.follows(), await green.follows(), await objects()]).toEqual([true, false, [2, 1]])
     })
 
-    it('finds its triggers under a renamed or qualified table name, even if a new table has the old name', async () => {
+    it('finds its existing triggers after the table was renamed, even if a new table has the old name', async () => {
       const { sql, open, objects } = await database()
       await sql(migration().up + migration({ table: 'public.products' }).up + migration().up)
       expect(await objects()).toEqual([2, 1])
@@ -144,7 +144,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       ])
     })
 
-    it('of a partition does not touch the triggers that the partition inherits from its parent table', async () => {
+    it("leaves a partition's inherited triggers alone when it is applied to that partition", async () => {
       const { sql, open } = await database()
       await sql(`create table orders (id integer, cents integer) partition by list (id);
         alter table orders attach partition products default; ${migration({ table: 'orders' }).up} ${migration().up}`)
@@ -168,7 +168,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       ).toEqual(['app', 'app'])
     })
 
-    it('handles schema and table names with special characters, as does the invalidator', async () => {
+    it('creates working triggers even if schema and table names contain special characters', async () => {
       const { sql, open, poolOf } = await database()
       const [schema, table] = [`o'$$ %s \\ "x`, `T'$$ %I \\ $1`]
       const triggers = [{ ...PRODUCTS, table }]
@@ -187,7 +187,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect([await follows(), await objects()]).toEqual([true, [2, 1]])
     })
 
-    it('by a second role succeeds only if that role may insert into the outbox', async () => {
+    it('fails if the role that runs it may not insert into the existing outbox table', async () => {
       const { sql, as, open, urlOf } = await database()
       const { follows } = await open({ url: urlOf('carrier') })
       await as('billing', create('invoices'))
@@ -199,11 +199,11 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
     })
   })
 
-  describe('a dropped outbox', () => {
+  describe('a dropped outbox table', () => {
     const LOST = expect.stringContaining('invalidations may be lost')
 
     it.each(['table ringcache_invalidations', 'function ringcache_invalidate'])(
-      "is reported and recreated after `drop %s`, so that another role's triggers work again",
+      'is recreated after `drop %s`, with an error that says invalidations may be lost',
       async (what) => {
         const { sql, as, open, urlOf } = await database()
         await sql('alter table products owner to app')
@@ -215,7 +215,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       },
     )
 
-    it('is restored with its schema, but without triggers', async () => {
+    it('is recreated together with its dropped schema, but the dropped triggers are not', async () => {
       const { sql, open, objects } = await database()
       await sql(`create schema own; ${migration({}, 'own').up}`)
       const { follows, errors, invalidator } = await open({ schema: 'own', triggers: [PRODUCTS] })
@@ -225,7 +225,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       await expect(invalidator.check()).rejects.toThrow('are missing')
     })
 
-    it('is reported at startup, and also if another session has recreated it, despite earlier warnings', async () => {
+    it('is detected at startup, and also after another session has already recreated the table', async () => {
       const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
       onTestFinished(() => warn.mockRestore())
       const { sql, open } = await database()
@@ -241,7 +241,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
         .toEqual([expect.stringContaining('is left out'), LOST])
     })
 
-    it('is reported by a role that cannot restore it', async () => {
+    it("causes an error with repair instructions if the invalidator's role may not recreate the table", async () => {
       const { sql, open, urlOf } = await database()
       await sql(`${migration().up} grant all on ringcache_invalidations to carrier;
         revoke create on schema public from public`)
@@ -252,7 +252,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
     })
   })
 
-  describe('the defaults of a session', () => {
+  describe('the default settings of a database session', () => {
     it('do not make the invalidator abort SERIALIZABLE transactions', async () => {
       const { sql, open, poolOf } = await database()
       await sql(`${migration().up} ${create('rates')}`)
@@ -278,7 +278,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect(await follows()).toBe(true)
     })
 
-    it("do not set the invalidator's timeouts, and remain unchanged in the application's pool", async () => {
+    it("do not impose their timeouts on the invalidator, and stay unchanged in the application's pool", async () => {
       const { sql, open, poolOf, column } = await database()
       const pool = poolOf({ max: 1, options: '-c lock_timeout=1 -c statement_timeout=1500' })
       const SHOW = `select current_setting(name) from unnest(array['search_path', 'lock_timeout', 'statement_timeout']) as name`
@@ -293,7 +293,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
       expect([errors, await settings()]).toEqual([[], before])
     })
 
-    it('are respected if they make the session read-only, so the invalidator refuses to start', async () => {
+    it('prevent the invalidator from starting if they make the session read-only', async () => {
       const { sql, open, poolOf, column } = await database()
       const pool = poolOf({ options: '-c default_transaction_read_only=on' })
       await expect(open({ pool })).rejects.toThrow(/read-only.*connect to the primary/)
@@ -356,7 +356,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
     })
   })
 
-  it('the documented remedies work for changes that fire no trigger', async () => {
+  it('the documented workarounds invalidate the cache after table changes that fire no trigger', async () => {
     const page = readFileSync(new URL('../../docs/reference/invalidator.md', import.meta.url), 'utf8')
     const [detach, clear] = page.slice(page.indexOf('### Changes that fire')).matchAll(/```sql(.*?)```/gs)
     const { sql, open } = await database()
@@ -399,7 +399,7 @@ describe.skipIf(!postgresInstalled)('in a shared database', () => {
   })
 
   it.each([`using (current_user = 'carrier')`, `as restrictive using (region = 'pages')`])(
-    'the conditional policy %s is reported once and by check(), but blocks no invalidation',
+    'the row security policy %s causes one error report, but invalidations still work',
     async (rest) => {
       const { sql, open, urlOf } = await database()
       await sql(`${migration().up} grant all on ringcache_invalidations to carrier;

@@ -100,8 +100,8 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     }
   }
 
-  describe('ringcache_invalidate', () => {
-    it('is created by invalidators that start concurrently, and takes effect without a flush', async () => {
+  describe('the SQL function ringcache_invalidate', () => {
+    it('is created safely when several invalidators start at once, and works without an explicit flush', async () => {
       const cache = await openCache()
       await Promise.all([start(cache), start(cache), start(cache)])
       await cache.set('page', 1, { tags: ['product:7'] })
@@ -142,7 +142,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await cache.mget(['by tag', 'by key'])).toEqual([undefined, undefined])
     })
 
-    it('removes the cached copy of a row, but neither the row itself nor a pending write', async () => {
+    it('evicts a cached row, but keeps the database row and any pending write-behind write', async () => {
       await sql(
         `create table users (id integer primary key, name text); insert into users values (1, 'a'), (2, 'a')`,
       )
@@ -187,7 +187,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   )
 
   describe('a bad outbox row', () => {
-    it('with invalid tags and keys is reported, and its valid tags and keys are still invalidated', async () => {
+    it('has its invalid tags and keys reported to onError, while its valid tags and keys are invalidated', async () => {
       const { cache, dropped, errors } = await open(['a', 'b', 'c'])
       const long = 'x'.repeat(2_000_000)
       await expect(cache.set('k', 1, { tags: [long] })).rejects.toMatchObject({
@@ -201,7 +201,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       ])
     })
 
-    it('with an unknown region blocks no other row, is reported, and is dropped if the region stays unknown', async () => {
+    it('does not block other rows if its region is unknown, and is eventually dropped', async () => {
       const { invalidator, dropped, errors } = await open(['a'])
       await sql(`select ringcache_invalidate('pagse', array['a']) from generate_series(1, 1500);
         select ringcache_invalidate(null, array['a']), ringcache_invalidate('pages', array['a']);
@@ -214,7 +214,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect.poll(waiting).toBe(0)
     })
 
-    it('that the client may not invalidate stays for an authorized client, even if the lock is forbidden too', async () => {
+    it('stays in the outbox for another client if this client lacks permission to invalidate its keys', async () => {
       const roles = ['web', 'admin']
       const tokens = roles.map((_, i) => newToken(new SeededRandom(i + 1)))
       await using cluster = await startNodeCluster(PORT + 2, 1, {
@@ -258,7 +258,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect([backlog, failed, Math.floor(lagMs / 3_600_000)]).toEqual([1, 0, 1])
     })
 
-    it('starts a new pass over the outbox for a flush, instead of joining a pass that began earlier', async () => {
+    it('reads the outbox again for a flush, instead of relying on a read that began before the flush', async () => {
       let gate: Promise<void> | undefined
       let isHeld = false
       const pool = observedPool((text) => {
@@ -280,7 +280,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await cache.has('second')).toBe(false)
     })
 
-    it('polls on behalf of all other invalidators, and is replaced by another invalidator when closed', async () => {
+    it('is the only one of several that polls the outbox, and another takes over when it closes', async () => {
       const cache = await openCache()
       const polls = Array.from({ length: 8 }, () => 0)
       const all = await Promise.all(
@@ -301,7 +301,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect.poll(waiting).toBe(0)
     })
 
-    it('does not delay closing the cache with drain, whether it is polling or on standby', async () => {
+    it('does not delay `cache.close({ drain: true })`, whether the invalidator is polling or on standby', async () => {
       const { cache } = await open([])
       await start(cache)
       await sleep(300)
@@ -320,7 +320,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect(invalidator.stats()).rejects.toMatchObject({ code: 'CLOSED' })
     })
 
-    it('needs no superuser, and names a missing privilege, schema or option', async () => {
+    it('works without superuser rights, and names a missing privilege, schema or option in its errors', async () => {
       const cache = await openCache()
       const refusal = (options: object) => postgresInvalidator(cache, options).then(String, String)
       expect(await refusal({ url: appUrl })).toMatch(/permission denied.*grant the privilege/)
@@ -383,7 +383,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped('truncate products')).toEqual(['product:1', 'category:b'])
     })
 
-    it('clear the region for a TRUNCATE whose rows they cannot list', async () => {
+    it('clear the whole cache region if they cannot list the rows that a TRUNCATE removes', async () => {
       await products()
       const dropped = await droppedBy()
       expect(await dropped('begin isolation level repeatable read; truncate products; commit')).toEqual(TAGS)
@@ -457,7 +457,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect(sql(`set local lock_timeout = '5s'; ${up}`)).resolves.toBeUndefined()
     })
 
-    it('never fail a transaction for an overlong tag', async () => {
+    it('do not make a transaction fail if a tag is too long', async () => {
       await products()
       const dropped = await droppedBy()
       expect(await dropped(`insert into products values (1, repeat('x', 100000))`)).toEqual(['product:1'])
@@ -467,7 +467,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect(products({ tags: ['product:{di}'] })).rejects.toThrow('column t.di does not exist')
     })
 
-    it('are removed by their down migration, which leaves the outbox to its own down migration', async () => {
+    it('are removed by their down migration, while the outbox table stays', async () => {
       await sql('create schema removed; create table removed.products (id integer, category text)')
       const options = { schema: 'removed', triggers: [{ ...PRODUCTS, table: 'removed.products' }] }
       const objects = () =>

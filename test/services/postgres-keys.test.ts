@@ -117,7 +117,7 @@ describe.skipIf(!postgresInstalled)('keys in PostgreSQL', () => {
       },
     )
 
-    it('of an enum type may use labels that were added to the enum later', async () => {
+    it('may be enum labels that were added after the store was opened', async () => {
       const table = await create(`create type $T_mood as enum ('sad'); ${keyed('$T_mood')}`)
       await using cache = await cacheWith({ rows: mode })
       const rows = cache.region('rows', { store: store(table), storeTimeout: '1m' })

@@ -22,7 +22,10 @@ const PORT = 21424
 const BOUNCER_PORT = 21425
 const ROW_COUNT = 60
 const LONG_TIMEOUT = { flushInterval: 50, storeTimeout: '1m' } as const
-/** Timing for flushes that are expected to give up. A flush gives up after a fraction of `storeTimeout`. */
+/**
+ * Options with a short `storeTimeout`, for flushes that are expected to fail. A flush stops retrying after a fraction
+ * of `storeTimeout`.
+ */
 const SHORT_TIMEOUT = { flushInterval: '1h', storeTimeout: 1000 } as const
 const KEYS = Array.from({ length: ROW_COUNT }, (_, i) => String(i))
 const entries = (n: number) => KEYS.map((key) => [key, { n }] as const)
@@ -33,8 +36,8 @@ interface Timing {
 }
 
 /**
- * Starts a node with a write-behind region for one test, and returns a function that opens the region with a given
- * timing. Each timing needs its own client, because a client has only one `storeTimeout`.
+ * Starts a node with a write-behind region for one test. Returns a function that opens the region with a given flush
+ * interval and store timeout. Each call connects a new client, because a client has only one `storeTimeout`.
  */
 async function startBehind(
   store: PostgresStore<Row>,
@@ -76,7 +79,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     }
 
     it.each([1, 40])(
-      'stay pending while write-behind stores the other rows (%i locked)',
+      'do not stop write-behind from storing the other rows, and are stored once unlocked (%i locked)',
       async (lockedCount) => {
         const { opened, unlock, changed } = await open(lockedCount)
         const client = await startBehind(opened)
@@ -91,12 +94,12 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     )
 
     it.each([1, 40])(
-      'make only their own write-throughs fail, with a definite outcome (%i locked)',
+      'make write-through fail for these rows only, with an error saying that nothing was written (%i locked)',
       async (lockedCount) => {
         const { opened, unlock, changed } = await open(lockedCount)
         await using cache = await cacheWith({ rows: 'through' })
-        // One call writes both the locked rows, which must time out, and the other rows. With this timeout, the rows are
-        // retried for 12 s, and the remaining time is a margin for a stalled machine.
+        // One call writes both the locked rows, which must time out, and the other rows. With this timeout, the rows
+        // are retried for 12 s, and the remaining time is a margin for a stalled machine.
         const rows = cache.region('rows', { store: opened, flushInterval: '1h', storeTimeout: '20s' })
         const outcomes = await rows.mset(entries(1))
         const failed = KEYS.filter((key) => outcomes.get(key) instanceof Error)
@@ -157,7 +160,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     await expect.poll(() => column(`select distinct n from ${table}`)).toEqual([1])
   })
 
-  it('at most 10 statements of a store wait for a locked table, however many calls are aborted', async () => {
+  it('a store has at most 10 statements waiting for a locked table, however many calls are aborted', async () => {
     const table = await create()
     const opened = store(table, { url: appUrl })
     await opened.load(['0'], never)
@@ -183,7 +186,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     expect((await opened.load(['0'], never)).size).toBe(1)
   })
 
-  it('a store leaves half of its pool to the application', async () => {
+  it("a store uses at most half of the connections in the application's pool", async () => {
     const table = await create()
     const pool = new pg.Pool({ connectionString: appUrl, max: 4 })
     onTestFinished(() => pool.end())

@@ -21,8 +21,8 @@ const trigger = (body: string, kind = 'trigger guard before insert on $T'): stri
   create ${kind} for each row execute function $T()`
 
 /**
- * SQL that makes the table reject rows with a negative `n`, keyed by a part of the error message that the database then
- * gives.
+ * SQL statements that make the table reject rows with a negative `n`. Each key is a substring of the resulting error
+ * message.
  */
 const GUARDS = {
   'check constraint': 'alter table $T add check (n >= 0)',
@@ -94,7 +94,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     ['the table', 'alter table $T rename to $T_away', 'alter table $T_away rename to $T'],
     ['the key column', 'alter table $T rename id to away', 'alter table $T rename away to id'],
   ])(
-    'a write-through fails with a definite outcome if %s is missing, and does not block its key',
+    'a write-through fails without effect if %s is missing, and the key is writable after the repair',
     async (_, harm, repair) => {
       const { table, store, values } = await create()
       await using cache = await cacheWith({ rows: 'through' })
