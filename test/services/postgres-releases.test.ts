@@ -37,7 +37,7 @@ describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.atLevel7))('with Postg
   })
 
   it.each(['public', 'own'])(
-    'old and new invalidators share an outbox in the schema %s, and the new migration adopts the old triggers',
+    'invalidators and migrations of an old and the current release work together in the schema %s',
     async (schema) => {
       const last = await load(buildRelease(RELEASES.withoutDirectPath))
       const table = `products_${schema}`
@@ -87,7 +87,7 @@ describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.atLevel7))('with Postg
     },
   )
 
-  describe.each(['old', 'new'])('and %s nodes', (age) => {
+  describe.each(['old', 'new'])('and nodes of the %s release', (age) => {
     let nodes: readonly string[]
     beforeAll(() => {
       const processes = new MixedProcesses(PORT + 1, 1, { regions: REGIONS, replication: { partitions: 4 } })

@@ -1,6 +1,6 @@
 /**
- * Tests that changes which other tools make to a store's tables either do no harm, or cause an error that says how to
- * fix them.
+ * Tests how a store reacts when other tools alter its tables. Each change must either do no harm, or cause an error
+ * that says how to fix the problem.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -23,8 +23,11 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   let tableCount = 0
 
   /**
-   * Creates a table and opens a store on it as the role `app`, at generation 3. In SQL that is passed to `run`, $T is
-   * the data table, $S is the table of stamps, and $G is the table of generations.
+   * Creates a table and opens a store on it as the role `app`. The store gets generation 3. A generation is a counter
+   * from the database that forms the high bits of each write's stamp, the version number that orders writes.
+   *
+   * In SQL that is passed to `run`, $T is the data table, $S is the table of stamps, and $G is the table of
+   * generations.
    */
   const create = async (key: string | undefined) => {
     const table = `rows_${++tableCount}`
@@ -49,7 +52,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       ['its own tables are dropped', 'drop table $S, $G'],
       ['its generations are dropped', 'drop table $G'],
       ['a failover loses its generation', 'delete from $G where generation = 3'],
-    ])('keeps the writes of all processes when %s', async (_, harm) => {
+    ])('loses no write from any process when %s', async (_, harm) => {
       const { run, open, opened } = await create(key)
       await run(harm)
       await put(opened, 1, 3)
@@ -59,7 +62,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toEqual({ n: 2 })
     })
 
-    it('refuses to write with a lost generation that would hide the writes of newer processes', async () => {
+    it('refuses a write whose version predates a reset of the version counter and would outrank newer writes', async () => {
       const { run, open, opened } = await create(key)
       await run('drop table $S, $G')
       const later = open()
@@ -75,7 +78,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       ['alter stamp type float8', 'alter stamp type numeric(39)', /"stamp" of the type numeric\(39\)/],
       ['alter stamp type numeric(10) using 0', 'alter stamp type numeric(65, 30)', /"stamp" of the type/],
       ['drop constraint $S_pkey', 'add primary key (key)', /needs the primary key "key"/],
-    ])('reports the damage when its table of stamps is altered with "%s"', async (harm, repair, text) => {
+    ])('fails with a configuration error after its table of row versions is altered with "%s"', async (harm, repair, text) => {
       const { run, opened } = await create(key)
       await run(`alter table $S ${harm}`)
       await expect(put(opened, 1, 3)).rejects.toMatchObject(configurationError(text))
@@ -126,7 +129,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       },
     )
 
-    it('refuses a change that a policy forbids', async () => {
+    it('refuses a write or delete that a row security policy forbids', async () => {
       const { run, opened } = await create(key)
       await run(`alter table $T enable row level security; create policy r on $T for select using (true);
         create policy i on $T for insert with check (true)`)

@@ -82,7 +82,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(count - 2).toBe(key === undefined ? 3 : 5)
     })
 
-    it('uses the usual idle timeout for a large write, so that a paused process does not hold its locks longer', async () => {
+    it('does not raise the idle-in-transaction timeout for a large write', async () => {
       const own = poolOf({ connectionString: postgresUrl(PORT) })
       const limits = new Set<unknown>()
       const pool: PostgresPool = {
@@ -124,7 +124,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await column(`select relation::regclass from pg_locks where mode = 'SIReadLock'`)).toEqual([])
     })
 
-    it('writes a row that was changed while it waited, whatever the default isolation', async () => {
+    it('writes a row that a concurrent transaction has just changed, even if the session defaults to SERIALIZABLE', async () => {
       const table = await create()
       const opened = store(table, { key, url: urlWith(SERIALIZABLE) })
       const commit = await hold(`update ${table} set ${key === undefined ? 'value' : 'n'} = '5'`)
@@ -270,7 +270,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
   })
 
-  it('a store finds types and operators outside the search_path, and does not change that path for triggers', async () => {
+  it("a store finds types and operators outside the search_path, while triggers still see the session's path", async () => {
     await sql(`create extension citext; create type mood as enum ('glad');
       create table moods (id citext primary key, mood mood); insert into moods values ('Ada');
       create schema audit; create table audit.log ();

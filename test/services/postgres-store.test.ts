@@ -79,7 +79,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       await expect(put(store, 'a\0', 1)).rejects.toThrow(StoreRefusal)
     })
 
-    it("gives consecutive generations to stores that start concurrently, however they spell the table's name", async () => {
+    it('allocates one consecutive generation number per owner, even if several stores ask concurrently', async () => {
       const asking = ['raced', 'public.raced'].flatMap((table) =>
         ['a', 'b', 'c', 'd'].map((owner) => open(table).generation(owner, never)),
       )
@@ -88,7 +88,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       expect(generations.slice(4).sort()).toEqual([1, 2, 3, 4])
     })
 
-    it('refuses to restart its generation counter at 1 while the table has stamped rows', async () => {
+    it('refuses to recreate the lost counter that orders its writes if the table already has rows', async () => {
       const store = open('forgetful')
       await store.generation('a', never)
       await put(store, '1', 1)
@@ -209,7 +209,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       expect(await get(store, '2')).toEqual({ name: 'Grace', n: 1.5, doc: null })
     })
 
-    it('stores the rest of a batch if a row has a field without a column, and that row once the column exists', async () => {
+    it('stores the rest of a batch if one row needs a missing column, and can store that row later', async () => {
       const store = await existing('narrow', 'id integer primary key, n integer')
       await using cache = await connect({
         ...PATIENT,
@@ -227,13 +227,13 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       expect(await get(store, '2')).toEqual({ n: 2, note: 'new' })
     })
 
-    it('writes bytes that have passed through the serializer json', async () => {
+    it('writes a Buffer correctly after the JSON serializer has turned it into a plain object', async () => {
       const store = await existing('photos', 'id integer primary key, photo bytea')
       await put(store, '1', JSON.parse(JSON.stringify({ photo: Buffer.from([1]) })))
       expect(await get(store, '1')).toEqual({ photo: Buffer.from([1]) })
     })
 
-    it('preserves local times, NaN and infinities across time zones with the serializer json', async () => {
+    it('preserves local times, NaN and infinities across time zones when the cache uses the JSON serializer', async () => {
       onTestFinished(() => void vi.unstubAllEnvs())
       const store = await existing(
         'texts',
@@ -277,7 +277,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       await expect(put(store, '1', { n: 3 })).rejects.toMatchObject(configurationError(/not unique/))
     })
 
-    it('names a missing table or column, and works once it is there', async () => {
+    it('names a missing table or column in its error, and works once the schema is complete', async () => {
       const store = open('late', { key: 'id' })
       const writing = (): Promise<void> => put(store, '1', { n: 1 })
       await expect(writing()).rejects.toMatchObject(configurationError(/"late": it does not exist/))
@@ -329,7 +329,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       )
   })
 
-  it('aborts a load through its signal if the server never answers', () =>
+  it('lets an AbortSignal cancel a load if the server never answers', () =>
     expectAbortOnSilence((port) => open('any', { url: postgresUrl(port) })))
 
   it('leaves the pool of the application open', async () => {
@@ -349,7 +349,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
     expect((await promisify(execFile)(process.execPath, args)).stdout).toBe('[]\n')
   })
 
-  it('fails a blocked write when it is aborted or the server crashes, and works again after a restart', async () => {
+  it('fails a write that waits for a lock if the caller aborts or the server crashes, and recovers afterwards', async () => {
     const store = await existing('crashing', 'id integer primary key, n integer')
     await put(store, '1', { n: 1 })
     const blocker = (await pool.connect()).on('error', () => {})

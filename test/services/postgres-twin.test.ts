@@ -2,8 +2,9 @@
  * Applies the same random changes to one table through the cache, and to a twin table as plain SQL. After a flush, both
  * tables must have the same rows.
  *
- * Write-behind merges the writes of a key, so triggers and constraints see only the merged write. A twin with such
- * rules therefore receives the same merged write at the flush. Any other twin receives each change immediately.
+ * Write-behind merges the writes of a key, so triggers and constraints see only the merged write. If the tables have
+ * triggers or constraints, the twin therefore receives the same merged write at the flush. Otherwise, the twin receives
+ * each change immediately.
  */
 
 import fc from 'fast-check'
@@ -38,8 +39,8 @@ const PORT = 21420
 const RUNS = Number(process.env['TWIN_RUNS'] ?? 12)
 const KEYS = Array.from({ length: KEY_COUNT }, (_, key) => key)
 /**
- * The columns used by the simulated application release `chosen`, which sets the option `columns`. No migration drops
- * these columns.
+ * The columns that the simulated application `chosen` lists in the store option `columns`. No migration drops these
+ * columns.
  */
 const CHOSEN = ['note', 'n', 'c0', 'c1']
 
@@ -63,7 +64,7 @@ interface Change {
   readonly cells: Readonly<Record<string, string>> | undefined
 }
 
-describe.skipIf(!postgresInstalled)('a table behind the cache', () => {
+describe.skipIf(!postgresInstalled)('a table that is written through the cache', () => {
   const { sql, appUrl } = sharePostgres(PORT)
   const pool = new pg.Pool({ connectionString: appUrl })
   let nodes: readonly string[]
@@ -77,7 +78,7 @@ describe.skipIf(!postgresInstalled)('a table behind the cache', () => {
   })
 
   it.each(['through', 'behind'] as const)(
-    'equals a twin that gets plain SQL, with write-%s',
+    'has the same rows as a second table that receives the same changes as plain SQL (write-%s)',
     async (mode) => {
       onTestFinished(() => void vi.unstubAllEnvs())
       const property = fc.asyncProperty(plans, async (plan) => {
@@ -183,8 +184,8 @@ class Twins implements AsyncDisposable {
         return rows.delete(key, { mode: 'stale' })
       case 'flush':
         if (release !== 'chosen') return this.#flush(this.#release(release))
-        // This release cannot flush writes to columns that it does not know, so a new client with all columns flushes
-        // afterwards.
+        // The application `chosen` knows only some columns, so it cannot flush writes to the others. A new client that
+        // knows all columns therefore flushes afterwards.
         await rows.flush().catch((error: unknown) => expectOutcome(error, false))
         return this.#flush(await this.#open())
       case 'add':
@@ -217,8 +218,9 @@ class Twins implements AsyncDisposable {
   }
 
   /**
-   * Builds the fields of a write, both as JavaScript values and as SQL literals. Each write gets a new `note`, because
-   * a cache write that changes nothing fires no trigger, whereas the twin's UPDATE would.
+   * Builds the fields of a write, both as JavaScript values and as SQL literals. Each write sets a new `note`, so that
+   * it always changes the row. Otherwise, the UPDATE of the twin table would fire triggers, but the write through the
+   * cache would not.
    */
   #buildWrite(release: Release, { key, cells, n }: Edit): { members: Row; cells: Record<string, string> } {
     const note = `note ${++this.#noteCount}`
@@ -302,14 +304,11 @@ class Twins implements AsyncDisposable {
       }
   }
 
-  /**
-   * Changes a column to a wider type. The cache is then cleared, as after any change made in SQL, because cached rows
-   * still have the old type.
-   */
+  /** Changes a column to a wider type, and then clears the cache, because cached rows still have the old type. */
   async #widen(name: string, { wider, ...type }: ColumnType): Promise<void> {
     if (wider === undefined) return
-    // Flush first. A pending write of an unchanged row would differ from the row in its new type, and so would fire the
-    // trigger.
+    // Flush before changing the column's type. Afterwards, a pending write of an unchanged row would look like a
+    // change, and would fire the trigger on the cached table only.
     if (this.#plan.rules.includes('tidy')) await this.#flush(this.#release('running'))
     this.#types.set(name, type)
     await this.#migrate(`alter ${name} type ${wider}`)

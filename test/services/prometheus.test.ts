@@ -87,7 +87,7 @@ it.skipIf(program === '')('each simulated problem fires its own alert and no oth
 })
 
 it.skipIf(program === '')(
-  'every query of the Grafana dashboard and every series of an alert has data, and a kill fires an alert',
+  'all dashboard queries and alert metrics return data, and killing a node fires an alert',
   async () => {
     const nodes = [1, 2, 3].map((n) => ({
       id: `node${n}`,
@@ -116,8 +116,8 @@ it.skipIf(program === '')(
     const { panels } = JSON.parse(shipped('grafana-dashboard.json')) as {
       panels: { targets: { expr: string }[] }[]
     }
-    // Every series that an alert uses must exist while the cluster is healthy, because a counter that first appears
-    // with a failure shows no increase.
+    // Also query every series that an alert uses. These series must exist while the cluster is healthy, because
+    // Prometheus sees no increase in a counter that first appears at the time of a failure.
     const selectors = RULES.flatMap(({ expr }) => expr.match(/ringcache_\w+(\{.*?\})?/g) ?? [])
     const expressions = [...panels.flatMap(({ targets }) => targets.map(({ expr }) => expr)), ...selectors]
     expect(expressions.length).toBeGreaterThan(10)

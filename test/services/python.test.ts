@@ -109,7 +109,7 @@ describe.skipIf(!existsSync(join(VENV, 'requirements.txt')))('a Python client', 
   const pages = (): Promise<string[]> =>
     Promise.all(['', 'products/3'].map(async (path) => (await fetch(shopUrl + path)).text()))
 
-  it('changes a price and invalidates its tag, and the shop shows the new price', async () => {
+  it("makes the shop show a new price by updating the database and invalidating the product's tag", async () => {
     const change = chapter('python')[1] as string
     const before = await pages()
     for (const page of before) expect(page).not.toContain('$12.34')
@@ -121,7 +121,7 @@ describe.skipIf(!existsSync(join(VENV, 'requirements.txt')))('a Python client', 
     for (const page of await pages()) expect(page).toContain('$12.34')
   })
 
-  it('runs the other examples of the chapter', async () => {
+  it('runs the remaining Python examples from the guide', async () => {
     const users = cache.region('users', { serializer: 'json' })
     await users.set('user:1', { name: 'Ada', visits: 5_000_000_000 })
     const code = chapter('python').slice(2).join('\n')
@@ -130,7 +130,7 @@ describe.skipIf(!existsSync(join(VENV, 'requirements.txt')))('a Python client', 
     expect(await cache.mget(['visit:1', 'visits'])).toEqual([{ seenAt: 1798197376000 }, 2])
   })
 
-  it('exchanges values with the Node.js client in the encodings that the chapter describes', async () => {
+  it('exchanges values with the Node.js client in the encodings that the guide describes', async () => {
     const long = 'compressed '.repeat(1000)
     await cache.mset({ number: [5_000_000_000], date: [new Date(0)], map: { a: new Map([[1, 2]]) }, long })
     await cache.region('default', { serializer: 'json' }).set('text', 'Ada')

@@ -25,8 +25,8 @@ const NUMBERS = words(
   `0 1 2 3 -1 -2 2.5 -0.5 16 255 1/3 2^32+2 -2^32+1 2^53 2^63 1e300 1/0 -1/0 0/0 '2' '10' '4294967297'`,
 )
 /**
- * Large numbers that are not passed to functions that take a count, because such a count would keep Redis busy for a
- * long time.
+ * Large numbers for use as arguments. Functions that take a count do not get these numbers, because such a count would
+ * keep Redis busy for a long time.
  */
 const LARGE = words('2^31-1 2^31 -2^31 3e9 1700000000123')
 const TEXTS = words(
@@ -45,8 +45,8 @@ const REFUSED_NAMES =
   /^(bit|struct|cmsgpack|load|collectgarbage|gcinfo|__redis|string.dump|cjson.(new|..code_)|redis.(set_repl|acl_check_cmd|breakpoint|debug))/
 const REFUSED_CALLS = /^(getmetatable,'|redis.setresp,3$|cjson.decode,('nan'|0\/0)$|redis.p?call,)/
 /**
- * Matches the calls of `table.insert` with a position beyond 32 bits, which are skipped here. The proxy stops such a
- * call only at its time limit, so a single case is tested in test/cluster/proxy/embedded.test.ts.
+ * Matches calls of `table.insert` whose position does not fit in 32 bits. This file skips these calls, because the
+ * proxy runs each of them until the script time limit. test/cluster/proxy/embedded.test.ts tests one such call.
  */
 const STOPPED_CALLS = /^table.insert,.*,(-?2\^[^,]*|1e300|-?[01]\/0|'4294967297'),([^,]*|\{.*\})$/
 /**
@@ -63,8 +63,8 @@ const NAMES = `local names = {}
   return table.concat(names, ' ')`
 
 /**
- * Returns a Lua script that makes the call, and describes as text the call's results and the final state of its first
- * argument.
+ * Returns a Lua script that makes the call. The script returns a text that describes the call's results and the final
+ * state of the call's first argument.
  */
 const scriptOf = (call: string): string => `
   local function echo(...) return ... end

@@ -112,7 +112,7 @@ describe.each([2, 3])('in the proxy and in Redis, with RESP%i', (protocol) => {
       return comparable(answers)
     }))
 
-  it('conditional expiry and the commands of a connection get the same replies', () =>
+  it('conditional expiry commands and connection commands get the same replies', () =>
     compare((redis) =>
       redis.all(
         ...[

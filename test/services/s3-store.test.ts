@@ -78,7 +78,7 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
     expect(await list()).toEqual([])
   })
 
-  it('uploads with CRC-32 checksums, as for Amazon S3, when only the environment sets the endpoint', async () => {
+  it('uploads with CRC-32 checksums, as it would to Amazon S3, if the option `endpoint` is not set', async () => {
     const store = await S3Store.open({ bucket: BUCKET, prefix: 'crc' })
     closings.push(() => store.close())
     for (const bytes of [10, 5 * MIB, 10 * MIB, 17 * MIB]) {
@@ -155,7 +155,7 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
     })
   })
 
-  it('says that the credentials are wrong', async () => {
+  it('fails to open with a clear error if the credentials are wrong', async () => {
     // Expect CONFIGURATION here, because this S3 server uses a non-standard error code for an unknown user.
     credentials('SOMEBODY', S3_SECRET)
     await expect(open()).rejects.toMatchObject({
@@ -166,7 +166,7 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
     await expect(open()).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
   })
 
-  it('says that there are no credentials', async () => {
+  it('names the environment variable to set if the credentials are missing', async () => {
     credentials(undefined, undefined)
     await expect(open()).rejects.toMatchObject({
       code: 'CONFIGURATION',
