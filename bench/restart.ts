@@ -42,14 +42,19 @@ const POLL_MS = 20
 const SNAPSHOT_TIMEOUT_MS = 180_000
 const MEMORY_PER_ENTRY_BYTES = 300
 const MEMORY_BASE_BYTES = 512 * 2 ** 20
-/** A restart from snapshots may take at most these fractions of the bytes and the time that a full copy takes. */
+/**
+ * The limits for a restart from snapshots, as fractions of the network bytes and the time that a restart without
+ * snapshots needs.
+ */
 const BYTES_SHARE_MAX = 0.05
 const TIME_SHARE_MAX = 0.25
 
 /** The measurements of one restart, from the start of the process until the last partition is in sync. */
 interface Restart {
   readonly seconds: number
-  /** The time that the node spent starting and loading snapshots, before it asked the cluster for a role. */
+  /**
+   * The time that the node spent starting and loading snapshots, before it rejoined the cluster as an active member.
+   */
   readonly loadingSeconds: number
   /** The bytes that the other nodes sent to this node. `fromBytes` counts the opposite direction. */
   readonly toBytes: number

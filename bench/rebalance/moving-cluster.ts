@@ -91,8 +91,9 @@ export class MovingCluster implements AsyncDisposable {
   }
 
   /**
-   * Returns the minimum amount of data that must move when `come` nodes join.
-   * @param members the number of nodes in the cluster, including the new nodes
+   * Returns the minimum amount of data that must move when nodes join.
+   * @param come the number of joining nodes
+   * @param members the number of nodes in the cluster, including the joining nodes
    */
   idealForJoin(come: number, members: number): Moved {
     const { partitions, totalBytes } = this.#holdings

@@ -13,7 +13,7 @@ export interface RebalanceBenchOptions {
   readonly case: RebalanceCase
   readonly entries: number
   readonly valueBytes: number
-  /** The client load during the rebalance, as a fraction of the measured maximum throughput. */
+  /** The client load during the rebalance, as a fraction of the cluster's measured maximum throughput. */
   readonly load: number
   /** A fixed number of calls per second, which overrides `load`. */
   readonly perSecond: number | undefined

@@ -1,9 +1,9 @@
 /**
  * Computes the results of the rebalance benchmark, checks them against their limits, and formats them as tables.
  *
- * The amount of moved data is compared with the ideal minimum. New nodes start empty, and must receive their share of
- * all replicas, which is the number of new nodes divided by the number of all nodes. Leaving nodes must have each of
- * their replicas copied elsewhere.
+ * The amount of moved data is compared with the theoretical minimum. When k empty nodes join and the cluster then has n
+ * nodes, at least k/n of all replicas must move. When nodes leave, every replica that they hold must be copied
+ * elsewhere.
  */
 
 import { table } from '../../test/harness/table.ts'
@@ -41,7 +41,7 @@ export interface MoveFigures {
   readonly megabytesPerSecondMin: number
   readonly moved: Moved
   readonly ideal: Moved
-  /** Replicas that were copied again from the start, according to the nodes' logs. */
+  /** How often the copying of a replica had to start over, according to the nodes' logs. */
   readonly begunAnew: number
   readonly imbalance: Imbalance
   readonly loads: readonly NodeLoad[]
@@ -89,8 +89,8 @@ function phaseFigures(phase: PhaseSamples): PhaseFigures {
 }
 
 /**
- * Returns the ratio of the highest load to the mean load, among the nodes that hold data. All nodes have the same
- * weight.
+ * Returns the ratio of the highest load to the mean load among the nodes that hold data, separately for replicas,
+ * primaries and bytes. All nodes are assumed to have the same weight.
  */
 export function imbalanceOf(loads: readonly NodeLoad[]): Imbalance {
   const of = (figure: (load: NodeLoad) => number): number => {
@@ -106,7 +106,9 @@ export function imbalanceOf(loads: readonly NodeLoad[]): Imbalance {
 }
 
 /**
- * Returns the minimum amount of data that `come` joining nodes must receive, in a cluster that then has `nodes` nodes.
+ * Returns the minimum amount of data that joining nodes must receive.
+ * @param come the number of joining nodes
+ * @param nodes the size of the cluster after the join
  */
 export function idealForJoin(all: Moved, come: number, nodes: number): Moved {
   return { copies: (all.copies * come) / nodes, bytes: (all.bytes * come) / nodes }

@@ -1,8 +1,10 @@
 /**
- * Generates open-loop load. Every millisecond it issues as many calls as the rate requires, without waiting for earlier
- * calls. Latency counts from the scheduled time, so that a stall affects every call that was due during the stall.
- * Latency therefore includes the driver's own scheduling delay, which is also reported separately, because it may
- * dominate on a machine with few cores.
+ * Generates open-loop load: every millisecond, the generator issues as many calls as the rate requires, without waiting
+ * for earlier calls.
+ *
+ * Latency counts from a call's scheduled time, so that a stall affects every call that was due during the stall.
+ * Latency therefore includes the generator's own scheduling delay. That delay can dominate on a machine with few cores,
+ * so it is also reported separately.
  */
 
 import { nowMs } from '../../test/harness/monotonic.ts'

@@ -14,7 +14,7 @@ export interface RestartBenchOptions {
   readonly valueBytes: number
   /** One in this many entries is stored again while the node is down. */
   readonly changedEvery: number
-  /** Bytes per second that the other two nodes together may send to the restarting one. */
+  /** The bytes per second that the other two nodes together may send to the restarting node. */
   readonly linkBytesPerSecond: number
   readonly readsPerSecond: number
   readonly partitions: number

@@ -1,11 +1,11 @@
 /**
- * The first part of `npm run bench -- restart`, which measures how long three nodes take from the start of their
- * processes until they serve. The nodes are real processes that run from dist on loopback, with snapshots. A client
- * whose code is already imported connects while they start.
+ * The first part of `npm run bench -- restart`, which measures how long three nodes take from process start until they
+ * serve requests. The nodes are real processes that run from dist on loopback, with snapshots enabled. A client
+ * connects while the nodes start, and the time to import the client's code is not counted.
  *
  * - *new cluster* is the time from the start of all processes to the first acknowledged write.
- * - *whole cluster* is the same time after all nodes were killed, with the data in their snapshots. Every key is then
- *   read.
+ * - *whole cluster* is measured in the same way, but all nodes were killed and must load their data from snapshots.
+ *   Every key is then read.
  * - *one node* is the time until a killed and restarted node is in sync in every partition, and until it is again the
  *   primary of as many partitions as before.
  */
@@ -45,14 +45,14 @@ const POLL_MS = 5
 const SNAPSHOT_SECONDS = 4
 const SNAPSHOT_TIMEOUT_MS = 60_000
 /**
- * How long to wait for a restarted node to regain its primaries. If the wait times out, this limit is recorded as the
- * result.
+ * How long to wait for a restarted node to become the primary of its share of the partitions again. If the wait times
+ * out, the timeout is recorded as the measured time.
  */
 const LEADS_TIMEOUT_MS = 40_000
 const CALL_MS = 20_000
 /**
- * The fraction of its even share of primaries that a restarted node must regain. The fraction is below 1 because the
- * hash ring permits some imbalance.
+ * A restarted node counts as recovered once it is the primary of at least this fraction of its fair share of
+ * partitions. The fraction is below 1 because the hash ring permits some imbalance.
  */
 const LEADS_SHARE = 0.95
 

@@ -1,6 +1,7 @@
 /**
- * The cache of the shop as one would build it without ringcache: BentoCache with its memory layer, Redis and its bus
- * for pages, connect-redis for sessions, and scripts in Redis for the rate limit and the lock.
+ * Implements the shop's cache without ringcache, for comparison. Pages are cached by BentoCache, which uses an
+ * in-memory layer, Redis and a Redis message bus. Sessions use connect-redis. The rate limit and the lock use Redis
+ * scripts.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -29,6 +30,7 @@ return token`
 const UNLOCK = "if redis.call('get', KEYS[1]) == ARGV[1] then redis.call('del', KEYS[1]) end"
 
 /**
+ * Connects the shop's BentoCache-based cache to two Redis servers.
  * @param ports the port of the Redis that caches and evicts pages, and the port of the Redis that keeps all other data
  * @param isReplicated whether each write waits for a replica
  */

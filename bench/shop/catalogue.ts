@@ -29,7 +29,10 @@ const ZIPF_VIEWS_PER_PRODUCT = 20
  */
 const WARM_UP_SHARE = 0.45
 
-/** @param memoryBytes the cache memory that is available for one copy of all entries */
+/**
+ * Creates a catalogue whose product pages are together three times as large as the cache.
+ * @param memoryBytes the cache memory that is available for one copy of all entries
+ */
 export function catalogueFor(memoryBytes: number, traceFile: string | undefined): Catalogue {
   const pageBytes = meanPageBytes()
   const products = Math.ceil((TIMES_THE_MEMORY * memoryBytes) / pageBytes)

@@ -1,6 +1,6 @@
 /**
- * Runs three nodes, and a fourth node that joins later, with the regions of the shop. Apart from the memory limit, the
- * nodes use default settings.
+ * Runs the shop's ringcache cluster, which has three initial nodes and a fourth node that joins later. The nodes use
+ * the cache regions of the example shop, and default settings apart from the memory limit.
  */
 
 import { readFileSync, writeFileSync } from 'node:fs'

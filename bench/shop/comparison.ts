@@ -25,15 +25,15 @@ export interface Compared {
 }
 
 /**
- * The length of one cache's time slice. Longer slices would let the machine's speed change between the caches, and let
- * V8 discard the optimized code of idle processes.
+ * How long one cache runs before the next cache takes its turn. With longer time slices, the machine's speed could
+ * differ from cache to cache, and V8 would discard the optimized code of the idle processes.
  */
 const TURN_MS = 1000
 /** The share of `--minutes` for which each cache is measured. */
 const MEASURED_SHARE = 0.75
 /**
- * The number of initial rounds that are not measured. Filling a cache uses no sessions, locks or invalidations, so V8
- * has yet to optimize that code.
+ * The number of initial rounds that are not measured. These rounds let V8 optimize the code for sessions, locks and
+ * invalidations, which does not run while pages are loaded into the cache.
  */
 const WARM_UP_ROUNDS = 20
 

@@ -12,7 +12,7 @@ export interface Figures {
   readonly longestMs: number
   /** The number of database queries per 1,000 requests. */
   readonly queries: number
-  /** Share of the page views that needed no query. */
+  /** The fraction of page views that needed no database query. */
   readonly hitRatio: number
   /** CPU time per request, of the shop's processes and of the cache's servers. */
   readonly shopCpuUs: number

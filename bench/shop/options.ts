@@ -14,7 +14,7 @@ export interface ShopBenchOptions {
   readonly memoryBytes: number
   /** The file with a trace of page views, or undefined to draw views from a Zipf distribution. */
   readonly traceFile: string | undefined
-  /** The number of Redis copies for each run on BentoCache. */
+  /** The Redis setups on which BentoCache is measured, each given as the number of copies of the data (1 or 3). */
   readonly peerCopies: readonly PeerCopies[]
   /** Whether to compare the caches in alternating time slices, without injected failures. */
   readonly isComparison: boolean

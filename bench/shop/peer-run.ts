@@ -18,7 +18,7 @@ export interface PeerResult {
   readonly faults: Readonly<Record<Fault, number>>
 }
 
-/** Starts the servers, and the shop on them. Disposing of the result stops the servers. */
+/** Starts the Redis servers, and the shop processes that use them. Disposing of the result stops the Redis servers. */
 export async function startPeer(
   plan: Plan,
   copies: PeerCopies,

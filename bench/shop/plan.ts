@@ -13,7 +13,8 @@ export interface Plan {
   readonly nodePorts: readonly number[]
   readonly redisPorts: readonly number[]
   /**
-   * The length of each run on BentoCache. The equally long first part of the ringcache run is compared with those runs.
+   * The length of each run on BentoCache. The ringcache run is longer, so only its first `comparedMs` are used in the
+   * comparison.
    */
   readonly comparedMs: number
   readonly killMs: number

@@ -1,4 +1,7 @@
-/** The results of `npm run bench -- shop` as text: the figures, and each goal with whether it was met. */
+/**
+ * Formats the results of `npm run bench -- shop` as text. The report shows the measurements, and states whether each
+ * goal was met.
+ */
 
 import { BROWSERS } from './customers.ts'
 import type { Figures } from './meter.ts'
@@ -109,7 +112,10 @@ export function render(plan: Plan, ours: RingcacheResult, peers: readonly PeerRe
   ]
 }
 
-/** @param columns the figures of each cache */
+/**
+ * Formats the comparison as a table with one column per cache.
+ * @param columns the figures of each cache
+ */
 export function renderComparison(
   columns: readonly {
     readonly title: string

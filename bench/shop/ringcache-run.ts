@@ -33,7 +33,10 @@ export interface RingcacheResult {
   readonly examples: readonly string[]
   readonly events: readonly string[]
   readonly samples: readonly Sample[]
-  /** The samples with the most cached pages, with three nodes and after the fourth node has joined. */
+  /**
+   * The cluster's capacity before (`three`) and after (`four`) the fourth node joined. Each value is the sample in
+   * which the most pages were cached.
+   */
   readonly capacity: { readonly three: Sample; readonly four: Sample }
   /**
    * The hit ratio of an ideal LRU cache with the measured `capacity`. `limitHitRatio` assumes instead that all of

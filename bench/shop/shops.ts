@@ -17,8 +17,8 @@ export interface Counts {
 }
 
 /**
- * The absolute URL of tsx, because the shop processes run outside the checkout. There tsx ignores tsconfig.json, so the
- * import `ringcache` resolves to dist, as it does for users.
+ * The URL of the tsx loader, which must be absolute because the shop processes run outside the checkout. Outside the
+ * checkout, tsx does not apply tsconfig.json, so importing `ringcache` loads dist, as it does for users.
  */
 const TSX = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
 
@@ -27,7 +27,7 @@ export class Shops implements AsyncDisposable {
   readonly #program: string
   readonly #processes: ServerProcess[] = []
 
-  /** @param build the checkout whose shop and client run */
+  /** @param build the checkout that provides the shop's code and the ringcache client */
   constructor(ports: readonly number[], build: string = THIS_BUILD) {
     this.ports = ports
     this.#program = join(build, 'bench/shop/shop-process.ts')
@@ -65,7 +65,8 @@ export class Shops implements AsyncDisposable {
   }
 
   /**
-   * Stops the shop processes, after printing the end of their output, which contains the errors behind any status 500.
+   * Prints the last output of the shop processes, and then stops them. The output shows the cause of any HTTP 500
+   * response.
    */
   async [Symbol.asyncDispose](): Promise<void> {
     for (const { output } of this.#processes) if (output !== '') console.error(output.slice(-2000))
