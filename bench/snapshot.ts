@@ -1,8 +1,10 @@
 /**
- * Measures snapshots of one node's memory: the speed of writing and loading, the size of an incremental one, and the
- * pauses of the event loop. For comparison, the same run writes the same entries in plain LevelDB batches, and measures
- * the pauses of an idle process, which are caused by the machine. With --served, measures what clients see while three
- * nodes write snapshots (snapshot/served.ts).
+ * Measures snapshots of one node's memory: the speed of writing and loading, the size of an incremental snapshot, and
+ * the event-loop pauses. As a baseline for speed, the same entries are written in plain LevelDB batches. As a baseline
+ * for pauses, an idle process shows which pauses the machine itself causes.
+ *
+ * With --served, the benchmark instead measures what clients see while three nodes write snapshots
+ * (snapshot/served.ts).
  */
 
 import { type ChildProcess, fork } from 'node:child_process'

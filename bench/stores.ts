@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- stores`: regions with a real database behind them. It measures the rate of write-behind and the
- * queries of concurrent misses, and checks the table after faults. bench/README.md describes the method.
+ * `npm run bench -- stores` measures cache regions that are backed by a real database. The benchmark measures
+ * write-behind throughput, counts the queries that concurrent misses cause, and checks the database table after
+ * injected faults. bench/README.md describes the method.
  */
 
 import { SeededRandom } from '../src/kernel/random.ts'
@@ -106,7 +107,8 @@ async function misses({ cluster, postgres }: Setup): Promise<Report> {
 }
 
 async function through({ options, cluster, postgres: { url } }: Setup): Promise<Report> {
-  // `storeTimeout` is short, because an unfinished write of a killed process blocks its key for that long.
+  // Use a short `storeTimeout`. When a process is killed during a write, the key stays blocked until this timeout
+  // expires.
   const timing = { flushInterval: 250, storeTimeout: 1000 }
   const target = { nodes: cluster.addresses, database: { url }, region: 'through', timing }
   return comparisonReport(await runThrough(target, options.isQuick ? 1 : 4, 300))

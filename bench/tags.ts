@@ -52,8 +52,8 @@ interface TagsReport {
   readonly removalSeconds: number
   readonly phases: readonly ReadFigures[]
   /**
-   * The memory per tagged entry on one node of a three-node cluster, and on a single node that is the primary of all
-   * partitions.
+   * The extra bytes that a tag costs per entry. `ofThree` applies to a node of a three-node cluster, and `single` to a
+   * node that is the primary of all partitions.
    */
   readonly pairBytes: { readonly ofThree: number; readonly single: number }
   readonly broken: readonly string[]

@@ -1,6 +1,6 @@
 /**
- * Checks recovery from a cut link, a killed synchronizer and a killed Kafka broker, while both sites set and delete the
- * same keys.
+ * Checks that replication between two sites recovers from a cut link, a killed synchronizer process and a killed Kafka
+ * broker. During each fault, both sites set and delete the same keys.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -12,11 +12,14 @@ import { measureLag } from './lag.ts'
 import { formatPercentiles, type Run, whole } from './run.ts'
 
 const MEBIBYTE = 2 ** 20
-/** With this load, each site writes three times as much in 60 s as its synchronizer's queue can hold. */
+/**
+ * The write load during a fault. In 60 s, each site writes three times as much data as fits into its queue of changes
+ * for the other site.
+ */
 const LOAD = { keys: 5_000, callsPerSecond: 1_000, valueBytes: 8_192 }
 /**
- * The allowed memory growth of a synchronizer. The limit is the sum of the default `queueBytes`, two copies of 16 MiB
- * of messages in flight, and 8 MiB for calls and their objects.
+ * The allowed memory growth of a synchronizer, the process that replicates changes between sites. The limit adds up the
+ * default `queueBytes`, 2 × 16 MiB for messages in flight, and 8 MiB for calls and their objects.
  */
 const GROWTH_BYTES_MAX = 112 * MEBIBYTE
 const SAMPLE_MS = 2_000

@@ -65,7 +65,7 @@ export async function measureLag(
 ): Promise<Lags> {
   const keyOf = (index: number): string => `${prefix}:${index}`
   const writerOf = (index: number): SiteName => (index % 2 === 0 ? 'eu' : 'us')
-  // The sampling interval is odd, so that the writes of both sites are sampled.
+  // Sample every n-th write. The writes alternate between the two sites, so n must be odd for both sites to be sampled.
   const sampleEvery = Math.floor(rate / SAMPLES_PER_SECOND) | 1
   /** The sampled keys that have not yet arrived in each site, with the scheduled time of their `set`. */
   const awaited = { eu: new Map<string, number>(), us: new Map<string, number>() }

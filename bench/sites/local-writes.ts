@@ -1,6 +1,6 @@
 /**
- * Measures how much cross-site replication slows down local writes, both in a linked region and in a region that is not
- * linked.
+ * Measures how much cross-site replication slows down local writes, both in a region that is replicated to the other
+ * site and in a region that is not.
  */
 
 import type { Cache } from '../../src/client/cache.ts'

@@ -1,4 +1,7 @@
-/** An idle process, whose pauses are caused by the machine. Each IPC message ends one measuring period. */
+/**
+ * An idle process that measures its own event-loop pauses, as a baseline for the noise of the machine. The process
+ * answers each IPC message with the pauses since the previous message.
+ */
 
 import { Pauses } from './pauses.ts'
 

@@ -25,7 +25,8 @@ import type { DriverMethods, PhaseSamples } from '../rebalance/messages.ts'
 const DRIVER_PROCESS = fileURLToPath(new URL('../rebalance/driver-process.ts', import.meta.url))
 const NODES = 3
 /**
- * The cluster starts this long after a scheduled snapshot time, so that no node still takes the snapshot for that time.
+ * Nodes take snapshots at fixed wall-clock times. The cluster is started this long after such a time, so that no node
+ * takes a snapshot right at startup.
  */
 const AFTER_TURN_MS = 600
 const UPDATE_SHARE = 0.05

@@ -31,7 +31,7 @@ export type Rates = Readonly<Record<(typeof SUBJECTS)[number], Rate>>
 
 interface Subject {
   write(key: string, row: Row): Promise<unknown>
-  /** Completes outstanding work at the end of a round. Its duration counts towards the round's time. */
+  /** Completes outstanding writes at the end of a round. The time that this call takes counts as part of the round. */
   finish?(): Promise<void>
 }
 
@@ -95,8 +95,8 @@ async function measureRound(subject: Subject, plan: RatePlan, pool: pg.Pool): Pr
 }
 
 /**
- * Returns the CPU time of each PostgreSQL process. The times are not summed, because sessions start and end between two
- * readings.
+ * Returns the CPU time of each PostgreSQL process, by process id. Totals could not be compared between two readings,
+ * because processes start and exit with their sessions.
  */
 async function databaseCpuUs(pool: pg.Pool): Promise<Map<number, number>> {
   const { rows } = await pool.query<{ pid: number }>('select pid from pg_stat_activity')

@@ -1,4 +1,4 @@
-/** Measures the memory that a tag takes, as nodes count it against their limit. */
+/** Measures how many bytes a tag adds to the memory that a node counts against its memory limit. */
 
 import { EngineSubject } from '../engine/subjects.ts'
 
@@ -10,8 +10,7 @@ import { EngineSubject } from '../engine/subjects.ts'
 export function bytesPerTag(entries: number, valueBytes: number, tag: string, primaryShare: number): number {
   const engineBytes = (ofEntry: string | undefined): number => {
     const subject = new EngineSubject({ tag: ofEntry, primaryShare })
-    // Vary the value size so that all amounts of padding occur equally often, because records are padded to a multiple
-    // of 4 bytes.
+    // Vary the value size to average out padding, because records are padded to a multiple of 4 bytes.
     for (let i = 0; i < entries; i++) subject.set(i, valueBytes + (i & 3))
     return subject.memory.held('engine')
   }

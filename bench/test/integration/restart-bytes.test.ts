@@ -11,7 +11,7 @@ import { CommandLine } from '../../../test/harness/command-line.ts'
 import { parseOptions, USAGE } from '../../restart/options.ts'
 import { measureRestarts } from '../../restart.ts'
 
-it('a restart from snapshots after 1 % of entries changed transfers under 5 % of a full copy, and no read misses', async () => {
+it('a node that restarts from snapshots transfers under 5 % of the data if 1 % of the entries changed meanwhile', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-restart-'))
   try {
     const words =

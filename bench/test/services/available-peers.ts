@@ -13,8 +13,8 @@ const LOCK_PORT = 24_199
 const WAIT_MS_MAX = 600_000
 
 /**
- * Installs missing client libraries, and returns the peers that can be tested. One process installs at a time, while
- * other processes wait.
+ * Installs missing client libraries, and returns the benchmark clients that can be tested on this machine. A lock
+ * ensures that only one process installs at a time.
  */
 export async function availablePeers(): Promise<readonly PeerName[]> {
   const lock = await takeLock()

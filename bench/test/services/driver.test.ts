@@ -58,7 +58,7 @@ describe('latency histogram', () => {
 })
 
 describe('workloads', () => {
-  it('draw keys by the Zipf distribution', () => {
+  it('draw their keys from a Zipf distribution', () => {
     const draw = zipf(1_000, new SeededRandom(3))
     const counts = new Map<number, number>()
     for (let n = 0; n < 100_000; n++) {
@@ -74,7 +74,7 @@ describe('workloads', () => {
     }
   })
 
-  it('have the update fractions that YCSB defines for A, B and C', () => {
+  it('have the fraction of updates that YCSB defines for its workloads A, B and C', () => {
     for (const [workload, share] of [
       ['A', 0.5],
       ['B', 0.05],
@@ -94,8 +94,8 @@ describe('workloads', () => {
   })
 })
 
-describe('records', () => {
-  it('are about 200 bytes of text and numbers, the same in every run', () => {
+describe('the generated user records', () => {
+  it('are identical in every run, and about 200 bytes each', () => {
     expect(makeDataSet(1_000).records).toEqual(data.records)
     const bytes = data.records.reduce((sum, record) => sum + JSON.stringify(record).length, 0) / 1_000
     expect(bytes).toBeGreaterThan(180)
@@ -146,7 +146,7 @@ describe('a measurement', () => {
     await expect(measure(failing, makeOperations('C', data), data, options)).rejects.toThrow('went away')
   })
 
-  it('combines repeated passes, and computes the ratio of ringcache to each other client', () => {
+  it('is combined with its repetitions, and yields the ratio of ringcache to each other client', () => {
     const histogram = new LatencyHistogram()
     histogram.record(1)
     const pass = {

@@ -70,13 +70,13 @@ it('the simulated customers report no fault when the cache works correctly', asy
 })
 
 it.each(FAULTS)(
-  'the simulated customers report only the fault "%s" when the cache is broken in that way',
+  'the simulated customers detect the injected cache fault "%s", and report no other fault',
   async (fault) => {
     expect(await faultsOf(BROKEN[fault])).toEqual([fault])
   },
 )
 
-it('the ideal LRU evicts the least recently viewed page, drops changed pages, and uses added capacity', () => {
+it('the simulated ideal LRU cache accounts for evictions, price changes and growing capacity in its hit ratio', () => {
   const ratioOf = (history: number[], from: number): number =>
     idealHitRatio(history, from, [
       { end: 5, pages: 2 },

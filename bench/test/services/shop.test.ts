@@ -16,7 +16,7 @@ const hasRedis = spawnSync('redis-server', ['--version']).error === undefined
 
 afterAll(() => rmSync(folder, { recursive: true }))
 
-it('shop customers see no fault while a node of a full cache is killed and restarted, and another joins', {
+it('shop customers notice no fault when a node is killed and restarted and a new node joins, with the cache full', {
   timeout: TIMEOUT_MS,
 }, async () => {
   const file = join(folder, 'results.json')
