@@ -1,12 +1,14 @@
 /**
- * Recovers the records that LevelDB drops from a log with a gap.
+ * Recovers the records that LevelDB would drop from a write-ahead log with a gap.
  *
- * A write that fails halfway leaves a partial record in the log. Records appended after it (as releases of ringcache up
- * to 0.1.0 did) are at offsets where LevelDB does not look: it skips them when it reads the log again, synced or not.
- * They are intact, though, each with its checksum. So this module reads the log before LevelDB does, and the last value
- * of each key is written again afterwards.
+ * A write that fails halfway leaves a partial record in the log, which is the gap. Releases of ringcache up to 0.1.0
+ * kept appending records after such a failure. LevelDB skips these later records when it replays the log, even if they
+ * were synced, because they are not at the expected offsets.
  *
- * The formats: leveldb/doc/log_format.md, and the head of leveldb/db/write_batch.cc.
+ * The skipped records are still intact and have valid checksums. This module therefore reads the log before LevelDB
+ * opens it, so that the last value of each key can be written again afterwards.
+ *
+ * The formats are described in leveldb/doc/log_format.md and at the top of leveldb/db/write_batch.cc.
  */
 
 import type { DurableChange } from '../../kernel/durable-store.ts'
@@ -27,8 +29,8 @@ const PUT = 1
 const SUMMED_BYTES_MAX = 512 * 1024 * 1024
 
 /**
- * Returns the last change of each key in a log that has a gap. Returns undefined if the log has no gap, because LevelDB
- * can then read the whole log itself.
+ * Returns the last change of each key in a write-ahead log, if a failed write has left a gap in the log. Returns
+ * undefined if the log has no gap, because LevelDB can then read the whole log itself.
  */
 export function changesBehindHole(log: Uint8Array): readonly DurableChange[] | undefined {
   const bytes = Buffer.from(log.buffer, log.byteOffset, log.byteLength)

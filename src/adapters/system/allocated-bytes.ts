@@ -15,13 +15,14 @@ export function noteAllocated(bytes: number): void {
   allocatedBytes += bytes
   if (allocatedBytes < BYTES_PER_SAMPLE || isScheduled) return
   isScheduled = true
-  // Notify after the current event-loop turn, when the buffers of this turn have become garbage too.
+  // Notify the listeners after the current event-loop turn, when the temporary buffers allocated in this turn can be
+  // garbage-collected too.
   setImmediate(notify)
 }
 
 /**
- * Reports traffic that usually passes through reused buffers. Only an eighth of the bytes is counted, because each
- * memory sample costs time.
+ * Counts network traffic towards the next memory measurement. Such traffic usually passes through reused buffers and
+ * allocates little, so only an eighth of the bytes is counted. This avoids needless measurements.
  */
 export function noteTraffic(bytes: number): void {
   noteAllocated(bytes >>> 3)

@@ -24,8 +24,9 @@ const OLD_GARBAGE_BYTES = 10 * MIB
 const OLD_GARBAGE_SHARE_OF_LIMIT = 1 / 80
 const OLD_GARBAGE_SHARE_OF_HEAP = 1 / 4
 /**
- * An urgent full collection requires this much growth, or this much time, since the last full collection. Both
- * thresholds keep doubling while the collections fail to relieve the memory pressure.
+ * Near the memory limit, a full garbage collection is forced once memory has grown by this many bytes, or this much
+ * time has passed, since the last full collection. Both thresholds double after each forced collection while memory
+ * stays near the limit.
  */
 const URGENT_GARBAGE_BYTES = 8 * MIB
 const URGENT_REPEAT_MS = 5000
@@ -41,8 +42,8 @@ export class GarbageLimit {
    */
   #leastOldBytes = Number.POSITIVE_INFINITY
   /**
-   * The excess over `#leastOldBytes` in the latest sample, and in the sample that started the current incremental
-   * marking.
+   * `#growthBytes` is how far the latest memory sample exceeded the estimated live memory (`#leastOldBytes`).
+   * `#markedGrowthBytes` is the same figure at the start of V8's current incremental marking.
    */
   #growthBytes = 0
   #markedGrowthBytes = 0
@@ -54,7 +55,8 @@ export class GarbageLimit {
   }
 
   onFullCollection(): void {
-    // The estimate rises only halfway, because much of what survives a collection during a burst dies soon after.
+    // Add only half of the growth to the estimate of live memory, because many objects that survive a collection during
+    // a burst of traffic die soon afterwards.
     this.#leastOldBytes += this.#growthBytes / 2
     this.#growthBytes = 0
     this.#markedGrowthBytes = 0
@@ -66,7 +68,8 @@ export class GarbageLimit {
     const heap = getHeapStatistics()
     const bufferBytes = heap.external_memory - mappedBytes()
     const young = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space')
-    // The young generation consists of two semi-spaces, and grows by doubling.
+    // Let V8's young generation grow only while it is well below its budget, because each growth step doubles both of
+    // its semi-spaces.
     const semiSpaceBytes = (young?.space_used_size ?? 0) + (young?.space_available_size ?? 0)
     letYoungGenerationGrow(3 * semiSpaceBytes < youngGenerationBytes(this.#limitBytes))
     const oldHeapBytes = heap.used_heap_size - (young?.space_used_size ?? 0)

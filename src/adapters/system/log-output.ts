@@ -101,7 +101,10 @@ export class FileOutput implements LogOutput {
   #waiting: Piece[] = []
   /** Bytes of the current batch and of the waiting lines. */
   #heldBytes = 0
-  /** The numbers of lines that were dropped before and after the lines in `#waiting`. */
+  /**
+   * `#missing` counts the dropped lines that came before the lines in `#waiting`. `#missingLast` counts the dropped
+   * lines that came after them.
+   */
   #missing = 0
   #missingLast = 0
   /** Whether the last failed write left an incomplete line. */
@@ -185,7 +188,10 @@ export class FileOutput implements LogOutput {
     process.off('exit', this.#atExit)
   }
 
-  /** If the process exits while a thread writes, waits for the write and then writes the remaining lines. */
+  /**
+   * Runs when the process exits. If an asynchronous write is in progress, this handler waits briefly for it, and then
+   * writes the remaining lines synchronously.
+   */
   readonly #atExit = (): void => {
     if (this.#batch === undefined) return
     if (performance.now() - this.#batch.sinceMs > STUCK_MS) {

@@ -14,8 +14,8 @@ import { collect, limitCompilerQueue } from './v8-tuning.ts'
 /** An estimate of the memory outside V8, for systems that do not report anonymous memory. */
 const NATIVE_BYTES = 24 * 1024 * 1024
 /**
- * The amount by which memory must exceed `processFullBytes` to count as an emergency. The margin exists because a full
- * node may stay at that level in normal operation.
+ * The margin above `processFullBytes` at which memory use counts as an emergency. A margin is needed because a node
+ * with a full cache may stay at `processFullBytes` in normal operation.
  */
 const URGENT_EXCESS_BYTES = 2 * 1024 * 1024
 /** While at least this much memory is free, the memory use of V8's compiler is not limited. */
@@ -25,8 +25,8 @@ const TRIM_MS = 500
 const URGENT_TRIM_MS = 20
 
 /**
- * The native memory of stopped nodes that V8 has not collected yet. A node that starts in the same process frees this
- * memory, so that it does not count towards the new node's limit.
+ * The native memory that stopped nodes have left behind and that has not been garbage-collected yet. The next node to
+ * start in this process frees this memory, which would otherwise count towards that node's memory limit.
  */
 const closedMemories: WeakRef<NativeMemory>[] = []
 
@@ -77,7 +77,7 @@ export class SystemMemory implements ProcessMemory {
 
   collect(): void {
     if (IS_NODE) collect('full')
-    // Run a second collection, because it waits for the background thread that frees the first collection's buffers.
+    // V8 frees the collected buffers on a background thread. Run a second collection to wait for that thread to finish.
     if (IS_NODE) collect('young')
     this.#native?.trim()
     this.sample()

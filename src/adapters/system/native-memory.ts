@@ -31,8 +31,8 @@ const MADV_NOHUGEPAGE = 15
 const M_TRIM_THRESHOLD = -1
 const M_MMAP_THRESHOLD = -3
 /**
- * The fixed value for malloc's trim and mmap thresholds. By default, glibc raises these thresholds until each thread's
- * heap may keep 64 MiB that no trim releases.
+ * The fixed value for malloc's trim and mmap thresholds. If they are not fixed, glibc keeps raising them, until each
+ * thread's heap can hold 64 MiB of free memory that `malloc_trim` does not release.
  */
 const THRESHOLD_BYTES = 2 * 1024 * 1024
 /**
@@ -67,8 +67,8 @@ export function loadNativeMemory(): NativeMemory {
   const munmap = libc.func('int munmap(intptr_t, size_t)')
   const madvise = libc.func('int madvise(void *, size_t, int)')
   /**
-   * Freed buffers, which occupy only address space. These buffers are reused, because V8 counts every new buffer
-   * towards its next collection.
+   * Freed buffers that are kept for reuse. Their pages have been released, so they occupy only address space. Reusing
+   * them avoids garbage collections, which V8 triggers as new buffers are created.
    */
   const freed: Uint8Array[] = []
   const mapped = new Set<Uint8Array>()

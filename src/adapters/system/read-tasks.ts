@@ -1,19 +1,20 @@
 /**
- * Implements `tryAfterRead` of kernel/scheduler.ts, which runs a task right after the current socket read.
+ * Implements `tryAfterRead` of kernel/scheduler.ts, which runs a task right after the current socket read if no other
+ * socket is likely to be waiting.
  *
- * Node.js does not reveal whether further sockets are ready to be read. This class therefore samples some requests, and
- * watches for other reads in the rest of their event-loop turn. Tasks are accepted as long as few samples see another
- * read.
+ * Node.js does not reveal whether other sockets are ready to be read. This class therefore samples some calls of
+ * `tryAdd`, and watches whether another socket is read in the same event-loop turn. `tryAdd` accepts tasks as long as
+ * such reads are rare.
  */
 
 /**
- * The number of requests between two samples cycles through this range. A fixed interval could always hit the last read
- * of an event-loop turn.
+ * Every 11th to 17th call of `tryAdd` is sampled, to see whether another socket read follows in the same event-loop
+ * turn. The interval varies, because a fixed interval could happen to sample only the last read of each turn.
  */
 const SAMPLE_INTERVAL = { min: 11, max: 17 } as const
 /**
- * The amount by which the score drops for each further socket read during a sampled event-loop turn. Each sample raises
- * the score by 1.
+ * `tryAdd` accepts tasks only while a score is at least ACCEPTING_SCORE_MIN. Each sampled event-loop turn adds 1 to the
+ * score, and each further socket read in that turn subtracts this penalty.
  */
 const OTHER_READ_PENALTY = 4
 const SCORE_MAX = 16

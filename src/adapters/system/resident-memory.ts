@@ -8,8 +8,8 @@ import { closeSync, openSync, readSync } from 'node:fs'
 import { noteAllocated } from './allocated-bytes.ts'
 
 /**
- * The minimum memory that is counted for a child process. A new Node.js process reaches this size before sampling would
- * notice.
+ * The minimum memory that is counted for a child process. A new Node.js process grows to this size faster than the
+ * periodic measurements would notice.
  */
 const CHILD_BYTES_MIN = 10 * 1024 * 1024
 const FIELDS = /RssAnon:\s+(\d+).*VmSwap:\s+(\d+)/s

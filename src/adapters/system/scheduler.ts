@@ -26,17 +26,20 @@ const HELD_MS = 5
  */
 const RESOLVED = Promise.resolve()
 /**
- * Aligned delays end at wall-clock multiples of this interval, so that timers fire together, even across the nodes of a
- * cluster.
+ * `alignedTo` adjusts delays to end at wall-clock multiples of this interval. Timers then fire together, even across
+ * the nodes of a cluster.
  */
 const GRID_MS = 250
 /**
- * The tolerance for timers that fire slightly early. Without the tolerance, such a timer would be rescheduled for the
- * same grid point.
+ * The tolerance for timers that fire slightly before a multiple of GRID_MS. Without the tolerance, a repeating timer
+ * would be scheduled for that same multiple again.
  */
 const EARLY_MS = 5
 
-/** Implements `alignedMs` of kernel/scheduler.ts. */
+/**
+ * Adjusts a delay so that it ends at a wall-clock multiple of GRID_MS. Short delays stay unchanged. This implements
+ * `alignedMs` of kernel/scheduler.ts.
+ */
 export function alignedTo(wallMs: number, delayMs: number): number {
   if (delayMs < GRID_MS / 2) return delayMs
   const aligned = Math.floor((wallMs + delayMs + EARLY_MS) / GRID_MS) * GRID_MS - wallMs

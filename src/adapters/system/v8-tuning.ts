@@ -29,13 +29,13 @@ const THRESHOLDS: Readonly<Record<number, Readonly<Record<'standard' | 'starting
 }
 const IS_MEASURED = Number.parseInt(process.versions.node, 10) in THRESHOLDS
 /**
- * The delay before the `settled` thresholds apply. The delay is longer than the time between two steps of a failover or
- * rebalance.
+ * The time after which `delayOptimization` switches to V8's optimization thresholds for steady operation (`settled`).
+ * The time is longer than the pause between two steps of a failover or rebalance.
  */
 const SETTLED_AFTER_MS = 3000
 /**
- * The time for which `pauseOptimization` suspends the compilers. The pause outlasts the takeover of a node's
- * partitions.
+ * The time for which `pauseOptimization` suspends V8's optimizing compilers. The time is long enough for this node to
+ * take over another node's partitions.
  */
 const PAUSE_MS = 750
 const COMPILER_BYTES_MAX = 8 * 1024 * 1024
@@ -64,8 +64,9 @@ export function optimizeSooner(): void {
 }
 
 /**
- * Applies the thresholds of `level` for a few seconds, and then switches to `settled`. Startup and rebalancing run a
- * lot of code too briefly for compiling to pay off.
+ * Makes V8 less eager to optimize functions for a few seconds, by applying the thresholds of `level`. Afterwards, the
+ * thresholds for steady operation (`settled`) apply. Optimizing would not pay off during startup and rebalancing, whose
+ * code runs only briefly.
  */
 export function delayOptimization(level: 'starting' | 'standard'): void {
   if (thresholds === undefined) return
@@ -75,8 +76,9 @@ export function delayOptimization(level: 'starting' | 'standard'): void {
 }
 
 /**
- * Briefly suspends V8's optimizing compilers during a takeover. Calls are waiting for the takeover, and compiling its
- * code would take as long as running it. Code that is already optimized stays in use.
+ * Briefly suspends V8's optimizing compilers while this node takes over partitions from another node. Compiling the
+ * takeover code would take as long as running it, and would delay the waiting client calls. Code that is already
+ * optimized stays in use.
  */
 export function pauseOptimization(): void {
   pauseFor(PAUSE_MS)
@@ -119,8 +121,9 @@ let mayYoungGenerationGrow: boolean | undefined
 let gc: ((options?: { type: 'minor' }) => void) | undefined
 
 /**
- * Configures V8 so that garbage-limit.ts controls the size of the heap. With the default headroom, V8 before Node.js 24
- * would collect the whole heap for every 8 MiB of new buffers, which takes a tenth to a fifth of the node's time.
+ * Raises V8's own threshold for starting a full collection, so that garbage-limit.ts controls the size of the heap. By
+ * default, V8 before Node.js 24 would collect the whole heap for every 8 MiB of new buffers, which takes a tenth to a
+ * fifth of the node's time.
  */
 export function sizeHeapForNode(): void {
   if (!IS_NODE) return

@@ -55,7 +55,8 @@ const FILE_BYTES_MAX = 1024 * 1024
 /** The minimum time between two checks of the files, so that connections opened in quick succession share one check. */
 const LOOK_AGAIN_MS = 500
 /**
- * The time allowed for replacing both a certificate and its key. `open` retries as long as a file is newer than this.
+ * The time allowed for replacing a certificate file and its key file one after the other. If the files are unusable but
+ * were modified within this time, `open` retries.
  */
 const REPLACING_MS = 1000
 const REPLACING_LOOK_MS = 20
@@ -87,8 +88,8 @@ export class CertificateFiles {
       try {
         return new CertificateFiles(sources, await read(sources, 1), stamp)
       } catch (error) {
-        // Retry if a file was just modified, because the certificate and the key may be being replaced one after the
-        // other.
+        // Retry if a file was just modified. The certificate and the key are replaced one after the other, so they may
+        // briefly not match.
         if (!(await isFresh(sources))) throw error
         await setTimeout(REPLACING_LOOK_MS)
       }
@@ -152,7 +153,7 @@ export class CertificateFiles {
   }
 }
 
-/** Whether one of the files was written just now. */
+/** Returns whether any certificate or key file was modified within the last REPLACING_MS. */
 async function isFresh(sources: CertificateSources): Promise<boolean> {
   const ages = NAMES.map(async (name) => {
     const source = sources[name]

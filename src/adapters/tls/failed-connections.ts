@@ -1,7 +1,6 @@
 /**
- * Reports connections that failed before they could be used to the log, the audit log and a metric. There may be
- * thousands of failures, so only a host's first failure is reported at once. After that, the host's number of failures
- * is reported every ten seconds.
+ * Records failed connection attempts in the log, the audit log and a metric. There may be thousands of failures, so
+ * only a host's first failure is logged at once. After that, the host's number of failures is logged every ten seconds.
  */
 
 import type { Clock } from '../../kernel/clock.ts'

@@ -105,7 +105,8 @@ export class NodeTls {
     this.#looks = problem !== undefined && problem === this.#problem ? this.#looks + 1 : 1
     this.#problem = problem
     if (problem === undefined) observer.settle('certificate.unusable')
-    // Warn only at the second check in a row, because files that are still being written may not match each other yet.
+    // Warn only when two checks in a row find the same problem, because a certificate and key that are still being
+    // replaced may briefly not match.
     else if (this.#looks === 2) {
       const message = `new certificates can't be used, so the previous ones stay in use: ${problem}`
       log.warn(message)

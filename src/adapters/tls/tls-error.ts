@@ -1,6 +1,6 @@
 /**
- * Converts TLS errors into errors that give the cause and say what to do. These errors never set `failure`, which is
- * evidence of a dead peer, because a process that presents a wrong certificate is alive.
+ * Converts TLS errors into errors that give the cause and say what to do. These errors never set the `failure` field.
+ * That field is taken as evidence that the peer is dead, but a peer that presents a wrong certificate is alive.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
