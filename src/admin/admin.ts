@@ -69,8 +69,8 @@ export interface Health extends ClusterCheckReply {
 
 const SAFE_POLL_MS = 500
 /**
- * The time limit for `forceRecovery`, during which the node waits for unresponsive nodes, for the surviving nodes and
- * for its disk.
+ * The time limit for `forceRecovery`. The limit is long, because the answering node has to wait for unresponsive nodes,
+ * for the surviving nodes and for its own disk.
  */
 const RECOVERY_TIMEOUT_MS = 15_000
 
@@ -286,7 +286,7 @@ export class Admin {
     return this.#link.nodes.any().rebalance({ action: 'CANCEL', includeDrained: false })
   }
 
-  /** Restarts partitions that have lost too many replicas, using the data that remains. */
+  /** Brings partitions that have lost too many replicas back into service, using the data that remains. */
   async recover(options: { readonly acceptLoss: true }): Promise<RecoverReply> {
     warnOfUnknown(options, ['acceptLoss'], 'recover')
     if (options?.acceptLoss !== true)

@@ -75,8 +75,8 @@ export class AdminAlerts {
 function thresholdOf(given: number | string, metric: string): number {
   const text = String(given)
   if (metric.endsWith('Lag')) {
-    // Require a unit, because a bare number could mean milliseconds, as in other options, or seconds, as in the result
-    // of `list`.
+    // Require a unit, because a bare number would be ambiguous: other options use milliseconds, but `list` returns lag
+    // thresholds in seconds.
     if (!/[a-z]$/.test(text))
       throw invalidArgument(`threshold is ${text}; give a lag with its unit, such as 500ms`)
     return parseDurationMs(text, 'threshold') / 1000

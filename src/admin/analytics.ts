@@ -51,8 +51,8 @@ export interface Metrics extends MetricFamilies {
 }
 
 /**
- * The distribution of data over the nodes. Each record is keyed by node id. Nodes that did not answer appear in no
- * record but `partitions`.
+ * The distribution of data over the nodes. Each field other than `missing` is keyed by node id. Nodes that did not
+ * answer are left out of `nodeUtilization` and `keyDistribution`.
  */
 export interface Distribution {
   /** The percentage of its memory limit that each node uses. */

@@ -37,7 +37,7 @@ export function checkOptionTypes(options: unknown, what: string): void {
   checkTexts(options)
 }
 
-/** Refuses text fields whose conversion to a string cannot be what the caller meant. */
+/** Throws if a string field holds a value that is clearly a mistake, such as a function, a Date or a plain object. */
 export function checkTexts(fields: object): void {
   for (const name of TEXTS) {
     const value: unknown = Reflect.get(fields, name)

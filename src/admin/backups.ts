@@ -1,6 +1,7 @@
 /**
- * Backups of the whole cluster. A run starts on one node, which is polled until the run ends. If that node stops first,
- * another node is asked to continue. Runs that cannot continue elsewhere fail with an error that says so.
+ * Creates, restores and manages backups of the whole cluster. Each operation (a "run") starts on one node, which is
+ * polled until the run ends. If that node stops first, another node is asked to continue. Runs that cannot continue
+ * elsewhere fail with an error that says so.
  */
 
 import { isAbsolute, resolve } from 'node:path'
@@ -45,7 +46,10 @@ export interface RestoreOptions extends BackupOptions {
 type Wanted = Partial<StartBackupRunRequest> & Pick<StartBackupRunRequest, 'action'>
 
 const POLL_MS = 200
-/** The maximum number of times that a run is started on a node before the call fails. */
+/**
+ * The maximum number of attempts at a backup operation. A new attempt starts whenever the node that runs the operation
+ * has stopped.
+ */
 const STARTS_MAX = 10
 const START_AGAIN_MS = 1000
 /**

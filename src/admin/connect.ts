@@ -26,8 +26,8 @@ export interface AdminOptions extends Pick<ConnectOptions, 'nodes' | 'tls' | 'au
 
 const TIMEOUT_MS = 5_000
 /**
- * The minimum time that each address gets to answer while connecting. The time is enough for TCP, TLS and one call over
- * a slow link.
+ * The minimum timeout for each node address that `connectAdmin` tries. The time is enough for the TCP and TLS
+ * handshakes and one call over a slow link.
  */
 const SHARE_MS_MIN = 1000
 const RETRY_MS = 200

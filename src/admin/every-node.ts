@@ -166,8 +166,8 @@ export class EveryNode {
     if (others.length === 0) return node.address
     const known = this.#routes.get(node.address)
     if (known === undefined) return this.#locate(node, others, timeoutMs)
-    // Search for a better address in the background, for the next call. The current call should not wait twice for a
-    // node that is down.
+    // If the known address did not answer last time, look for another address in the background, for the next call.
+    // Awaiting the search would make this call wait for two timeouts if the node is down.
     if (this.#silent.has(known)) void this.#locate(node, others, timeoutMs)
     return known
   }

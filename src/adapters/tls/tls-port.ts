@@ -74,13 +74,13 @@ export class TlsPort {
     this.#server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
       // Destroy the socket, because Node.js leaves it open after a handshake timeout.
       socket.destroy()
-      // Do not report a client that simply disconnected, as a probe for an open port does.
+      // Do not report a failure if the client simply disconnected. Probes that check for an open port do that.
       if (error.code === 'ECONNRESET') return
       this.#failed(socket, reasonOf(error))
     })
   }
 
-  /** Takes a new TCP connection. */
+  /** Handles a new TCP connection, and starts a TLS handshake if the first byte shows that the client uses TLS. */
   take(socket: Socket): void {
     const deadline = setTimeout(() => {
       this.#failed(socket, 'it sent nothing')
@@ -122,8 +122,8 @@ export class TlsPort {
   }
 
   /**
-   * Starts the TLS handshake, unless the client has already disconnected. In a connection storm, such wasted handshakes
-   * would make the following clients time out as well.
+   * Starts the TLS handshake, unless the client has already disconnected. When many clients connect at once, handshakes
+   * for clients that have given up would make the waiting clients time out too.
    */
   #shakeHands(socket: Socket, first: Buffer): void {
     if (socket.readableEnded) return

@@ -70,8 +70,8 @@ export class Exporter {
   async run(): Promise<void> {
     const { cluster, regions } = this.#options
     await this.#write(headLine(cluster, this.#ports.clock.wallMs(), regions))
-    // Skip regions with the `write` setting. Their entries are copies of database rows, which an import could not
-    // store.
+    // Skip database-backed regions (those with the `write` setting). Their entries are only cached copies of database
+    // rows, and cannot be imported.
     for (const { name, write } of regions) if (write === undefined) await this.#exportRegion(name)
     await this.#write(endLine(this.counts.entries))
     await this.#flush()

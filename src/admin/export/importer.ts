@@ -20,11 +20,14 @@ import { RateLimiter, type TimePorts } from './rate-limiter.ts'
 
 const WRITES_MAX = 256
 const WRITE_BYTES_MAX = 32 * 1024 * 1024
-/** A write with an unknown outcome can be repeated, because it stores the same value. */
+/**
+ * The retry policy for writes during an outage. Retrying is safe even if a write's outcome is unknown, because the
+ * retry stores the same value.
+ */
 const RETRY: Retry = { firstMs: 500, maxMs: 1000, goesOn: (error, retries) => isOutage(error) && retries < 2 }
 const REGION_DEFAULT = 'default'
 
-/** Errors caused by the line, not by the cluster. */
+/** The error codes which mean that the imported line is invalid, rather than that the cluster has a problem. */
 const LINE_FAULTS: readonly ErrorCode[] = [
   'SERIALIZATION',
   'INVALID_ARGUMENT',
@@ -43,11 +46,11 @@ export interface ImportOptions {
   readonly dryRun: boolean
   /** Skips invalid lines instead of stopping. */
   readonly skipBadLines: boolean
-  /** Imports only entries of this region, as named in the lines. */
+  /** If set, only the lines that belong to this region in the file are imported. */
   readonly region: string | undefined
   /** Imports only keys with this prefix. */
   readonly prefix: string
-  /** Stores all entries in this region, regardless of the lines. */
+  /** If set, all entries are stored in this region, instead of the regions that the file names. */
   readonly into: string | undefined
   readonly perSecond: number | undefined
   /** Selects how integers beyond 2^53 are handled. By default, they cause an error. */
@@ -69,8 +72,8 @@ export interface ImportCounts {
   filtered: number
   badLines: number
   /**
-   * Whether the file has more header lines than closing lines, which means that entries are missing. The order of these
-   * lines is ignored, because `sort` and `cat` change it.
+   * Whether the file is truncated, that is, has more header lines than closing lines. Only the counts are compared,
+   * because `sort` and `cat` can change the order of the lines.
    */
   isCutOff: boolean
   /**
@@ -86,9 +89,9 @@ export interface ImportCounts {
 const PROBLEMS_MAX = 20
 
 /**
- * Ensures that the region exists. Resolves to false if the region is missing and was not created because of a dry run.
- * The function is called a second time if the header that describes the region comes after its entries, as in a sorted
- * file.
+ * Ensures that a region exists. Resolves to false in a dry run if the region is missing. If the file's header line
+ * comes after the region's entries, as in a sorted file, the function is called again with the settings from the
+ * header.
  * @throws CacheError UNKNOWN_REGION, with advice on what to do
  */
 export type RequireRegion = (name: string, exported: RegionMessage | undefined) => Promise<boolean>
@@ -116,8 +119,8 @@ export class Importer {
   readonly #regions = new Map<string, Cache<RawValue> | undefined>()
   readonly #exported = new Map<string, RegionMessage>()
   /**
-   * The regions that entries have used, but that no header line has described yet. The map leads from a region's name
-   * in the file to the target region.
+   * The regions whose entries appeared in the file before any header line gave their settings. Maps the region's name
+   * in the file to the name of the target region.
    */
   readonly #undescribed = new Map<string, string>()
   /** The number of header lines minus the number of closing lines read so far. */

@@ -22,10 +22,13 @@ const READABLE_BYTES_MAX = 4 * 1024 * 1024
 const COMPRESS_FROM_BYTES = 1024
 const COUNTER_BYTES = 8
 
-/** A value in a line: either `value` (with `form`) or `stored`. */
+/** A cache value as it appears in an export file: either as readable JSON in `value`, or as raw bytes in `stored`. */
 export interface WrittenValue {
   readonly value?: unknown
-  /** The stored format, if it does not follow from the value: `json` for the json serializer, or `counter`. */
+  /**
+   * How the value is stored, if `value` alone does not show that: `json` for a value from the JSON serializer, or
+   * `counter` for a counter.
+   */
   readonly form?: 'json' | 'counter'
   /** The stored bytes, compressed or not, with their codec byte. */
   readonly stored?: { readonly codec: number; readonly base64: string }
@@ -65,7 +68,9 @@ export class ReadableValues {
     return compressed === undefined ? raw : new RawValue(raw.codec | Codec.lz4, compressed)
   }
 
-  /** Returns undefined when the readable form would not restore the same bytes. */
+  /**
+   * Formats a stored value as readable JSON. Returns undefined if importing that JSON would not restore the same bytes.
+   */
   #writeReadable(raw: RawValue): string | undefined {
     if (raw.bytes.length > READABLE_BYTES_MAX) return undefined
     const codec = raw.codec & ~Codec.lz4
