@@ -160,7 +160,7 @@ export class Access {
 export class AccessTable {
   /** A counter that increases whenever the access rules change. */
   version = 0
-  /** Whether every node enforces the restriction of individual entries to certain roles. */
+  /** Whether all nodes support entries that only certain roles may access. */
   hasReservations = false
   #rules: readonly AccessRule[] = []
   #regions: readonly RegionRecord[] = []
@@ -178,8 +178,8 @@ export class AccessTable {
     if (isSame && areSameRegions) return
     this.#rules = rules
     this.#byRoles.clear()
-    // A change of the regions alone increases the version only if rules exist, because otherwise no permission depends
-    // on regions.
+    // The version always increases if the rules have changed. If only the regions have changed, it increases only if
+    // there are rules, because without rules the regions do not affect permissions.
     if (!isSame || rules.length > 0) this.version++
   }
 

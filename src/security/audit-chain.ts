@@ -39,8 +39,8 @@ export interface ChainEnd {
 export const CHAIN_START: ChainEnd = { sequence: 0, hash: '' }
 
 /**
- * Serializes an entry without its sequence number and the previous hash, which are known only when the entry is
- * written.
+ * Serializes an audit entry, except for the fields `sequence` and `previous`. These two fields are known only when the
+ * entry is written.
  */
 export function bodyOf(
   { action, outcome, caller, address, details }: AuditEntry,

@@ -59,8 +59,8 @@ export class AuditCheck {
   #end: ChainEnd | undefined
   #proven: number | undefined
   /**
-   * The pending finding for a line without a line feed. It is reported only if more lines follow, because an incomplete
-   * last line just means that the node is still writing or has crashed.
+   * The finding for the latest line, if that line lacks its line feed. The finding counts as a defect only if more
+   * lines follow, because an incomplete last line just means that the node is still writing or has crashed.
    */
   #incomplete: AuditFinding | undefined
 
@@ -115,8 +115,8 @@ export class AuditCheck {
 
   #checkLink({ sequence, previous, time: until }: AuditRecord, place: string): void {
     const end = this.#end
-    // The predecessor of the oldest available entry is unknown. Its `previous` hash can be checked only if it is entry
-    // 1, where the hash must be empty.
+    // The oldest available entry has no predecessor to compare with. The only possible check is that entry number 1 has
+    // an empty `previous` hash.
     if (end === undefined) {
       if (sequence === 1 && previous !== '')
         this.#addFinding({ place, kind: 'changed', first: 1, last: 1, since: undefined, until })

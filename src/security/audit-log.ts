@@ -44,8 +44,8 @@ export interface AuditReports {
   failed(reason: string): void
   recovered(): void
   /**
-   * Reports the last entry, whose hash should be stored elsewhere because it proves the integrity of all earlier
-   * entries. Called at startup, at shutdown, and hourly in between.
+   * Reports the sequence number and hash of the latest entry at startup, at shutdown, and hourly in between. The hash
+   * should be stored outside the audit log, so that it can later prove that all earlier entries are intact.
    */
   reached(end: ChainEnd): void
 }
@@ -65,8 +65,8 @@ const REACHED_MS = 3_600_000
 const REPEATS_MS = 10_000
 
 /**
- * The actions whose repetitions are summarized like refusals, because clients and unauthenticated callers can cause
- * them as often as they like.
+ * The actions whose repeats are combined into summary entries, as is done for refused requests. Clients and
+ * unauthenticated callers can trigger these actions at will, and could otherwise flood the log.
  */
 const FREQUENT: readonly AuditAction[] = ['connection.opened', 'lock.broken']
 
@@ -207,8 +207,8 @@ export class AuditLog implements Audit {
     const { end, removedBytes, isDamaged } = await this.#ports.medium.open()
     this.#isOpen = true
     this.#end = end
-    // The entries about damage carry the start time, so they are inserted before the queued entries to keep the times
-    // in order.
+    // Entries that report a damaged log file go to the front of the queue. Their timestamp is the time at which this
+    // log started, so this position keeps the log in chronological order.
     const waiting = this.#waiting
     this.#waiting = []
     if (removedBytes > 0)

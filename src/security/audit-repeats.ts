@@ -33,7 +33,7 @@ interface Series {
   readonly host: string
   readonly endsMs: number
   dueMs: number
-  /** The number of further entries that are recorded in full before repetitions are only counted. */
+  /** How many more repeats get an audit entry of their own. After that, repeats are only counted. */
   left: number
   count: number
   /** `sinceMs` and `lastMs` are the wall-clock times of the first and last repetition since the previous summary. */

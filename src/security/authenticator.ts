@@ -14,6 +14,6 @@ export interface Authenticator {
    * contains the token.
    */
   identify(remote: Remote, token: string): Identity | Promise<Identity>
-  /** Whether the issuer has withdrawn the key that proved this identity. */
+  /** Returns whether the key that signed this caller's token has since been withdrawn by the token's issuer. */
   isWithdrawn?(identity: Identity): boolean
 }

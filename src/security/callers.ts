@@ -26,7 +26,7 @@ import { ANYONE, type Identity, OWN_PROCESS } from './identity.ts'
 export interface CallersPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /** Verifies credentials. Without an authenticator, callers need no credentials. */
+  /** Verifies the credentials of callers. If no authenticator is given, callers need no credentials. */
   readonly authenticator?: Authenticator | undefined
 }
 

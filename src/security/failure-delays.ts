@@ -7,16 +7,16 @@ import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import type { Clock } from '../kernel/clock.ts'
 
 /**
- * The backoff for repeated refusals. It stays below the one second that clients wait, so that they get the reason
- * instead of a timeout.
+ * The backoff that delays the answer to repeated authentication failures. The delay stays below the clients' timeout of
+ * one second, so that a client sees the authentication error instead of a timeout.
  */
 const DELAY: Backoff = { firstMs: 25, maxMs: 500 }
 /** An address is forgotten after this time without a failure. */
 const FORGET_MS = 60_000
 const ADDRESSES_MAX = 10_000
 /**
- * The maximum number of refusals that are delayed concurrently. Further refusals are sent at once, so that they keep no
- * streams open.
+ * The maximum number of authentication errors that are being delayed at any time. Further errors are sent at once,
+ * because each delayed error keeps a stream open.
  */
 const WAITING_MAX = 256
 

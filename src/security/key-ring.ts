@@ -17,9 +17,7 @@ import { type KeyProvider, type MasterKey, readKeys } from './encryption-keys.ts
 export interface KeyRingPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /**
-   * Called when the keys cannot be reloaded, and not again until a reload has succeeded. The current keys stay in use.
-   */
+  /** Called when reloading the keys fails. Consecutive failures cause only one call. The current keys stay in use. */
   readonly failed: (error: CacheError) => void
 }
 
@@ -106,8 +104,9 @@ export class KeyRing {
   }
 
   /**
-   * Reloads the keys with a read that starts after this call, so the result is current. @throws CacheError
-   * CONFIGURATION, TIMEOUT
+   * Reloads the keys. Unlike `refresh`, this method never reuses a reload that began before the call, and it rejects on
+   * failure.
+   * @throws CacheError CONFIGURATION, TIMEOUT
    */
   async reload(): Promise<void> {
     await this.#reading
@@ -116,8 +115,8 @@ export class KeyRing {
   }
 
   /**
-   * Reloads the keys to find an unknown key id, because another process may have received a new key earlier. Calls the
-   * provider at most once per ASK_PAUSE_MS.
+   * Reloads the keys and returns the key with this id, if it now exists. This is needed when another process already
+   * encrypts with a new key that this process has not loaded yet. The provider is called at most once per ASK_PAUSE_MS.
    */
   async learn(id: string): Promise<MasterKey | undefined> {
     this.#asking ??= this.#ask()
@@ -162,8 +161,8 @@ export class KeyRing {
 
   #callProvider(): Promise<unknown> {
     const { provider, timeoutMs } = this.#options
-    // The provider is deferred to a microtask, because it may use the client, whose codec may be in the middle of
-    // processing a value.
+    // The provider is called in a microtask instead of synchronously. The provider may use the cache client, and must
+    // not re-enter the client's codec while that codec is processing a value.
     const provided = Promise.resolve().then(() => provider())
     const given = provided.catch((cause: unknown) => {
       if (cause instanceof CacheError) throw cause

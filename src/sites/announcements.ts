@@ -1,6 +1,10 @@
 /**
- * The importer's local copy of the tag invalidations that the receiving cluster has announced. With this copy, the
- * importer computes the write stamps of each value without a round trip (X12).
+ * The importer's local copy of the receiving cluster's *announcements*, which are the log records that list tag
+ * invalidations. Each announcement has an *invalidation stamp*, a number that grows with every invalidation.
+ *
+ * Each imported value needs *write stamps*, which place the value in that numbering: the cluster refuses the value if
+ * one of its tags was invalidated with a higher stamp. This copy lets the importer compute write stamps without a round
+ * trip (X12).
  *
  * Invariant: every announcement with an invalidation stamp up to `#highest` is in the copy, or is covered by a later
  * announcement for the wildcard tag ANY. Write stamps are therefore safe however old the copy is, because all missing
@@ -13,8 +17,8 @@ import type { AnnouncementsAnswer, AnnouncementsPlace, Stamps } from '../wire/si
 /** The wildcard that matches every tag. It cannot collide with a real tag, because tags are never empty. */
 export const ANY = ''
 /**
- * The maximum number of announcements kept per site. Beyond it, the older half is merged into one announcement for the
- * wildcard tag ANY.
+ * The maximum number of tag invalidations remembered per site. Beyond this limit, the older half is merged into one
+ * invalidation of the wildcard tag ANY.
  */
 const TAGS_MAX = 16_384
 
@@ -25,29 +29,29 @@ interface Announced {
 }
 
 interface OfSite {
-  /** The site's announcements, in ascending order of log position. */
+  /** The site's tag invalidations, in ascending order of log position. */
   readonly all: Announced[]
   readonly lastOfTag: Map<string, Announced>
 }
 
 export class Announcements {
-  /** The position up to which the cluster's announcements have been read. */
+  /** The position up to which the cluster's log of tag invalidations has been read. */
   place: AnnouncementsPlace = { generation: 0, record: 0 }
   readonly #sites = new Map<number, OfSite>()
   /**
-   * The highest invalidation stamp that the cluster has reported, or undefined until the announcements have been read
-   * to the end once.
+   * The highest invalidation stamp (the serial number of a tag invalidation) that the cluster has reported. It is
+   * undefined until the cluster's invalidations have been read to the end once.
    */
   #highest: number | undefined
 
-  /** The log position of each site's latest announcement. */
+  /** The log position of each site's latest tag invalidation. */
   get cursors(): readonly Cursor[] {
     return [...this.#sites].map(([site, { all }]) => ({ ...(all.at(-1)?.position ?? START), site }))
   }
 
   /**
-   * Merges an answer of the cluster into this copy. Answers may arrive in any order.
-   * @returns whether all announcements have been read
+   * Adds a page of tag invalidations that the cluster has returned. Pages may arrive in any order.
+   * @returns whether all invalidations have been read
    */
   add(asked: AnnouncementsPlace, { place, lost, announced, highest }: AnnouncementsAnswer): boolean {
     const isSame = place.generation === this.place.generation
@@ -69,9 +73,10 @@ export class Announcements {
   }
 
   /**
-   * Computes the write stamps of an imported value that has `tags`.
-   * @param seen the positions up to which the value's site knew the announcements when it wrote the value
-   * @returns undefined until the announcements have been read once
+   * Computes the write stamps of an imported value that has `tags`. The cluster uses these numbers to decide which tag
+   * invalidations are newer than the value.
+   * @param seen the log positions of the latest invalidations that the writing site knew of when it wrote the value
+   * @returns undefined until the cluster's invalidations have been read once
    */
   stampsOf(seen: readonly Cursor[], tags: readonly string[]): Stamps | undefined {
     if (this.#highest === undefined) return undefined

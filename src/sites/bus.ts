@@ -29,8 +29,8 @@ export interface BusContext {
   /** The name of this site. */
   readonly site: string
   /**
-   * The other sites, with the addresses that `ringcache site add` has recorded. The bus is opened again when they
-   * change.
+   * The other sites, with the addresses that `ringcache site add` has recorded. The bus is reopened when this list
+   * changes.
    */
   readonly peers: readonly { readonly name: string; readonly address: string }[]
   /** Aborts before `BusConnection.close` is called. The signal can also abort while `Bus.open` is still running. */
@@ -53,8 +53,8 @@ export interface BusConnection {
   /** The maximum size of a message on this bus. The sender splits larger messages into parts. */
   readonly messageBytesMax: number
   /**
-   * The maximum number of concurrent `send` calls per site. If this is above 1, a call must not fail while later calls
-   * succeed.
+   * The maximum number of concurrent `send` calls per site. A bus that allows more than one must preserve their order:
+   * if a call fails, the calls in flight behind it must fail too.
    */
   readonly inFlightMax: number
   /** Whether every message reaches all sites. In that case, `send` is called with an undefined `site`. */
