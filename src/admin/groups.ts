@@ -45,9 +45,10 @@ export class AdminGroups {
   }
 
   /**
-   * Changes the replication factor or the nodes of a group. The data moves while the cluster keeps serving. With
-   * `wait`, the call rejects with UNAVAILABLE if one of the nodes fails or a paused rebalance blocks a move, but the
-   * change stays in effect.
+   * Changes the replication factor or the nodes of a group. The data moves while the cluster keeps serving.
+   *
+   * With `wait`, the call rejects with UNAVAILABLE if a node failure or a paused rebalance blocks the data moves. The
+   * group keeps its new settings even then.
    */
   async alter(
     name: string,

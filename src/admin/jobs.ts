@@ -60,12 +60,15 @@ export class AdminJobs {
     return find(api, name)
   }
 
-  /** Starts a run, and returns the time that identifies it in the history. */
+  /** Starts a run of the job `name`, and returns the timestamp that identifies this run in the job history. */
   start(name: string, options: DryRunOptions = {}): Promise<number> {
     return start(this.#link.nodes.any(), name, options)
   }
 
-  /** Runs a job now and waits for its result. A failed run is also returned as a result. */
+  /**
+   * Runs a job now and waits for its result. If the run fails, the promise still resolves, and the result reports the
+   * failure.
+   */
   async run(
     name: string,
     options: DryRunOptions & Omit<WaitOptions<OpenRunMessage>, 'wait'> = {},

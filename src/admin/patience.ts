@@ -1,12 +1,13 @@
 /**
- * Decides how long to keep waiting for work in the cluster. There is no time limit as long as the work makes progress,
- * however slowly.
+ * Decides how long the admin client waits for a cluster operation, such as a drain or a rebalance. There is no time
+ * limit as long as the operation makes progress, however slowly.
  *
- * Every few seconds, the cluster is asked what is delaying the work (R164). If only an operator can remove the cause,
- * the wait for a drain or a rebalance ends at once.
+ * Every few seconds, the client asks the cluster what is delaying the operation (R164). If only an operator can remove
+ * the cause, the wait for a drain or a rebalance ends at once.
  *
- * After a minute without progress, the wait ends if the cluster is not working on partitions and no node is missing,
- * because only an operator can help in that case. Otherwise the wait ends after `STALLED_MS` without progress.
+ * After a minute without progress, the client checks whether the delay may end by itself, which is possible while the
+ * cluster is working on partitions or a node is missing. If so, the client waits for up to `STALLED_MS` without
+ * progress. Otherwise the wait ends.
  */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
@@ -16,8 +17,8 @@ import type { AdminLink } from './link.ts'
 
 const STUCK_MS = 60_000
 /**
- * The longest wait without progress. The time exceeds the cluster's delay before it recreates a failed node's copies on
- * other nodes.
+ * The longest wait without progress. The time is longer than the cluster waits before it recreates a failed node's
+ * copies on other nodes.
  */
 const STALLED_MS = 15 * 60_000
 /** The time that a process manager is given to restart a crashed node (decision 0041). */
@@ -36,7 +37,7 @@ const TRANSIENT_FINDINGS: readonly string[] = [
 ]
 
 const CAUSES_MS = 2000
-/** The findings that delay every kind of work, even while the progress counters keep changing. */
+/** The codes of cluster health problems that delay every kind of operation, even one that seems to make progress. */
 export const DANGERS: readonly string[] = [
   'voters-unwritable',
   'disks-unwritable',
@@ -44,11 +45,15 @@ export const DANGERS: readonly string[] = [
   'links-cut',
 ]
 /**
- * The findings that are reported as causes of delay even while the progress counters change. The counters can keep
- * changing although a node pauses repeatedly, or although some moves wait for a failed node.
+ * The codes of cluster health problems that are shown to the caller as causes of delay, even while the operation makes
+ * progress. For example, some partitions can keep moving while others wait for a failed node, or while a node pauses
+ * repeatedly.
  */
 const CAUSES_DESPITE_PROGRESS: readonly string[] = [...DANGERS, 'node-unsteady', 'moves-need-node']
-/** The findings that are reported as causes when the work makes no progress. */
+/**
+ * The codes of cluster health problems that are shown to the caller as causes of delay when the operation makes no
+ * progress.
+ */
 const CAUSES: readonly string[] = [
   ...CAUSES_DESPITE_PROGRESS,
   'voters-lost',
@@ -67,7 +72,10 @@ export class WaitMonitor {
   #movedMs = 0
   #checkedMs = 0
   #askedMs: number
-  /** The time since which every cluster check has reported that the moves need a node that is not running. */
+  /**
+   * The time since which partition moves have been blocked by a node that is not running, or undefined if the latest
+   * cluster check found no such problem.
+   */
   #absentSinceMs: number | undefined
   #findings: readonly FindingMessage[] = []
 
@@ -87,11 +95,11 @@ export class WaitMonitor {
   }
 
   /**
-   * Ends a wait for partition moves if the moves cannot finish. Call this method before each `pause` of such a wait.
+   * Throws if the partition moves that the caller is waiting for cannot finish. Call this method before each `pause` of
+   * such a wait.
    *
-   * If a required node has already failed when the wait begins, the wait ends at once. A node that fails later may be
-   * restarting, so the wait ends only after `RESTART_MS`. The same delay applies to a lost majority. If the node is
-   * running again, the wait continues.
+   * If the moves need a node that had already failed when the wait began, the method throws at once. If the node fails
+   * later, or the majority of voters is lost, the method allows `RESTART_MS` for a restart before it throws.
    * @param nodeId the node that is being emptied, or undefined to wait for all moves
    * @throws CacheError TIMEOUT if the moves cannot finish without an operator
    */

@@ -30,7 +30,10 @@ export interface RegionUsage extends RegionMessage {
 const CREATE_OPTIONS = [...REGION_SETTINGS.map((name) => SETTINGS[name].option), 'group']
 const ALTER_OPTIONS = CHANGEABLE_SETTINGS.map((name) => SETTINGS[name].option)
 
-/** The number of hit curves to request, which exceeds the number of regions that a node samples. */
+/**
+ * The limit on the hit-ratio curves (one per region) to request from a node. The limit is high enough to include every
+ * region that a node samples.
+ */
 const CURVES_MAX = 1000
 
 export class AdminRegions {
@@ -97,8 +100,8 @@ export class AdminRegions {
   }
 
   /**
-   * Deletes the region and its entries. A region with the `write` setting needs `force`, because some writes may not
-   * have reached its database yet.
+   * Deletes the region and its entries. A database-backed region (one with the `write` setting) needs `force`, because
+   * some writes may not have reached the database yet.
    */
   async drop(name: string, options: { readonly force?: boolean } = {}): Promise<void> {
     checkOptionTypes(options, 'regions.drop')

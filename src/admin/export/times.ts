@@ -1,6 +1,7 @@
 /**
- * Reads times that people and other programs wrote. Only forms with one meaning are accepted: a time is the same on
- * every machine, and a number in the wrong unit is an error instead of an entry that expired in 1970.
+ * Parses the timestamps and durations in imported files, which people or other programs may have written. Only
+ * unambiguous forms are accepted, so that a timestamp means the same on every machine. A number in the wrong unit
+ * causes an error, instead of creating an entry that expired in 1970.
  */
 
 import { serializationError } from '../../kernel/errors.ts'

@@ -1,13 +1,14 @@
 /**
- * Adds a site (another cluster) to regions. Each site stores a list of the region's sites, and the member with the
- * newest list is called the anchor. A site must join if it is new, or if its list differs from the anchor's list
- * because it missed a change. A joining site is emptied and gets a new id.
+ * Adds a site (another cluster) to the sites that replicate a region. Each site stores its own copy of the region's
+ * site list, and the site with the newest copy is called the anchor. The new site must join, and so must any site whose
+ * copy differs from the anchor's because it missed a change. A joining site loses its entries in the region and gets a
+ * new member id.
  *
  * The steps for each region are:
  * 1. Unlink the joining sites.
  * 2. Give the region the same id in all sites.
- * 3. Write the new list to the staying sites.
- * 4. Write the list to each joining site, and empty that site.
+ * 3. Write the new list to the sites that need not join.
+ * 4. Write the list to each joining site, and clear the region there.
  *
  * The anchor never loses its list, so a second run after a failure still finds all members.
  */
@@ -52,8 +53,8 @@ export interface AddSiteOptions extends SiteOptions {
   /** Selects what a site does with a partition for which it has missed changes. The default is `clear`. */
   readonly onGap?: GapPolicy | undefined
   /**
-   * Whether the other sites keep their entries when the new site replaces an earlier site of the same name. The other
-   * sites may have missed the earlier site's last deletes.
+   * Whether the other sites keep their entries when the new site replaces an earlier site of the same name. By default,
+   * their entries are cleared, because these sites may have missed the earlier site's last deletes.
    */
   readonly keep?: boolean | undefined
 }
@@ -130,7 +131,8 @@ async function planRegion(
   const wanted = wantedList(anchor, all, joining, options)
   const unfinished = staying.filter(({ sites }) => isJoining(sites))
   if (joining.length + unfinished.length === 0 && all.every(({ sites }) => isSameList(sites, wanted))) {
-    // Write the unchanged list again, to wait for any primaries that an interrupted run did not reach.
+    // The site list is unchanged, but write it again. An earlier, interrupted call may not have delivered the list to
+    // every primary, and the write waits until they all have it.
     if (options.dryRun !== true) for (const one of all) await one.write(wanted)
     return undefined
   }
@@ -165,8 +167,8 @@ async function planRegion(
 }
 
 /**
- * Returns whether `list` has a member with this site's name that may have sent changes. A member whose addition was
- * interrupted has not sent any changes.
+ * Returns whether this site, or an earlier site of the same name in `list`, may have sent changes to the other sites. A
+ * site that never finished joining has not sent any.
  */
 function hasSent(one: SiteRegion, list: SitesMessage): boolean {
   const member = list.members.find(({ name }) => name === one.site.name)
@@ -202,9 +204,10 @@ function wantedList(
     throw invalidArgument(
       `the region ${region} is linked with another mode or source. \`ringcache site promote\` moves the source. For other changes, remove the other sites and add them again`,
     )
-  // Skip one version number, which the joining sites use when they are unlinked.
+  // Skip one version number of the site list, because unlinking the joining sites uses up that number.
   const lastVersion = Math.max(...all.map(({ sites }) => sites.version)) + 1
-  // If all other sites are joining, the anchor gets a new id too, so that it sends no changes from before the link.
+  // Joining sites get new member ids. If only one site (`anchor`) is not joining, it gets a new id too, so that it does
+  // not send changes made before the sites were linked.
   const renewed = joining.length === all.length - 1 ? [anchor, ...joining] : joining
   // The version must exceed all member ids, because `isJoining` treats a version equal to an id as an unfinished join.
   const version = lastVersion + renewed.length + 1

@@ -30,7 +30,10 @@ export class AdminSites {
     return listing(links, links.length, missing)
   }
 
-  /** Returns how many partitions were emptied automatically since their nodes started, per linked region and cause. */
+  /**
+   * Returns how many partitions the cluster has emptied automatically, for each cause and each region that is linked to
+   * other sites. Each node counts from its last start.
+   */
   async emptied(): Promise<Listing<SiteEmptying>> {
     const { answers, missing } = await this.#link.nodes.askAll('getMetrics', {})
     const rows = siteEmptyings(answers)
@@ -46,8 +49,8 @@ export class AdminSites {
   }
 
   /**
-   * Clears a region, and retries while the client does not know the region yet, because the region is new or has a new
-   * id.
+   * Clears a region, and retries on UNKNOWN_REGION. The cache client may not know the region yet if the region was just
+   * created or given a new id.
    */
   async clear(region: { clear(): Promise<unknown> }): Promise<void> {
     for (let waitedMs = 0; ; waitedMs += RETRY_MS) {

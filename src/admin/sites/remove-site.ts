@@ -28,8 +28,8 @@ export interface RemoveSiteOptions extends SiteOptions {
 }
 
 /**
- * Removes the site `name`, which need not be among `sites`. A site that stops receiving another site's changes as a
- * result is emptied.
+ * Removes the site `name`, which need not be among `sites`. If the removal stops a site from receiving another site's
+ * changes, the affected regions are cleared in the receiving site.
  * @param sites all reachable sites
  * @throws CacheError INVALID_ARGUMENT before any change if `name` is not a member, or is the source for several other
  * sites
@@ -48,9 +48,9 @@ export async function removeSite(
 }
 
 /**
- * Makes the site `name` the source of all regions that have a single source. The promoted site keeps its entries. The
- * other sites discard their entries when they first hear from the new source, because they may hold changes from the
- * old source that the new source never received.
+ * Makes the site `name` the new source (the only site that sends changes) of every region that is replicated one way.
+ * The promoted site keeps its entries. The other sites may hold changes that the promoted site never received, so they
+ * discard their entries when they first hear from it.
  * @param sites all reachable sites, including the site to promote
  * @throws CacheError INVALID_ARGUMENT before any change if `name` is not a member, or if all sites already send changes
  */
@@ -73,8 +73,8 @@ export async function promoteSite(
 }
 
 /**
- * Finds the regions in which any site lists `name` as a member. Each element of the result holds one such region as
- * seen in every given site.
+ * Finds the regions that have the site `name` as a member, according to any of `sites`. Returns one array per region,
+ * which holds each site's view of that region.
  */
 async function regionsWith(
   name: string,
@@ -107,8 +107,8 @@ function planRemoval(name: string, given: readonly SiteRegion[], keep: boolean):
   const losing = staying.filter(
     ({ sites }) => !keep && isSender(sites, name) && sites.members.some((member) => member.name === name),
   )
-  // Touch the leaving site only if its cluster id is listed, because another cluster may have taken over the address of
-  // a lost site.
+  // Change the site that is being removed only if its cluster id is in the site list. If that site was lost, a
+  // different cluster may now answer at its address.
   const left = leaving && (leaving.isIn(present) || leaving.isIn(leaving.sites)) ? [leaving] : []
   const cutOff = keep || present.source === name || members.length === 0 ? [] : left
   return {
@@ -133,7 +133,8 @@ function planPromotion(name: string, given: readonly SiteRegion[]): RegionPlan |
   const promoted = reached.find(({ site }) => site.name === name)
   if (promoted === undefined)
     throw invalidArgument(`${name} must answer, and be a site of the region ${region}, to become its source`)
-  // Give the promoted site a new id, so that the other sites know that its log is not the log they have been following.
+  // Give the promoted site a new member id. The new id tells the other sites that they now follow a different change
+  // log.
   const id = present.version + 1
   const version = id + 1
   const members = present.members.map((one) => (one.name === name ? { ...one, id } : one))

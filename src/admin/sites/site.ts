@@ -94,8 +94,8 @@ export class SiteRegion {
   }
 
   /**
-   * Stores the list of sites in this site. An unchanged list is sent again, because an earlier run may not have reached
-   * every primary.
+   * Stores the region's site list in this cluster. Even an unchanged list is sent, because an earlier, interrupted call
+   * may not have delivered the list to every primary.
    */
   async write(wanted: SitesMessage): Promise<void> {
     const { version } = this.#sites
@@ -114,8 +114,8 @@ export class SiteRegion {
   }
 
   /**
-   * Makes this site a member and discards its previous entries. The region is cleared after the site has begun to
-   * record its changes, because a value written before that point would never reach the other sites.
+   * Adds this site to the region's sites, and clears the region here. The last clearing comes after the site has begun
+   * to record changes for replication, because a value written before then would never reach the other sites.
    */
   async join(wanted: SitesMessage): Promise<void> {
     if (isJoining(this.#sites)) await this.#store(this.#sites)
