@@ -36,8 +36,8 @@ const BATCH_KEYS = 256
 const DELIVERY_MS = 30_000
 
 /**
- * Requests that entries be resent to other sites. The elected synchronizer does the sending, so this class takes no
- * part in the election.
+ * Asks the nodes to resend existing entries to the other sites. This works in any process, because the actual sending
+ * is left to whichever synchronizer is currently elected.
  */
 export class Copies {
   /** The application's client. Unlike `#client`, it applies the application's key prefix. */

@@ -1,7 +1,7 @@
 /**
- * Elects one synchronizer per site by means of a lock (X4). Two active synchronizers do no harm, whereas a synchronizer
- * that stops loses its queues. The elected synchronizer therefore keeps running while its cluster does not answer, and
- * stops only once another process holds the lock.
+ * Elects one synchronizer per site by means of a lock (X4). The elected synchronizer steps down only once another
+ * process holds the lock, and keeps running if the cluster merely does not answer. This is the safer choice: two active
+ * synchronizers do no harm, whereas a synchronizer that stops loses its queued changes.
  */
 
 import { CacheClient } from '../client/cache-client.ts'
@@ -12,8 +12,8 @@ const LOCK_KEY = 'ringcache:sites'
 const LOCK_MS = 2000
 const STEP_MS = 500
 /**
- * How long the lock must appear taken before this process steps down. Until then, the node may just still hold this
- * process's own lost lock.
+ * How long the election lock must appear to have another holder before this process steps down. The delay exceeds the
+ * lock's TTL, because the apparent holder may be this process's own earlier lock, which has not expired yet.
  */
 const TAKEN_MS = 1.5 * LOCK_MS
 
@@ -57,8 +57,8 @@ export class Election {
     if (membership === undefined) return
     const cache = new CacheClient(core, calls.region)
     this.#lock = await cache.tryLock(LOCK_KEY, { ttl: LOCK_MS })
-    // If the lock is refused but nobody holds it, this process counts as elected. A partition that has lost its data
-    // grants no lock for 30 s, and changes cannot wait that long.
+    // This process also counts as elected if `tryLock` fails although nobody holds the lock. That happens for 30 s
+    // after the lock's partition has lost its data, and replication to other sites cannot pause for that long.
     const isTaken = this.#lock === undefined && (await cache.locks.find(LOCK_KEY)) !== undefined
     const nowMs = core.clock.nowMs()
     this.#takenMs = isTaken ? (this.#takenMs ?? nowMs) : undefined

@@ -22,7 +22,7 @@ import { REMOTE_CALL_OPTIONS, reportAndBackOff, rest, type Services, type SiteCl
 import { TagImporter } from './tag-importer.ts'
 
 /**
- * The size limit for the sections that share one import call. A section that would exceed the limit starts a new call.
+ * The size limit of one import call. A section (batch of changes) that would exceed the limit goes into the next call.
  */
 const CALL_BYTES = 128 * 1024
 const WINDOW_BYTES_MIN = 2 * CALL_BYTES
@@ -138,8 +138,9 @@ export class Importer {
       // travels separately and at a different speed.
       const before = stream.items[i - 1]
       if (before !== undefined && (isLarge(item.section) || isLarge(before.section))) break
-      // A section after a gap waits until it is the first of its stream, because only a first section may reveal a gap.
-      // Sending it with earlier sections would get all of them refused repeatedly.
+      // If changes are missing before this section, it waits until all earlier sections of its stream are imported. The
+      // cluster accepts a gap only before a section marked `isFirst`, so sending the sections together would get all of
+      // them refused on every retry.
       if (before !== undefined && isAfter(item.section.from, before.section.to)) break
       item.isSent = true
       this.#sentBytes += item.bytes
@@ -243,7 +244,10 @@ class UploadedImport extends Mutation {
   }
 }
 
-/** Merges consecutive sections of the same stream, because the receiving primary scans its backlog once per section. */
+/**
+ * Merges consecutive sections (batches of changes) of the same stream. This saves work for the receiving primary, which
+ * scans its recent log records once per section.
+ */
 function joined(sections: readonly ImportedSection[]): ImportedSection[] {
   const all: ImportedSection[] = []
   for (const next of sections) {
@@ -263,9 +267,9 @@ function joined(sections: readonly ImportedSection[]): ImportedSection[] {
 }
 
 /**
- * Returns whether a section directly follows `last` in the same stream and epoch. Sections of different epochs are not
- * merged: the partition may have restarted its log, and its new changes then know of fewer remote changes than its
- * earlier changes did.
+ * Returns whether a section directly follows `last` in the same stream and epoch, so that the two can be merged. The
+ * epochs must match because the sending partition may have restarted its log in the new epoch, and may thereby have
+ * forgotten changes that it had received from other sites.
  */
 function continues(last: Section, { stream, from, to }: Section): boolean {
   return (

@@ -25,14 +25,14 @@ import { decode, encode } from '../wire/site-requests.ts'
 import { persist, type Services } from './site-client.ts'
 
 /**
- * The maximum size of a stream's queue after it has been reduced to removals. The receiver imports these removals as
- * one log record.
+ * The maximum size of a collapsed stream, that is, a stream whose queued changes were replaced by deletes of their keys
+ * to save memory. The receiver imports these deletes as one log record.
  */
 const NAMES_BYTES_MAX = 128 * 1024
 const NAMES_BYTES_MIN = 1024
 /**
- * The stream of tag invalidations has a higher limit than NAMES_BYTES_MAX, because a gap in this stream clears the
- * whole region.
+ * The equivalent of NAMES_BYTES_MAX for the stream of tag invalidations. The limit is higher, because the receiver must
+ * clear the whole region if any queued invalidation is discarded.
  */
 const TAGS_BYTES_MAX = 1024 * 1024
 /** The memory overhead of a queued section, in addition to its encoded bytes. */
@@ -176,8 +176,8 @@ export class Outbox {
       ),
       queue[0]?.sinceMs ?? 0,
     )
-    // The collapsed streams of keys may together fill at most half of the queue, so that collapsing frees a substantial
-    // amount.
+    // Each partition's stream may keep only its share of half the queue's capacity, so that collapsing the streams
+    // frees a substantial amount of memory.
     const share = Math.min(NAMES_BYTES_MAX, Math.max(NAMES_BYTES_MIN, bytesMax / 2 / streams))
     const ofTags = stream === streams - 1 ? Math.min(TAGS_BYTES_MAX, bytesMax / 8) : 0
     if (names.bytes.length <= Math.max(share, ofTags)) this.#push(names)
@@ -204,8 +204,9 @@ function costOf({ bytes }: Queued): number {
 }
 
 /**
- * Builds one section that removes everything that the given sections change. Sections before a gap are omitted, because
- * the receiver clears that data when it detects the gap.
+ * Replaces the given sections by one smaller section that only deletes the keys and invalidates the tags that they
+ * affect. Sections before a gap in the stream are omitted, because the receiver clears their data anyway when it
+ * detects the gap.
  */
 function collapseToRemovals(all: readonly Section[], keepsNames: boolean): Section {
   const sections = all.slice(

@@ -41,8 +41,8 @@ export class Receiver {
   }
 
   /**
-   * Imports a message, and resolves once that is done. A malformed message is reported and skipped, which leaves a gap
-   * in its streams.
+   * Imports a message, and resolves once that is done. A malformed message is reported to the application and skipped.
+   * The cluster later detects its changes as missing.
    */
   async receive(bytes: Uint8Array): Promise<void> {
     const { signal, report } = this.#services

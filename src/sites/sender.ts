@@ -55,11 +55,11 @@ import {
 } from './site-client.ts'
 
 const HEARTBEAT_MS = 1000
-/** How long a node may wait for a change before it answers a FEED request. */
+/** How long a node may hold a FEED request (a long poll for new changes) before it answers. */
 const WAIT_MS = 250
-/** The pause between two FEED requests, which lets several changes share a message. */
+/** The pause between two polls for new changes. Changes accumulate during the pause, and can then share a message. */
 const PAUSE_MS = 20
-/** The maximum time for which values are held back until the tag invalidations that precede them have been read. */
+/** The maximum time for which the sender delays values so that earlier tag invalidations can be sent first. */
 const TAGS_WAIT_MS = 100
 const FEED_TIMEOUT: Backoff = { firstMs: 1500, maxMs: 12_000 }
 /** The bytes that each message reserves for its header, that is, everything except its sections. */
@@ -73,7 +73,7 @@ const LONE_MESSAGE_BYTES_MAX = 1024 * 1024
 
 interface Stream {
   place: FeedPlace
-  /** The log position at which the stream's last queued section ends. */
+  /** The log position up to which this stream's changes have been queued for sending. */
   sent: Position
   /** The wall-clock time up to which the stream's changes have been read, or 0 before the first read. */
   asOfMs: number
@@ -170,7 +170,7 @@ export class Sender {
       if (!answer.parts.some(({ state }) => state === 'behind')) await rest(this.#services, PAUSE_MS)
     } catch (error) {
       if (toCacheError(error).code === 'TIMEOUT') for (const { limit } of group) limit.timedOut(limitMs)
-      // The backoff is capped early, because the nodes keep changes only for a short time.
+      // The backoff stops growing after three failures, because the nodes keep unread changes only for a short time.
       await reportAndBackOff(this.#services, error, Math.min(failures, 3))
       failed = failures + 1
     }
@@ -243,8 +243,9 @@ export class Sender {
   }
 
   /**
-   * Waits briefly until the tag invalidations that precede these values have been queued, since they may be read from a
-   * different node. An invalidation that arrived after a newer value would remove that value.
+   * Delays the values in `parts` briefly, until all earlier tag invalidations have been queued. The invalidations can
+   * lag behind because they may be read from a different node. If an invalidation reached another site after a newer
+   * value, it would needlessly remove that value there.
    */
   async #afterInvalidations(group: readonly Stream[], parts: readonly FeedPart[]): Promise<void> {
     const { site, partitionCount } = this.#options.membership.origin

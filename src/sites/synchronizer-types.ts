@@ -83,8 +83,8 @@ export interface SynchronizerStatus {
   /** Whether this process is currently the elected synchronizer, which sends and receives. */
   readonly isActive: boolean
   /**
-   * The status of the link from each site that sends to this site. The lag is the maximum, and the counts are the sums,
-   * over all nodes that answer.
+   * The replication status for each site that sends to this site, combined over all nodes that answer. The lag is the
+   * highest lag of any node, and the counters are summed.
    */
   readonly incoming: readonly SiteLinkStatus[]
   /**
@@ -105,8 +105,8 @@ export interface SynchronizerStatus {
 export interface Synchronizer<V = unknown> extends AsyncDisposable {
   /**
    * Listens for conflicts, in which two sites have set the same key concurrently. The later write has already won when
-   * the listener runs. The event is emitted only by the active synchronizer of the site whose name sorts first. Returns
-   * a function that removes the listener.
+   * the listener runs. Of the two sites, only the site whose name sorts first emits the event, in its active
+   * synchronizer. Returns a function that removes the listener.
    */
   on(event: 'conflict', listener: (key: string, versions: ConflictVersions<V>) => unknown): () => void
   /**

@@ -142,8 +142,8 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
     const answers = await Promise.allSettled(client.core.router.nodes.map((at) => client.ask({ ...ask, at })))
     const [first] = answers
     if (first?.status === 'rejected' && answers.every(({ status }) => status === 'rejected')) {
-      // CLOSED from a client that is still open means that the cluster was replaced, which closes the connections to
-      // the old cluster.
+      // If the call failed with CLOSED although the client is still open, the cluster was recreated and the client has
+      // closed its old connections. The error becomes UNAVAILABLE, so that the caller retries.
       if (toCacheError(first.reason).code === 'CLOSED' && client.core.status.state !== 'closed')
         throw new CacheError('UNAVAILABLE', 'the cluster was created anew during this call: try again')
       throw first.reason
@@ -179,8 +179,8 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
   }
 
   #report(error: unknown): void {
-    // Errors of a closed client are not reported. Its calls start to fail before the `closed` event stops this
-    // synchronizer.
+    // Errors are not passed to `onError` once the client is closed. Such errors are expected, because the client's
+    // calls begin to fail shortly before its `closed` event stops this synchronizer.
     if (this.#cache.status === 'closed') return
     const { code } = toCacheError(error)
     const nowMs = this.#client.core.clock.nowMs()

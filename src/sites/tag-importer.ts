@@ -1,12 +1,14 @@
 /**
- * Applies the tag invalidations of one site to another cluster, and computes the write stamps for that site's values
- * (X11, X12).
+ * Applies the tag invalidations of one site to another cluster, and computes the *write stamps* of that site's values
+ * (X11, X12). The cluster numbers its tag invalidations with *invalidation stamps*, and refuses a value if one of its
+ * tags has an invalidation stamp above the value's write stamp.
  *
- * Invariant: the cursor of the tag stream advances only after the invalidations up to it have been applied.
+ * Invariant: the cursor (import position) of the tag stream moves past an invalidation only after that invalidation has
+ * been applied.
  *
- * Write stamps are safe whenever they are computed. A value is held back only if an invalidation that preceded it at
- * its own site would otherwise refuse or remove it here. The value then waits until that invalidation is applied and
- * the cluster has reported its invalidation stamps.
+ * Write stamps are safe whenever they are computed. A value is held back only to protect it from an older invalidation,
+ * which could otherwise refuse or remove the value in this cluster. The value then waits until that invalidation is
+ * applied and the cluster has reported its invalidation stamps.
  */
 
 import { invalidateAnnounced } from '../client/searches/announced-tags.ts'
@@ -43,13 +45,11 @@ import { persist, REMOTE_CALL_OPTIONS, rest, type Services, type SiteClient } fr
 
 /** The maximum bytes of tags per request, so that the request fits into one frame. */
 const PORTION_BYTES = 32 * 1024
-/**
- * The pause between two reads of the cluster's announced invalidations, as long as new announcements keep appearing.
- */
+/** The pause between two polls of the cluster for new tag invalidations. Polling continues while it finds any. */
 const PAUSE_MS = 50
 /**
- * Once this many sections are waiting, `#invalidateEarly` is skipped, so that their invalidations are batched into
- * shared requests.
+ * The queue length at which `#invalidateEarly` stops sending separate requests for each arriving section. The
+ * invalidations of further sections are then applied in batches.
  */
 const EARLY_MAX = 64
 
@@ -77,18 +77,25 @@ export class TagImporter {
   #cursor: Position | undefined
   readonly #announcements = new Announcements()
   /**
-   * The log positions of received invalidations whose invalidation stamps are not known yet, by tag and oldest first.
+   * The log positions of pending invalidations, by tag and oldest first. An invalidation is pending from its arrival
+   * until the cluster has applied it and reported its stamp (serial number).
    */
   readonly #pending = new Map<string, Position[]>()
-  /** The number of running region clears caused by a gap in the tag stream. All values wait while this is above 0. */
+  /**
+   * The number of region clears in progress. The region is cleared when tag invalidations from the other site were
+   * lost. No values are imported while this is above 0.
+   */
   #clearings = 0
   /**
-   * Positions in the tag streams of sites other than the origin. `#wanted` covers the invalidations that preceded the
-   * imported values, and `#known` covers the invalidations whose stamps are known.
+   * Log positions in the tag invalidations of all sites except the sending site. `#wanted` is how far these
+   * invalidations must be known before the waiting values can be imported. `#known` is how far this importer knows
+   * them, including their stamps (serial numbers).
    */
   #wanted: readonly Cursor[] = []
   #known: readonly Cursor[] = []
-  /** Whether any value has needed write stamps. Until then, the cluster's announcements are not read. */
+  /**
+   * Whether `stampsOf` has been called for any value. Until then, there is no need to read the cluster's invalidations.
+   */
   #hasValues = false
   #readings = 0
 
@@ -109,7 +116,10 @@ export class TagImporter {
     if (!this.#isRunning) void this.#run()
   }
 
-  /** Returns the write stamps for an imported value, or undefined while the value has to wait. */
+  /**
+   * Returns the write stamps for an imported value, which tell the cluster which tag invalidations are newer than the
+   * value. Returns undefined while the value must wait for earlier invalidations.
+   */
   stampsOf(value: ChangedValue): Stamps | undefined {
     const { site } = this.#origin
     const { tagsSeen } = value
@@ -127,17 +137,20 @@ export class TagImporter {
     }
     if (!isKnown || this.#clearings > 0 || isPending(ANY) || tags.some(isPending)) return undefined
     const stamps = this.#announcements.stampsOf(tagsSeen, tags)
-    // The value gets stamp 0 if one of its tags has a pending invalidation that its writer did not know of.
-    // `#invalidateEarly` may finish such an invalidation before it appears in the announcements.
+    // If one of the value's tags still has a pending invalidation here, the value's writer did not know of that
+    // invalidation. Stamp 0 marks the value as older than every invalidation. `#announcements` cannot be relied on for
+    // this, because `#invalidateEarly` may apply an invalidation before it is listed there.
     return stamps !== undefined && tags.some((tag) => this.#pending.has(tag))
       ? { ...stamps, ofOwn: 0 }
       : stamps
   }
 
   /**
-   * Invalidates a section's tags without first announcing them, so that the entries vanish after a single trip across
-   * the link. If the sites replicate values, the tags are invalidated again after the announcement, because write
-   * stamps need the tags' invalidation stamps to be higher than the announcement's stamp.
+   * Invalidates a section's tags as soon as the section arrives, so that stale entries vanish quickly. This skips the
+   * round trip in which `#import` first announces the invalidation, that is, records it in the cluster's log.
+   *
+   * If the sites replicate values, `#import` still invalidates the tags a second time. Outdated values are refused only
+   * if the tags get a higher invalidation stamp (serial number) than the announcement.
    */
   #invalidateEarly({ to, changes }: Section): Promise<boolean> | false {
     const cursor = this.#cursor
@@ -159,8 +172,8 @@ export class TagImporter {
   async #read(): Promise<void> {
     if (!this.#hasValues) return
     const before = this.#announcements.cursors
-    // Announcements that this read discovers do not count as known yet. The tags are stamped after the announcement, so
-    // only the next read includes these stamps.
+    // `known` leaves out the invalidations that this read will discover. The cluster first logs an invalidation and
+    // only later assigns stamps (serial numbers) to its tags, so these stamps are left to the next read.
     const known = joined(this.#wanted, before)
     this.#readings++
     for (let isComplete = false; !isComplete; ) {
@@ -212,9 +225,11 @@ export class TagImporter {
   }
 
   /**
-   * Announces and applies the invalidations of some sections, and then advances the cursor.
+   * Records the tag invalidations of some sections in the cluster's log, applies them, and then advances the cluster's
+   * import cursor.
    * @param taken one or more sections without a gap between them
-   * @returns an object whose `read` resolves once the invalidation stamps of these sections are known
+   * @returns an object whose `read` resolves once the cluster has reported the stamps (serial numbers) of these
+   * invalidations
    */
   async #import(taken: readonly Waiting[]): Promise<{ readonly read: Promise<void> }> {
     const sections = taken.map(({ section }) => section)

@@ -65,8 +65,8 @@ export class EngineLoader implements EntrySink {
     throwIfAborted(this.#signal)
     const { bytes, set } = entry
     if (isLockRegion(set.regionId) || set.regionId === LOCK_MARKERS_REGION) return false
-    // The hidden region for cross-site cursors is created on demand, because the stored topology may predate the
-    // linking of the sites.
+    // The internal region that stores the progress of cross-site replication is created if it is missing. The engine
+    // may lack it because the node's stored topology can date from before the sites were linked.
     if (isCursorRegion(set.regionId) && !this.#engine.hasRegion(set.regionId))
       this.#engine.addRegion(set.regionId, { policy: 'lru', isPinned: true })
     if (!this.#engine.hasRegion(set.regionId)) {

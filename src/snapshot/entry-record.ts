@@ -27,11 +27,13 @@ export class EntryBatch {
   /** Whether any added entry had a grace period. `clear` does not reset this flag. */
   hasGrace = false
   /**
-   * Whether any added entry had a value that was written before the entry's current version. `clear` does not reset
-   * this flag.
+   * Whether any added entry had received a new version since its value was written. `clear` does not reset this flag.
    */
   hasOlderValues = false
-  /** Whether any added entry had a write stamp. `clear` does not reset this flag. */
+  /**
+   * Whether any added entry had a write stamp, the number that orders its write relative to tag invalidations. `clear`
+   * does not reset this flag.
+   */
   hasStamps = false
   readonly #engine: Engine
   readonly #encoder: EntryEncoder

@@ -12,7 +12,7 @@ import { CacheError } from '../kernel/errors.ts'
 import { toggleTerm } from './term-table.ts'
 
 const CAPACITY_MIN = 1024
-/** The number of digest terms that `sections` encodes before it yields. */
+/** The number of digest terms (64-bit entry hashes) that `sections` encodes before it yields. */
 const TERMS_PER_SLICE = 16_384
 const NOWHERE = -1
 
@@ -23,12 +23,12 @@ export class LiveTerms {
   readonly #starts: Int32Array = new Int32Array(DIGEST_BUCKETS).fill(NOWHERE)
   readonly #replacedTerms = new Map<number, readonly number[]>()
 
-  /** The number of key hashes whose terms have been replaced. */
+  /** The number of key hashes that were read again because their entries changed during the snapshot. */
   get repeated(): number {
     return this.#replacedTerms.size
   }
 
-  /** Removes all terms before the next walk over a partition, but keeps the allocated memory. */
+  /** Empties this collection so that it can be used for the next partition, but keeps the allocated memory. */
   clear(): void {
     this.#length = 0
     this.#starts.fill(NOWHERE)
@@ -48,14 +48,17 @@ export class LiveTerms {
     this.#words[this.#length++] = high
   }
 
-  /** Replaces all digest terms of a key hash. `terms` holds the low and high word of each term in alternation. */
+  /**
+   * Replaces the digest terms (64-bit entry hashes) of all entries with this key hash. `terms` holds two numbers per
+   * term: its low word, then its high word.
+   */
   replace(hash: number, terms: readonly number[]): void {
     this.#replacedTerms.set(hash, terms)
   }
 
   /**
-   * Adds the live terms to `digest` and yields them as sections for `readTerms`, about 128 KiB at a time, so that the
-   * caller can pause in between.
+   * Yields the digest terms (64-bit hashes) of all live entries in encoded form, and also XORs them into `digest`. Each
+   * yielded chunk has about 128 KiB, so that the caller can pause between chunks. `readTerms` decodes this format:
    *
    * `(bucket:u8 count:varint (low:u32 high:u32)*)*`
    */
