@@ -21,15 +21,18 @@ import type { RegionRecord } from '../topology/topology.ts'
 import { isCount, isListOf, isNumber, isOptional, isRecordOf, isText, parseDescription } from './described.ts'
 
 export const FORMAT = 6
-/** The snapshot format that supports invalidation stamps and write stamps, but not pending clears. */
+/**
+ * The snapshot format that adds stamps, the numbers that order writes relative to tag invalidations. This format cannot
+ * store a clear operation that is still in progress.
+ */
 export const FORMAT_STAMPED = 5
-/** The snapshot format that supports encryption, but not invalidation stamps or write stamps. */
+/** The snapshot format that adds encryption. */
 export const FORMAT_SEALED = 4
 /** The newest snapshot format that does not support encryption. */
 export const FORMAT_UNENCRYPTED = 3
 /**
- * The snapshot format that supports grace periods, but not values that were written before their entry's current
- * version.
+ * The snapshot format that adds grace periods. This format cannot store an entry that has received a new version since
+ * its value was written.
  */
 export const FORMAT_GRACE = 2
 /** The oldest snapshot format, which supports neither grace periods nor entries hidden by an invalidated tag. */
@@ -84,7 +87,10 @@ export interface SnapshotManifest {
   readonly records: number
   /** A checksum over the checksums of all partition summaries. */
   readonly crc: number
-  /** The number of records that hold invalidation stamps of tags. The field is absent if there are no such records. */
+  /**
+   * The number of records that hold the node's table of invalidated tags. The field is absent if there are no such
+   * records.
+   */
   readonly markRecords?: number
   /**
    * The key with which all records except the manifest are encrypted. The field is absent in an unencrypted snapshot.
@@ -100,8 +106,8 @@ export interface PartitionSummary extends SnapshotPosition {
   readonly rawBytes: number
   readonly storedBytes: number
   /**
-   * The number of records, which hold entries, pieces of large values, or digest terms. The records with digest terms
-   * begin at index `termsFrom`.
+   * The number of the partition's records. Records before index `termsFrom` hold entries and pieces of large values.
+   * The remaining records list the hashes of the live entries (digest terms).
    */
   readonly records: number
   readonly termsFrom: number
@@ -115,8 +121,8 @@ export interface PartitionSummary extends SnapshotPosition {
    */
   readonly invalidations?: string
   /**
-   * A flag per digest bucket, which is 1 if this snapshot contains the bucket's digest terms, and 0 if the bucket is
-   * unchanged since the base snapshot.
+   * A flag for each of the partition's 64 hash buckets. It is 1 if this snapshot lists the bucket's live entries, and 0
+   * if the bucket is unchanged since the base snapshot.
    */
   readonly described: readonly number[]
 }

@@ -81,8 +81,8 @@ export class PartitionReader {
   readonly #entry: StoredEntry = new StoredEntry()
   readonly #term: Uint32Array = new Uint32Array(2)
   /**
-   * The pending invalidations and clears, which hide entries. This is undefined if hidden entries should be delivered
-   * too.
+   * The tag invalidations and clears that were still in progress at the snapshot. The reader expires the entries that
+   * they affect. If this is undefined, those entries are delivered unchanged.
    */
   #hidden: TagInvalidations | undefined
   #aheadMs = 0
@@ -106,8 +106,8 @@ export class PartitionReader {
     const layers = await this.#chain.layers(this.#partition)
     if (layers === undefined) return undefined
     const { id, summary } = layers[0] as PartitionLayer
-    // The partition's clock was read between these two wall-clock times, so its distance from this range is the clock's
-    // offset.
+    // Estimates the offset of the partition's clock from the wall clock. `summary.clockMs` was read between the start
+    // and the end of the snapshot, so the offset is the amount by which it lies outside that interval.
     const { startedMs, finishedMs } = this.#chain.newest
     this.#aheadMs = summary.clockMs - Math.min(finishedMs, Math.max(startedMs, summary.clockMs))
     if (this.#options.keepsTimes !== true) this.#hidden = invalidationsOf(summary)
@@ -175,8 +175,8 @@ export class PartitionReader {
   }
 
   /**
-   * Shortens the expiry of the current entry if it is hidden. An entry with an invalidated tag expires after its
-   * remaining grace period, and a cleared entry expires at once.
+   * Shortens the expiry of the current entry if an unfinished tag invalidation or clear affects it. An entry with an
+   * invalidated tag expires after its remaining grace period, and a cleared entry expires at once.
    */
   #expireIfHidden({ pending, clears }: TagInvalidations): void {
     const { set, bytes, versionSequence } = this.#entry

@@ -61,8 +61,8 @@ export class PartitionWalk implements PartitionWatcher {
   #wanted: number
   #overrun = false
   /**
-   * The digest terms of the base snapshot's live entries, which need not be written again. Set this before the first
-   * call of `slice`.
+   * The hashes (digest terms) of the entries that the base snapshot already holds. These entries need not be written
+   * again. Set this field before the first call of `slice`.
    */
   known: TermTable | undefined
 
@@ -92,7 +92,7 @@ export class PartitionWalk implements PartitionWatcher {
     return this.#wanted === 0
   }
 
-  /** Whether changed hashes must be read at once, regardless of the rate limit. */
+  /** Whether the walk must now reread changed entries without waiting for the rate limit. */
   get pressing(): boolean {
     return this.#wanted === 0 || this.#changed.size >= DRAIN_FROM
   }

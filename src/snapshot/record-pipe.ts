@@ -20,8 +20,8 @@ import { frameRecord, HEAD_BYTES, RecordKind, sealName } from './stored-record.t
 const BATCH_BYTES = 192 * 1024
 const IN_FLIGHT_BYTES = 1024 * 1024
 /**
- * The minimum that a compressible record counts towards IN_FLIGHT_BYTES, because even a small record occupies a whole
- * set of buffers.
+ * Each compressible record counts as at least this many bytes towards IN_FLIGHT_BYTES, because even a small record
+ * occupies a whole set of compression buffers.
  */
 const RECORD_BYTES_MIN = 192 * 1024
 const ROOM_EVERY_BYTES = 4 * 1024 * 1024
@@ -90,8 +90,8 @@ export class RecordPipe {
     packed.catch(() => {})
     this.#tail = this.#tail.then(async () => {
       if (this.#error !== undefined) {
-        // The record is skipped after an error. Its compression may still be running, and nothing else would release
-        // the result.
+        // After an earlier error, this record is skipped. Its compression may still be running, so the compressed
+        // buffer is released here once it is ready.
         packed.then(
           (one) => one?.release(),
           () => {},

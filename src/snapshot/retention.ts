@@ -32,7 +32,7 @@ export function deletableSnapshots(
       (keepForMs !== undefined && nowMs - finishedMs < keepForMs)
     if (!wanted && !kept.has(id)) continue
     kept.add(id)
-    // A base snapshot is older, so this loop reaches it later and then keeps the base of that snapshot too.
+    // Keeping the direct base is enough to keep the whole chain, because this loop visits that older snapshot later.
     if (base !== null) kept.add(base)
   }
   return newestFirst.map(({ id }) => id).filter((id) => !kept.has(id))

@@ -58,8 +58,9 @@ export class SnapshotChain {
   }
 
   /**
-   * Returns the partition's layers, newest first, going back until every digest bucket is covered. Returns undefined if
-   * the newest snapshot lacks the partition.
+   * Returns the partition's part (layer) of each snapshot in the chain, newest first. The list ends as soon as the
+   * layers together list the live entries of every hash bucket. Returns undefined if the newest snapshot lacks the
+   * partition.
    * @throws CacheError DATA_LOSS
    */
   async layers(partition: number): Promise<readonly PartitionLayer[] | undefined> {
@@ -77,8 +78,8 @@ export class SnapshotChain {
   }
 
   /**
-   * Yields the layers that are older than the first `from` layers, which `layers` has returned. Older layers may still
-   * hold unchanged entries.
+   * Yields the partition's part of each older snapshot, skipping the newest `from` snapshots of the chain. An entry
+   * that has not changed for a long time may be stored only in such an older snapshot.
    */
   async *olderLayers(partition: number, from: number): AsyncGenerator<PartitionLayer> {
     for (const { id, partitions } of this.manifests.slice(from)) {
@@ -100,8 +101,8 @@ export class SnapshotChain {
   }
 
   /**
-   * Fills `live` with the digest terms of all live entries.
-   * @throws CacheError DATA_LOSS if the terms do not add up to the partition's digest
+   * Fills `live` with the 64-bit hashes (digest terms) of all live entries.
+   * @throws CacheError DATA_LOSS if the combined hashes do not match the partition's digest
    */
   async liveTerms(
     partition: number,
@@ -164,7 +165,8 @@ export class SnapshotChain {
   }
 
   /**
-   * Yields the records with the invalidation stamps of tags. The newest snapshot always contains all stamps.
+   * Yields the records that hold the node's table of invalidated tags. Base snapshots are not read, because every
+   * snapshot contains the whole table.
    * @throws CacheError DATA_LOSS
    */
   async *invalidationStamps(): AsyncGenerator<OpenedRecord> {

@@ -69,7 +69,9 @@ export interface CreateOptions extends TimeSlicerOptions {
    */
   readonly kind?: SnapshotKind
   readonly onProgress?: (progress: SnapshotProgress) => void
-  /** Lets tests override the maximum number of changed key hashes of a partition that may wait to be read again. */
+  /**
+   * Lets tests override how many changed keys may be queued for rereading before the scan of a partition is abandoned.
+   */
   readonly changesMax?: number
 }
 
@@ -265,7 +267,7 @@ export class SnapshotLibrary {
   }
 
   /**
-   * Merges the snapshot's invalidation stamps of tags into `invalidationStamps`.
+   * Merges the snapshot's table of invalidated tags into the table `invalidationStamps`.
    * @throws CacheError DATA_LOSS, and the errors of `show`
    */
   loadInvalidationStamps(id: string, invalidationStamps: InvalidationStamps): Promise<void> {
@@ -435,8 +437,8 @@ export class SnapshotLibrary {
     const newest = this.newest(clusterId)
     if (newest === undefined || newest.chain >= this.#chainMax || newest.sealedWith?.key !== key)
       return undefined
-    // Read-ahead is used only for small snapshots, because the writer needs the base's partition summaries but skips
-    // the entries between them.
+    // Read-ahead is used only if the base snapshots are small. In a large snapshot it would mostly fetch entries, which
+    // the writer skips on its way from one partition summary to the next.
     const chain = this.#chain(newest.id)
     const isSmall = chain.manifests.every(
       ({ storedBytes, partitions }) => storedBytes <= partitions.length * SMALL_PARTITION_BYTES,

@@ -45,7 +45,10 @@ import type { TimeSlicer } from './time-slicer.ts'
 /** The data of the node that the snapshot writer reads. */
 export interface SnapshotSource {
   readonly engine: Engine
-  /** The node's invalidation stamps of tags. A backup omits them, because its entries are restored as new writes. */
+  /**
+   * The node's table of invalidated tags. A backup omits the table, because backed-up entries are restored as new
+   * writes.
+   */
   readonly invalidationStamps?: InvalidationStamps | undefined
   /** Returns the partitions to write, in ascending order. */
   partitions(): readonly number[]
@@ -81,7 +84,9 @@ export interface SnapshotWriterOptions {
   readonly clock: Clock
   readonly log: Log
   readonly onProgress?: ((progress: SnapshotProgress) => void) | undefined
-  /** Lets tests override the maximum number of changed key hashes that may wait to be read again. */
+  /**
+   * Lets tests override how many changed keys may be queued for rereading before the scan of a partition is abandoned.
+   */
   readonly changesMax?: number | undefined
 }
 
@@ -115,7 +120,10 @@ export class SnapshotWriter {
   readonly #freeBatches: EntryBatch[] = []
   readonly #done: number[] = []
   readonly #skipped: SkippedPartition[] = []
-  /** `#terms` and `#known` hold digest terms, and their memory is reused for every partition. */
+  /**
+   * The hashes of the current partition's live entries (`#terms`) and of its entries in the base snapshot (`#known`).
+   * Both tables are reused for every partition.
+   */
   readonly #terms: LiveTerms = new LiveTerms()
   readonly #known: TermTable = new TermTable()
   #partitions = 0
@@ -167,7 +175,8 @@ export class SnapshotWriter {
   async #writePartition(partition: number): Promise<string | undefined> {
     const { engine } = this.#options.source
     if (this.#position(partition) === undefined) return NOT_HELD
-    // An empty partition ignores the base snapshot, because writing it in full costs less than reading the base.
+    // The base snapshot is not used for an empty partition, because writing an empty partition is cheaper than reading
+    // the base.
     let base = engine.entries(partition) === 0 ? undefined : await this.#baseOf(partition)
     if (this.#position(partition) === undefined) return NOT_HELD
     const tally: Tally = { crc: 0, rawBytes: 0, storedBytes: 0 }
@@ -228,7 +237,8 @@ export class SnapshotWriter {
         walk.known = await this.#unlessDamaged(partition, base.terms())
         if (walk.known === undefined) return giveUp('damaged base')
       }
-      // Empty and unchanged partitions share a time slice, because a thousand turns of a busy event loop take seconds.
+      // An empty or unchanged partition is handled without yielding to the event loop, if the time slice allows.
+      // Yielding for each of a thousand partitions would take seconds on a busy node.
       const isTrivial = walk.held && (walk.whole || source.engine.entries(partition) === 0)
       if (!isTrivial || pace.over) await pace.turn({ isUrgent: isUrgent || walk.pressing })
       if (!walk.held) return giveUp('left')
@@ -261,8 +271,8 @@ export class SnapshotWriter {
   }
 
   /**
-   * Writes the invalidation stamps of tags. This runs after the last partition, so that no entry has a write stamp that
-   * refers to missing invalidation stamps (R129).
+   * Writes the node's table of invalidated tags. This runs after the last partition, so that the table includes every
+   * invalidation that happened before any saved entry was written (R129).
    */
   async #writeInvalidationStamps(): Promise<void> {
     const { source, clock, pace, id } = this.#options
@@ -343,7 +353,7 @@ export class SnapshotWriter {
   }
 
   /**
-   * Finishes a fully read partition by writing its digest terms and its summary.
+   * Finishes a fully read partition by writing the hashes of its live entries (digest terms) and its summary.
    * @returns the reason for a failure, or undefined on success
    */
   async #finishPartition(

@@ -26,7 +26,7 @@ export const RecordKind = {
   partition: 4,
   /** Manifest of the snapshot, in JSON. */
   manifest: 5,
-  /** A section of the invalidation stamps of tags (engine/invalidation-stamps.ts). */
+  /** A part of the node's table of invalidated tags (engine/invalidation-stamps.ts). */
   invalidationStamps: 6,
 } as const
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind]

@@ -90,7 +90,7 @@ export class TermTable {
   }
 }
 
-/** XORs a term into one bucket of a digest, which adds the term or removes it again. */
+/** XORs the 64-bit hash of an entry into one bucket of a digest. A second call with the same hash undoes the first. */
 export function toggleTerm(digest: Uint32Array, bucket: number, low: number, high: number): void {
   const at = bucket * 2
   digest[at] = (digest[at] as number) ^ low
