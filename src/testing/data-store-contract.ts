@@ -1,8 +1,8 @@
 /**
  * Contract tests that check a `DataStore` for the behaviour on which a region relies. They run in any test framework.
  *
- * Each test uses its own keys and starts a new generation of stamps. The tests can therefore share a database table,
- * and run on it repeatedly.
+ * Each test uses its own keys, and writes with stamps (row version numbers) that exceed the stamps of all earlier runs.
+ * The tests can therefore share a database table, and run on it repeatedly.
  */
 
 import assert from 'node:assert/strict'
@@ -28,7 +28,10 @@ export interface DataStoreTest {
   readonly run: () => Promise<void>
 }
 
-/** A row to write, with its key, value and stamp each represented by a number. An undefined value deletes the row. */
+/**
+ * A row to write. Small numbers stand in for its key, its value and its stamp (row version). An undefined value deletes
+ * the row.
+ */
 type Write = readonly [key: number, value: number | undefined, stamp: number]
 
 /** The helpers through which one test accesses the store. */
@@ -45,8 +48,8 @@ type Rules = Readonly<Record<string, (trial: Trial) => Promise<void>>>
 const KEYS_PER_TEST = 1_000
 const CALL_MS_MAX = 60_000
 /**
- * The bit position of the generation within a stamp. Stamps are thus too wide for a double or a 64-bit integer to
- * distinguish them.
+ * The number from `store.generation` is shifted left by this many bits to form a stamp (row version). The stamps are
+ * thus so large that a store fails the tests if it keeps them in a double or a 64-bit integer.
  */
 const GENERATION_SHIFT = 96n
 
@@ -134,7 +137,7 @@ const STAMPS: Rules = {
 
 /**
  * Returns the tests that apply to a store: `for (const { name, run } of dataStoreContract(options)) test(name, run)`.
- * The tests of stamps are included if the store implements `generation`.
+ * If the store implements `generation`, the tests also check that it ignores outdated writes.
  * @throws CacheError INVALID_ARGUMENT for a store without `write`
  */
 export function dataStoreContract<V>(options: DataStoreContractOptions<V>): DataStoreTest[] {

@@ -25,9 +25,9 @@ interface Cluster {
  * interval, because heartbeat frames in flight prevent a pause.
  */
 const AWAKE_MS = 2030
-/** How long nodes and clients take to settle after a pause. */
+/** How long nodes and clients need to reconnect after the nodes were paused. */
 const RECOVERY_MS = 6000
-/** A pause lasts at most this many times as long as the cluster has been idle. */
+/** The maximum length of a pause, as a multiple of the time for which the cluster has already been idle. */
 const GROWTH = 50
 
 export async function advanceSkippingIdleTime(

@@ -34,8 +34,8 @@ export function stateText(state: KeyState): string {
 }
 
 /**
- * Returns the state after the operation, or undefined when this state contradicts its answer. An operation with unknown
- * outcome is possible in every state, and has its normal effect.
+ * Applies an operation to `state` and returns the new state. Returns undefined if the operation's recorded result is
+ * impossible in `state`. An operation with unknown outcome is possible in every state, and has its normal effect.
  */
 export function step(state: KeyState, operation: HistoryOperation): KeyState | undefined {
   switch (operation.op) {

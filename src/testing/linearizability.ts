@@ -106,7 +106,7 @@ interface Frame {
   readonly state: KeyState
   moves: Move[]
   next: number
-  /** Whether the moves that need operations with unknown outcome were added. */
+  /** Whether `moves` has been extended to moves that first apply operations with unknown outcome. */
   widened: boolean
 }
 
@@ -181,8 +181,8 @@ class Search {
       const after = step(state, this.#definite[definite] as HistoryOperation)
       if (after === undefined) continue
       const move = { definite, classes: [], after }
-      // An operation that fits and leaves the state unchanged is the only move tried, because every other operation can
-      // just as well come after it.
+      // If an operation is valid in this state and leaves the state unchanged, no alternatives are tried. Placing such
+      // an operation first cannot make any other operation invalid.
       if (after === state) return { state, moves: [move], next: 0, widened: true }
       moves.push(move)
     }
@@ -215,7 +215,10 @@ class Search {
     return found
   }
 
-  /** Returns the moves for answered operations that fit only after applying some operations with unknown outcome. */
+  /**
+   * Returns the moves for answered operations whose results are impossible in `state`, but become possible if some
+   * operations with unknown outcome take effect first.
+   */
   #movesWithUnknowns(state: KeyState): Move[] {
     const moves: Move[] = []
     const candidates = this.#candidates()

@@ -8,15 +8,16 @@ export interface MemoryDataStore<V> extends Required<DataStore<V>> {
   /** A live view of the rows, by key. */
   readonly rows: ReadonlyMap<string, V>
   /**
-   * Sets rows directly and leaves their stamps unchanged, like a database write that bypasses the cache. `undefined`
-   * deletes a row.
+   * Sets rows directly, like a database write that bypasses the cache. The rows' stamps (version numbers) stay
+   * unchanged. `undefined` deletes a row.
    */
   seed(rows: Readonly<Record<string, V | undefined>>): void
 }
 
 /**
- * Creates an in-memory store that implements `generation` and ignores writes with outdated stamps. The store keeps and
- * returns copies of values, and refuses values that the cache could not store.
+ * Creates an in-memory store that implements `generation`, and ignores a write unless its stamp (version number) is
+ * higher than the row's stamp. The store keeps and returns copies of values, and refuses values that the cache could
+ * not store.
  * @param initial the initial rows
  */
 export function memoryStore<V = unknown>(initial: Readonly<Record<string, V>> = {}): MemoryDataStore<V> {

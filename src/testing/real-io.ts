@@ -17,16 +17,16 @@ import type { Clock } from '../kernel/clock.ts'
 const realTimeout: typeof setTimeout = setTimeout
 
 /**
- * How long a call that seems to do real I/O is waited for without further evidence. This is below the default test
- * timeout of Jest and Vitest.
+ * How long the simulation waits for a call that is only suspected of doing real I/O. The limit is below the default
+ * test timeout of Jest and Vitest.
  */
 const DOUBT_MS = 3000
 
 export class RealIo {
   readonly #virtualClock: Clock
   /**
-   * The running calls that are not yet known to do real I/O, each with the virtual time from which it may be
-   * classified.
+   * The running calls that are not yet known to do real I/O. Each call maps to the virtual time at which checking it
+   * for real I/O begins.
    */
   readonly #undecided = new Map<object, number>()
   readonly #real = new Map<object, { readonly sinceMs: number; readonly countBefore: number }>()
@@ -63,8 +63,9 @@ export class RealIo {
   watch<T>(run: () => Promise<T>): Promise<T> {
     if (this.#undecided.size === 0) this.#resourceCount = resources().length
     let dueMs = 0
-    // A loader starts either synchronously or in the next microtask. One microtask before it and one after it therefore
-    // capture only the virtual timers that this loader arms.
+    // Finds out whether this loader arms a virtual timer when it starts, which it does either synchronously or in the
+    // next microtask. `lastDueMs` is reset in the microtask just before that one and read in the microtask just after,
+    // so that timers of other code are not attributed to the loader.
     void Promise.resolve().then(() => {
       this.lastDueMs = dueMs
     })

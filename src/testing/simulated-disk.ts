@@ -33,7 +33,7 @@ interface Pending {
   readonly isLost: boolean
 }
 
-/** The state of the database that is reset each time it is opened. */
+/** The part of the database's state that is reset whenever the database is opened. */
 interface Opened {
   readonly life: number
   /**
@@ -96,9 +96,9 @@ export class SimulatedDisk {
   }
 
   /**
-   * Opens the raw database, which can lose acknowledged writes after a failure. simulated-store.ts adds the protection
-   * that `LevelStore` has against this. Each process must open its own handle. Unlike with LevelDB, a test can open the
-   * database while the node has it open.
+   * Opens the raw database, which can lose acknowledged writes after a disk failure. simulated-store.ts guards against
+   * such losses in the same way as `LevelStore`. Each process must open its own handle. Unlike with LevelDB, a test can
+   * open the database while the node has it open.
    */
   open(): DurableStore {
     const { life } = this.host

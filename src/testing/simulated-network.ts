@@ -114,8 +114,9 @@ export class SimulatedNetwork {
   }
 
   /**
-   * Holds back each frame for which `isHeld` is true, and the rest of its stream. A frame is lost if `isHeld` resets
-   * its stream. @returns a function that ends the hold
+   * Holds back each frame for which `isHeld` returns true, along with all later frames of the same stream. If the
+   * callback resets that stream, the frame is lost.
+   * @returns a function that ends the hold
    */
   hold(isHeld: (frame: SimulatedFrame) => boolean): () => void {
     this.#holds.add(isHeld)
@@ -166,7 +167,7 @@ export class SimulatedNetwork {
     for (const pipe of [...this.#streams]) if (pipe.from === host || pipe.to === host) pipe.reset()
   }
 
-  /** Resets the streams between two hosts. If `lane` is given, only the streams of that lane are reset. */
+  /** Resets the streams between two hosts. If `lane` is given, only the streams for that class of traffic are reset. */
   reset(a: string, b: string, lane?: Lane): void {
     for (const pipe of [...this.#streams]) {
       if (lane !== undefined && pipe.lane !== lane) continue
@@ -357,8 +358,8 @@ class End implements FrameStream {
       const body = this.#inbox.shift()
       if (body === undefined) break
       this.unreadBytes -= body.length
-      // Some frame types are valid only during the handler's call. They are overwritten afterwards, as a real socket's
-      // buffer would be, to expose handlers that keep them.
+      // A handler may use some types of frame only until it returns, because a real socket reuses its buffer. Such
+      // frames are overwritten after the call, so that tests catch a handler that keeps them.
       const lent = isLent(body[0]) ? new Uint8Array(body) : undefined
       this.handler.frame(lent ?? body)
       lent?.fill(0xee)

@@ -8,8 +8,8 @@ import type { DurableStore } from '../kernel/durable-store.ts'
 import type { SimulatedDisk } from './simulated-disk.ts'
 
 /**
- * The timeout of disk operations. It is shorter than on a real node, so that operations more often complete after their
- * timeout.
+ * The timeout of disk operations. It is shorter than on a real node, so that simulations more often cover an operation
+ * that times out and then still completes.
  */
 const TIMEOUT_MS = 2000
 

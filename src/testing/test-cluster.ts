@@ -68,8 +68,8 @@ export interface TestClusterOptions {
   /** Protocol rules that the nodes violate on purpose, to verify that tests detect the violation. */
   readonly brokenRules?: BrokenRules
   /**
-   * Opens a custom store for a node's consensus state, to observe the store or to remove its protection against disk
-   * failures.
+   * Opens a custom store for a node's consensus state. A test can use this to observe the store, or to run a node
+   * without the usual protection against disk failures.
    */
   readonly openStore?: (disk: SimulatedDisk) => DurableStore
   /** Returns the means by which a starting node authenticates to its peers. By default, nodes do not authenticate. */
@@ -257,7 +257,8 @@ export class TestCluster {
   }
 
   /**
-   * Stops the process gracefully, as on SIGTERM. @returns the error with which it exits, if it could not save its data.
+   * Stops the node's process gracefully, as on SIGTERM.
+   * @returns the exit error if the node could not save its data, and otherwise undefined
    */
   async stopNode(node: TestNode): Promise<CacheError | undefined> {
     checkNode(node, 'stopNode')
