@@ -17,7 +17,7 @@ const VIRTUAL_EPOCH_MS = 1_704_067_200_000
 
 /** The number of simulated events between two real turns of the event loop. */
 const EVENTS_PER_TURN = 2000
-/** The duration from which `advance` may skip idle time. A shorter advance runs every event. */
+/** The minimum duration for which `advance` may skip idle time. With a shorter duration, `advance` runs every event. */
 const LONG_ADVANCE_MS = 600_000
 /** How much virtual time passes at once while a loader waits for real I/O. */
 const REAL_STEP_MS = 5

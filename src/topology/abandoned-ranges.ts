@@ -1,24 +1,27 @@
 /**
- * Tracks the ranges of a partition's log that were abandoned when the partition started over, that is, restarted from
- * an incomplete copy (docs/internals/replication/recovery.md, R165).
+ * Tracks the ranges of a partition's log that were abandoned in a *start-over*, that is, when the partition restarted
+ * from an incomplete copy of its data (docs/internals/replication/recovery.md, R165).
  *
- * A copy whose log ends in such a range has entries that the partition has lacked since, and that may have been
- * deleted. No later start-over uses such a copy. The copy from which a start-over began stays usable, and so do its
- * earlier states.
+ * A later start-over never uses a copy whose log ends in an abandoned range. Such a copy would bring back lost entries
+ * that clients may have deleted in the meantime. The copy from which a start-over began stays usable, and so do older
+ * versions of that copy.
  *
- * The list is bounded by dropping the oldest ranges, which never rules out a usable copy.
+ * If the list grows too long, the oldest ranges are dropped. Dropping a range never causes a usable copy to be
+ * rejected.
  */
 
 import { ABANDONED_MAX } from './record-codec.ts'
 import type { AbandonedRange, LogPosition, PartitionRecord } from './topology.ts'
 
 /**
- * The maximum number of abandoned ranges across all partitions. The limit keeps the topology record within one frame.
+ * The maximum number of abandoned log ranges that are remembered across all partitions. The limit keeps the topology
+ * record small enough for one network frame.
  */
 const RANGES_MAX = 16_384
 
 /**
- * Returns whether a copy whose log ends at `end` contains writes that were abandoned when the partition started over.
+ * Returns whether a copy whose log ends at `end` contains writes that the partition gave up when it restarted from an
+ * older copy.
  */
 export function isAbandoned(record: PartitionRecord | undefined, end: LogPosition): boolean {
   const contains = ({ after, untilEpoch }: AbandonedRange): boolean =>
@@ -27,8 +30,8 @@ export function isAbandoned(record: PartitionRecord | undefined, end: LogPositio
 }
 
 /**
- * Records that a partition has just started over from a copy whose log ends at `from`, and has thus abandoned all later
- * writes.
+ * Records that a partition has just restarted from a copy whose log ends at `from`. All writes after that position are
+ * marked as abandoned.
  */
 export function withAbandoned(
   { abandoned: earlier = [], ...record }: PartitionRecord,

@@ -103,9 +103,9 @@ export function applyChange(
  * Applies the changes in order, and raises the epoch by one if any change applied. At most one voter is added or
  * removed per commit.
  *
- * `Recovered` applies to a partition only if the partition already lacked a valid in-sync set before this commit. The
- * proposer of the recovery may not have known the other changes, and a partition that has only just lost its set must
- * first wait for its members.
+ * `Recovered` restarts a partition with possible data loss, and applies only if the partition already lacked a valid
+ * in-sync set before this commit. If another change in the same commit makes the set invalid, the proposer of
+ * `Recovered` may not have known that, and the partition must first wait for its replicas to return.
  */
 export function applyAll(
   topology: Topology,

@@ -88,8 +88,8 @@ export function applyToCluster(topology: Topology, transform: ClusterChange): Ch
 }
 
 /**
- * Returns the region with its new settings. FIXED_SETTINGS are preserved because clients rely on them, and the sites
- * because only `SitesChanged` may alter them.
+ * Returns the region with its new settings. The settings in FIXED_SETTINGS keep their old values, because clients rely
+ * on them. The list of sites is kept too, because only `SitesChanged` may alter it.
  */
 function altered(given: Omit<RegionRecord, 'sites'>, known: RegionRecord): RegionRecord {
   const { regionId, name, group, sites } = known

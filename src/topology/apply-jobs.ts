@@ -33,8 +33,8 @@ export type { JobChange } from './jobs-codec.ts'
 type JobOutcome = JobsRecord | Refused
 
 /**
- * If a job's `accountedMs` is further than this ahead of the local clock, it is assumed to have been set by a wrong
- * clock.
+ * The tolerated clock skew. If a job's schedule is recorded as handled (`accountedMs`) further into the future than
+ * this, a wrong clock is assumed, and altering the job resets that time.
  */
 const CLOCK_ERROR_MS = 60_000
 
@@ -250,7 +250,10 @@ export function isSameDefinition(a: JobDefinition, b: JobDefinition): boolean {
   )
 }
 
-/** Returns the reason why a job definition is invalid in any cluster, or undefined if it is valid. */
+/**
+ * Validates a job definition on its own, without the cluster's state. Returns the problem, or undefined if there is
+ * none.
+ */
 export function wrongDefinition(job: JobDefinition): string | undefined {
   if (![job.timeLimitMs, job.startWithinMs].every(isCount))
     return `the job ${job.name} has an invalid time limit or start window`

@@ -55,8 +55,8 @@ export function positionOf(topology: Topology, { nodeId, incarnation }: ProcessN
 }
 
 /**
- * Returns whether any partition refers to the node, as an in-sync member, a learner or a member of an unsettled earlier
- * set.
+ * Returns whether any partition refers to the node as an in-sync replica, as a learner, or in `unsettled` (former
+ * in-sync sets whose writes a new primary may still need).
  */
 export function isReferenced(partitions: readonly PartitionRecord[], node: NodeIndex): boolean {
   return partitions.some(
@@ -153,8 +153,8 @@ function withState(
 }
 
 /**
- * Returns the node record with a new state. The state `gone` also clears `kept`, because no partition waits for such a
- * process.
+ * Returns the node record with a new state. The state `gone` also clears `kept`, the list of partitions that wait for
+ * this process's saved data.
  */
 function inState(node: NodeRecord, state: NodeState): NodeRecord {
   return state === 'gone' ? withKept({ ...node, state }, []) : { ...node, state }

@@ -44,14 +44,15 @@ export function applyToPartitions(
 
   switch (transform.kind) {
     case 'LearnerAdded': {
-      // The epoch of the commit that contains this change identifies the sync session.
+      // Each attempt to copy data to a learner has an id, `session`. The id is the topology epoch that this commit
+      // creates.
       const session = (topology.epoch + 1) as Epoch
       return changeEachPartition(topology, transform.learners, (partition, items) => {
         const added = items.map(({ node }): LearnerRecord => ({ node, session }))
         const held = [...partition.inSync, ...partition.learners.map(({ node }) => node)]
         if (added.some(({ node }) => held.includes(node) || !isActive(node))) return undefined
-        // A member of an unsettled earlier in-sync set cannot become a learner. A learner discards its data, which a
-        // takeover may still need.
+        // A node cannot become a learner while it belongs to a former in-sync set that is still listed in `unsettled`.
+        // A learner discards its data, and a new primary may still need that data.
         if (added.some(({ node }) => isInUnsettledSet(partition, node))) return undefined
         if (hasDuplicates(added.map(({ node }) => node))) return undefined
         return { ...partition, learners: [...partition.learners, ...added] }
@@ -83,8 +84,9 @@ export function applyToPartitions(
         if (leave.includes(primary) || !leave.every((node) => inSync.includes(node)) || !isServing(primary))
           return undefined
         const members = inSync.filter((node) => !leave.includes(node))
-        // The current primary is recorded as the primary of all unsettled sets. This is safe because only a serving
-        // primary proposes this change, and it holds all writes that earlier sets acknowledged.
+        // The former in-sync sets in `unsettled` are updated to name the current primary as their primary. This is safe
+        // because only a serving primary proposes this change, and a serving primary holds all writes that those sets
+        // acknowledged.
         const unsettled = partition.unsettled.map((set) => ({ ...set, primary }))
         const rebased = { ...partition, unsettled }
         if (!validInSync(setsToHold(rebased, broken), members)) return undefined
@@ -105,9 +107,10 @@ export function applyToPartitions(
         const to = items[0]?.node as NodeIndex
         const { inSync, primary } = partition
         if (items.length > 1 || to === primary || !inSync.includes(to) || !isServing(to)) return undefined
-        // The primary may move even while earlier sets are unsettled, because the in-sync set stays the same and the
-        // new primary first receives all writes of that set. A takeover relies on this: if it cannot fetch the longest
-        // log, it hands over to the node with that log, without ever settling.
+        // Unlike other changes, moving the primary is allowed before the previous change of the in-sync set is
+        // confirmed (`unsettled` is not empty). This is safe because the members stay the same, and the new primary
+        // first receives all their writes. Failover relies on this: a new primary that cannot fetch the longest log
+        // hands its role to the node with that log.
         return validInSync(setsToHold(partition, broken), inSync)
           ? withSet(partition, inSync, to, broken)
           : undefined

@@ -57,8 +57,8 @@ type Extended<Kind, Suffix extends string> = Omit<Extract<TopologyChange, { kind
 }
 
 /**
- * The encoded variants of a change. A change that uses a field from a later feature level is a separate variant with
- * its own type code.
+ * The encoded variants of a topology change. If a change uses a field that was added in a later release, it is encoded
+ * as a separate variant with its own type code.
  */
 type StoredChange =
   | TopologyChange

@@ -35,8 +35,8 @@ export interface NodeAt extends PartitionAt {
 
 export interface StartOver extends NodeAt {
   /**
-   * The log position at which the node's copy ends. It is undefined if an in-sync member has survived, and below
-   * feature level 9.
+   * The log position at which the node's copy of the partition ends. The field is undefined if an in-sync replica has
+   * survived, or if the cluster's feature level is below 9.
    */
   readonly from?: LogPosition | undefined
 }
@@ -56,8 +56,8 @@ export type TopologyChange =
    */
   | ({ readonly kind: 'NodeJoined'; readonly node: Omit<NodeRecord, 'state'> } & AnnouncedLevel)
   /**
-   * Registers a new process of a known node. The old incarnation becomes `gone`, and leaves every in-sync set that
-   * stays valid without it.
+   * Registers a new process of a known node. The old process gets the state `gone`, and is removed from each in-sync
+   * set whose other members still hold all acknowledged writes.
    */
   | ({
       readonly kind: 'NodeRestarted'
@@ -65,8 +65,8 @@ export type TopologyChange =
       readonly node: Omit<NodeRecord, 'state'>
     } & AnnouncedLevel)
   /**
-   * Marks a process as dead. The process leaves every in-sync set that stays valid without it, and its partitions get
-   * new primaries.
+   * Marks a process as dead. The process is removed from each in-sync set whose other members still hold all
+   * acknowledged writes. Partitions for which it was the primary get a new primary.
    */
   | { readonly kind: 'NodeFailed'; readonly process: ProcessName }
   /**
@@ -77,8 +77,8 @@ export type TopologyChange =
   /** Removes a node from the record, either after all its replicas have moved away or after it has failed for good. */
   | { readonly kind: 'NodeRemoved'; readonly process: ProcessName }
   /**
-   * Records that a gracefully stopping process has the only copies of these partitions, which must therefore wait for
-   * its node to return.
+   * Records that a gracefully stopping node has the only copies of these partitions. The partitions must therefore wait
+   * for that node to return.
    */
   | { readonly kind: 'PartitionsKept'; readonly process: ProcessName; readonly partitions: readonly number[] }
   /**
@@ -101,7 +101,10 @@ export type TopologyChange =
   | { readonly kind: 'Settled'; readonly partitions: readonly PartitionAt[] }
   | { readonly kind: 'VoterAdded'; readonly voter: VoterRecord }
   | { readonly kind: 'VoterRemoved'; readonly nodeId: NodeId; readonly diskId: string }
-  /** Restarts partitions that have no valid in-sync set left, each from the data that its `node` has. */
+  /**
+   * Restarts partitions whose remaining replicas may lack acknowledged writes. Each partition continues from the data
+   * on the given `node`.
+   */
   | { readonly kind: 'Recovered'; readonly partitions: readonly StartOver[] }
   /** Replaces the nodes from which placement is computed. This starts a rebalance, or reverts a cancelled rebalance. */
   | {
@@ -159,7 +162,10 @@ export type TopologyChange =
   /** Replaces the definition of a job. If the schedule changes, the new schedule starts at `sinceMs`. */
   | { readonly kind: 'JobAltered'; readonly job: JobDefinition; readonly sinceMs: number }
   | { readonly kind: 'JobDropped'; readonly name: string }
-  /** Starts a run on `owner` for `atMs`, which is the job's first scheduled time later than `after`. */
+  /**
+   * Assigns the job's run for the scheduled time `atMs` to the process `owner`. `atMs` is the next time in the schedule
+   * that follows `after`.
+   */
   | {
       readonly kind: 'JobClaimed'
       readonly job: string

@@ -70,8 +70,10 @@ const FORMAT = 2
 const LEVELLED_FORMAT = 3
 
 /**
- * The tag after the epoch, which says which fields follow. A `client` record has no secrets. A `whole` record has the
- * nodes' secret hash key, and a `recovered` record has the name of a forced recovery before that key.
+ * The tag that follows the epoch in an encoded topology, and says which fields come next:
+ * - `client`: no secret fields.
+ * - `whole`: the nodes' secret hash key.
+ * - `recovered`: the name of a forced recovery, and then the hash key.
  */
 const START = choice<'client' | 'whole' | 'recovered'>(['client', 'whole', 'recovered'], 'kind of record')
 const RECOVERY_BYTES_MAX = 24
@@ -98,8 +100,8 @@ const NODE_WITH_KEPT: Layout<NodeRecord> = {
   },
 }
 /**
- * A marker byte that introduces a partition's abandoned log ranges. It cannot be confused with the count of unsettled
- * sets that otherwise comes here, because that count is always lower.
+ * A marker byte that introduces a partition's optional `abandoned` list. Without that list, the next byte is the length
+ * of `unsettled`, which is always lower than this marker.
  */
 const HAS_ABANDONED = 0x80
 const NODES = list(NODE_WITH_KEPT, 'nodes', NODES_MAX)
@@ -238,9 +240,10 @@ export function writeHeadPart(w: ByteWriter, part: HeadPart, topology: Topology)
 }
 
 /**
- * Writes the regions. For clients, the `coherent` flag is omitted here, because they learn it from responses. Newer
- * eviction policies are sent to clients as `lru`, because clients never use the policy and older clients know only two
- * policies.
+ * Writes the regions. The form for clients differs in two ways:
+ * - The `coherent` flag is omitted, because clients learn it from responses.
+ * - Newer eviction policies are written as `lru`, because older clients can decode only two policies. This is harmless,
+ *   since no client uses the policy.
  */
 function writeRegions(w: ByteWriter, topology: Topology, whole: boolean): void {
   const hasFlags = whole && isSupported(topology, 'coherentRegions')
@@ -264,8 +267,8 @@ export function writeTail(w: ByteWriter, topology: Topology): void {
 }
 
 /**
- * Appends the `LaterSettings` of all regions to a client's record, if any region has a write mode or sites. Clients of
- * earlier releases ignore these bytes.
+ * Appends the region settings that newer releases added (`LaterSettings`) to a topology for clients. Nothing is written
+ * unless a region writes to a database or is linked to other sites. Older clients ignore these bytes.
  */
 export function writeClientTail(w: ByteWriter, { regions }: Topology): void {
   if (regions.some(needsClientTail)) for (const region of regions) LATER_SETTINGS.write(w, forClients(region))
