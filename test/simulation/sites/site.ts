@@ -55,8 +55,8 @@ export class Site {
   /** The nodes that have not been decommissioned. */
   #nodes: TestNode[]
   /**
-   * The check of all data, whose entries are in regions that are not linked to other sites. It is undefined once the
-   * site was rebuilt.
+   * Writes reference entries to regions that are not linked to other sites, and later checks all data of the site. The
+   * field is undefined once the site has been rebuilt.
    */
   #data: WholeData | undefined
 
@@ -233,7 +233,7 @@ export class Site {
     })
   }
 
-  /** The nodes' reports of partitions of the linked region that they have emptied since they started. */
+  /** The nodes' reports of each time that they have emptied partitions of the linked region since they started. */
   get emptyings(): SiteEmptying[] {
     return this.#nodes.flatMap(({ core }) => core?.dataPlane?.replicator.sites.emptyings() ?? [])
   }
@@ -244,9 +244,9 @@ export class Site {
   }
 
   /**
-   * Resolves once every partition is on its preferred primary. The final checks must wait for this, because another
-   * site may drop a value that a new primary writes before the synchronizer has first asked that primary for changes
-   * (X12).
+   * Resolves once every partition is on its preferred primary. The final checks must wait for this, because moving a
+   * primary can lose a value: if the value is written before the synchronizer first asks the new primary for changes,
+   * other sites may drop it (X12).
    */
   whenBalanced(): Promise<void> {
     return this.#until(() => {

@@ -16,7 +16,9 @@ import type { Site } from './site.ts'
 import type { Value } from './witness.ts'
 import { REGION_TTL_MS, type World } from './world.ts'
 
-/** How far a send queue may exceed its limit, which is the amount that one read of the log can add. */
+/**
+ * The number of bytes by which a send queue may exceed its limit. One read of the log can add this much to the queue.
+ */
 const QUEUE_SLACK_BYTES = 256 * 1024
 /**
  * The choices for a small `queueBytes`. The smallest still fits the heartbeats of all streams and the few changes that
@@ -93,7 +95,8 @@ export class Synchronizers {
   }
 
   /**
-   * Pauses the sending process. After a long pause its election lock has expired, but it resumes with its old state.
+   * Pauses the sending process. After a long pause, the lock that made it the sender has expired, but the process
+   * resumes unaware of that.
    */
   async pause(): Promise<void> {
     const { host, sync } = this.#sender()
@@ -197,8 +200,8 @@ export class Synchronizers {
         const { messageBytesMax, inFlightMax, isBroadcast } = connection
         return {
           messageBytesMax,
-          // Allow few messages in flight when the queue is small. Messages in flight do not count towards the queue, so
-          // it would otherwise not fill up.
+          // Allow only a few messages in flight when the queue is small, so that the queue fills up. Messages in flight
+          // do not count towards the queue's size.
           inFlightMax: this.#queueBytes === undefined ? inFlightMax : Math.min(2, inFlightMax),
           isBroadcast,
           send: (message, site) => {

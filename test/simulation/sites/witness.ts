@@ -1,16 +1,16 @@
 /**
- * Checks the values that applications read in several sites. The witness knows only the applications' calls and their
- * true times, and nothing about logs or cursors.
+ * A consistency checker for the values that applications read in several sites. The checker knows only the
+ * applications' calls and their true times, and nothing about logs or cursors.
  *
- * - A removal outdates each value, from any site, that was determined before the removal began. Such a value cannot
+ * No site may serve a value that has expired, or a value that is outdated by a change which has arrived in that site:
+ *
+ * - A removal outdates every value, from any site, that was determined before the removal began. Such a value cannot
  *   reflect the removal.
- * - A set outdates earlier loads, and the values that its site had already served. If the clocks agree, it outdates all
- *   earlier sets.
- * - A change counts as arrived in its own site once it is acknowledged. It counts as arrived in another site once that
- *   site serves a later set from the same origin and partition, or once replication has settled. Tag invalidations use
- *   a separate stream, so they count as arrived only once replication has settled.
- *
- * No site may serve a value that has expired, or that is outdated by a change which has arrived there.
+ * - A set outdates earlier loads, and the values that the writing site had already served. If the clocks agree, a set
+ *   also outdates all earlier sets.
+ * - A change has arrived in its own site once it is acknowledged. It has arrived in another site once that site serves
+ *   a later set from the same origin and partition, or once all sites have caught up. Tag invalidations use a separate
+ *   stream, so they count as arrived only once all sites have caught up.
  */
 
 export type Mode = 'active' | 'passive' | 'invalidate'
@@ -20,7 +20,10 @@ export interface Value {
   readonly filler?: Uint8Array
 }
 
-/** A value that an application has tried to store. Times are virtual, and infinite until they are known. */
+/**
+ * A value that an application has tried to store. The time fields use the virtual clock, and hold `Infinity` until the
+ * time is known.
+ */
 export interface Write {
   readonly id: number
   readonly kind: 'set' | 'load' | 'merge'
@@ -92,7 +95,7 @@ export class SiteWitness {
   readonly #troubledMs = new Map<string, number>()
   readonly #copies: { readonly site: string; endedMs: number }[] = []
   readonly #rebuiltMs = new Map<string, number>()
-  /** How often a site has served a value from another site for the first time. */
+  /** Counts the values from other sites that a site has served. Each value counts once per serving site. */
   arrivals = 0
 
   constructor(ports: WitnessPorts) {
@@ -232,7 +235,9 @@ export class SiteWitness {
     }
   }
 
-  /** Marks every change so far as arrived in the given sites. Call this once replication has settled. */
+  /**
+   * Marks every change so far as arrived in the given sites. Call this once all sites have caught up with each other.
+   */
   atRest(sites: readonly string[], keys: readonly string[]): void {
     for (const change of this.#changes)
       for (const site of sites) for (const key of keys) this.#arrived(change, site, key)

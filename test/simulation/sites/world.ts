@@ -11,7 +11,10 @@ import { type Mode, SiteWitness } from './witness.ts'
 export const REGION = 'shared'
 export const REGION_TTL_MS = 120_000
 
-/** The events that a batch of runs must cover. A batch proves nothing about an event that never occurred in it. */
+/**
+ * The events that must each occur at least once in a batch of simulation runs. Otherwise the batch would leave them
+ * untested.
+ */
 export const EVENTS = [
   'sets',
   'large sets',
@@ -105,8 +108,8 @@ export class World {
   }
 
   /**
-   * Whether a site with followers was stopped again before its replication streams had caught up. Its followers lack
-   * the restored log, so a gap is allowed (X15).
+   * Whether a restarted site with followers was stopped again before replication between the sites had caught up. The
+   * followers lack the log that was restored from the snapshot, so other sites may then miss changes (X15).
    */
   isResumptionCut = false
 

@@ -39,8 +39,8 @@ const BOTTLENECKS: readonly Bottleneck[] = [
   {
     name: 'lock',
     takesTurn: (call) => call.locks === true,
-    // One turn consists of the holder's work, its release, the notification of the next client, and that client's
-    // acquisition of the lock.
+    // A call occupies the lock during the holder's work and three round trips: the release, the notification of the
+    // next client, and that client's acquisition.
     turnMs: (workload) => workload.loadMs + 3 * roundTripMs(workload),
     delaysOthers: false,
   },
@@ -48,8 +48,8 @@ const BOTTLENECKS: readonly Bottleneck[] = [
     name: 'write-through',
     takesTurn: ({ effect }, { store }) =>
       store === 'write-through' && (effect === 'store' || effect === 'delete'),
-    // The writer logs a pending record, writes the row, and marks the record as done. The third round trip is a safety
-    // margin.
+    // Besides writing the row, the writer needs one round trip to record the write as pending, and another to mark it
+    // as done. The third round trip is a safety margin.
     turnMs: (workload) =>
       workload.loadMs + 3 * roundTripMs(workload) + (workload.clients > 1 ? WRITE_THROUGH_BACKOFF_MS : 0),
     delaysOthers: true,
@@ -86,7 +86,10 @@ export function queueingMarginMs(call: Call, workload: Workload): number {
     .reduce((sumMs, one) => sumMs + BURST * longestTurnMs(one, workload), 0)
 }
 
-/** Keeps the calls that run one at a time below the capacity, with a token bucket (GCRA) for each bottleneck. */
+/**
+ * Rate-limits the calls that must run one at a time, so that they stay below the capacity of their bottleneck. Each
+ * bottleneck has a token bucket (GCRA).
+ */
 export class Admission {
   readonly #workload: Workload
   /** The time at which each bottleneck's token bucket is full again. */

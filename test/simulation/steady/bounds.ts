@@ -12,18 +12,18 @@ import { BUSY_TAG, type Call, type LongCall, roundTripMs, type Workload } from '
  */
 const TIMERS_MS = 10
 /**
- * The bound of a call on keys: about three round trips of waiting for earlier calls, up to two for the call itself, and
- * one as a margin.
+ * The latency bound of an ordinary call on keys, in round trips: about three for waiting behind earlier calls, up to
+ * two for the call itself, and one as a margin.
  */
 const KEY_ROUND_TRIPS = 6
 /**
- * The most loads that a caller waits for with a single client. A load in progress may be too old for the caller, but
- * the next load is new enough.
+ * The most loader runs that a caller may wait for if there is only one client. A running load may have begun before a
+ * change that the caller must see, so the caller may also need the next load.
  */
 const LOADS_IN_ONE_PROCESS = 2
 /**
- * The most loads that a caller waits for with several clients. Its own process may additionally wait for another
- * process that holds the lease.
+ * The most loader runs that a caller may wait for if there are several clients. The extra run is a load in another
+ * process, which holds the lease to load the key.
  */
 const LOADS_ACROSS_PROCESSES = 3
 /** The round trips of one load: requesting the lease, storing the value, and notifying the waiting processes. */
@@ -33,22 +33,23 @@ const GATHERING_MS = 20
 /** The bound for using a lock, a subscription or a watch, which takes one call to open it and one to close it. */
 const SESSION_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
 /**
- * The bound of a tag invalidation, which first stamps the tags in all partitions, and then waits for the client's
- * earlier writes and removes them.
+ * The latency bound of a tag invalidation, which has two steps. It first records the tags as invalidated in all
+ * partitions. It then waits for the client's earlier writes, and removes the entries that they wrote.
  */
 const TAGS_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
 /**
- * The bound of a search, which reads all partitions, deletes the matches, and then removes the client's earlier writes.
+ * The latency bound of a search such as a pattern invalidation. The search reads all partitions, deletes the matches,
+ * and then removes the entries of the client's earlier writes.
  */
 const SEARCH_ROUND_TRIPS = 3 * KEY_ROUND_TRIPS
 /**
- * The bound of a sweep such as `reencrypt`. After its search, it reads and rewrites a busy key up to five times, at two
- * round trips per step.
+ * The latency bound of a call that rewrites all matching entries, such as `reencrypt`. After searching for the keys,
+ * the call reads and rewrites a busy key up to five times. Each read and each rewrite is allowed two round trips.
  */
 const SWEEP_ROUND_TRIPS = SEARCH_ROUND_TRIPS + 5 * 2 * 2
 /**
- * The round trips of one flush pass, which takes a lock, lists and reads the pending writes, calls the store, marks the
- * writes as done, and unlocks.
+ * The round trips needed to flush the pending writes once. A flush takes a lock, lists and reads the pending writes,
+ * calls the store, marks the writes as done, and unlocks.
  */
 const FLUSH_PASS_ROUND_TRIPS = 8
 /**
@@ -58,7 +59,10 @@ const FLUSH_PASS_ROUND_TRIPS = 8
 const PROXY_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
 /** The minimum number of keys that a call with many keys sends at a time. */
 const PORTION_KEYS = 1024
-/** The bound for one portion of keys in a region without a store: one round trip, plus one as a margin. */
+/**
+ * The round trips allowed for each `PORTION_KEYS` keys of a multi-key call in a region without a store: one for the
+ * request, and one as a margin.
+ */
 const ROUND_TRIPS_PER_PORTION = 2
 
 /**
@@ -115,15 +119,18 @@ function stepsMs(steps: Call['steps'], workload: Workload): number {
     case 'sweep':
       return SWEEP_ROUND_TRIPS * tripMs
     case 'flush':
-      // A flush may need two passes of its own process, because a pass in progress is too old. Each may first wait for
-      // one pass of every other process.
+      // A `flush` call may wait for two rounds of flushing in its own process, because a round that is already running
+      // may miss the latest writes. Each round may first wait for one round of every other process.
       return 2 * workload.clients * (FLUSH_PASS_ROUND_TRIPS * tripMs + 2 * workload.loadMs)
     case 'proxy':
       return PROXY_ROUND_TRIPS * tripMs
   }
 }
 
-/** Returns the latency bound of a call, without the margins for bottlenecks and for a concurrent long call. */
+/**
+ * Returns the latency bound of a call, without the extra time allowed for queueing at bottlenecks or behind a call with
+ * thousands of keys.
+ */
 export function callBoundMs(call: Call, workload: Workload): number {
   return stepsMs(call.steps, workload) + TIMERS_MS
 }
@@ -135,8 +142,8 @@ export function longCallBoundMs({ keyCount }: LongCall, workload: Workload): num
 }
 
 /**
- * Returns the extra time that a call may wait for the workload's long call. It may wait only if it has to remove or
- * scan the entries that the long call writes.
+ * Returns the extra time that `call` may wait for the workload's long call (a single call with thousands of keys).
+ * Waiting is allowed only if `call` has to remove or scan the entries that the long call writes.
  */
 export function longCallMarginMs(call: Call, workload: Workload): number {
   const { longCall } = workload
@@ -146,8 +153,8 @@ export function longCallMarginMs(call: Call, workload: Workload): number {
 }
 
 /**
- * Returns the extra time that planned operations may add to a call. The speed of the snapshot and backup disks must not
- * affect it.
+ * Returns the extra time that planned operations, such as restarts, may add to a call. The result deliberately ignores
+ * the speed of the snapshot and backup disks, which must not delay calls.
  */
 export function plannedMarginMs(workload: Workload): number {
   const { plan } = workload

@@ -24,7 +24,7 @@ const CONNECTIONS_PER_PROXY = 4
 /** The longest time that a write takes on a simulated disk whose slowness is 1. */
 const DISK_WRITE_MS = 4
 const FLUSH_INTERVAL_MS = 100
-/** The value that a long call writes to each of its keys. The value is too short to be compressed. */
+/** The value for each key of a call that writes thousands of keys. The value is too short to be compressed. */
 const LISTED_VALUE = 'x'.repeat(1000)
 const OTHER_KEYS = Array.from({ length: 32 }, (_, i) => `other:${i}`)
 

@@ -17,8 +17,8 @@ import {
 } from './workload.ts'
 
 /**
- * The length of a run, as a multiple of its largest latency bound. In that time, a queue that is served 5 % too slowly
- * exceeds the bound.
+ * The length of a run, as a multiple of its largest latency bound. A run of this length detects a queue that is served
+ * 5 % too slowly, because the wait grows beyond the bound.
  */
 const BOUNDS_PER_RUN = 24
 /** The length of an overloaded run. It exceeds the longest timeout of any call, which is the 10 s of a lock. */
@@ -26,14 +26,14 @@ const OVERLOAD_MS = 16_000
 /** The work budget that limits the CPU time of a run. A small call on one key counts as 1. */
 const WORK_MAX = 12_000
 /**
- * The work per millisecond in runs with planned operations. It is low because these operations take seconds, but
- * several calls still arrive during each handover.
+ * The traffic rate in runs with planned operations, in small single-key calls per millisecond. The rate is low to save
+ * CPU time, because these operations take seconds. Several calls still arrive during each handover.
  */
 const PLANNED_WORK_PER_MS = 0.15
 
 /**
- * The most keys of a long call, by method. They make it last longer than the bound of a short call. A batch has fewer
- * keys because it sends all its calls at once.
+ * The maximum number of keys in the workload's one very large call, by method. With this many keys, the call outlasts
+ * the latency bound of an ordinary call. A batch has fewer keys because it sends all its calls at once.
  */
 const LONG_KEYS_MAX = { mset: 24_000, mget: 100_000, mdelete: 70_000, batch: 10_000 } as const
 
@@ -189,8 +189,8 @@ function drawRate(random: Random): number {
 }
 
 function drawClients(random: Random, overload: BottleneckName | undefined): number {
-  // Overloading large values takes one client, within which they run one at a time. Overloading optimistic retries
-  // takes many proxies, which conflict with each other.
+  // Use one client to overload a key with large values, because each client sends such values one at a time. Use many
+  // proxies to overload optimistic retries, because conflicts arise only between proxies.
   if (overload === 'large values') return 1
   return overload === 'optimistic retries' ? 8 : pick(random, [1, 1, 1, 2, 3, 5])
 }
@@ -220,8 +220,8 @@ function drawLongCall(random: Random, store: StoreMode | undefined): LongCall {
 function clientCandidates(store: StoreMode | undefined): Candidate[][] {
   const isValid = (call: Call): boolean => {
     if (store === undefined) return call.store !== 'needed'
-    // With a store, exclude counters and rate limits because rows are plain values, and exclude sweeps because they
-    // need options that a store does not allow.
+    // With a store, exclude counters and rate limits, because database rows are plain values. Also exclude `reencrypt`
+    // and `removeOldVersions`, which need options that a store does not allow.
     if (call.keyType === 'counter' || call.keyType === 'limit' || call.steps === 'sweep') return false
     return store === 'read-through' ? call.effect !== 'store' : call.store !== 'refused'
   }
