@@ -43,7 +43,7 @@ import {
 const WRONG_CALLS_MAX = 200
 /** How long to wait for pending calls at the end of a run. It is longer than any call's timeout. */
 const DRAIN_MS_MAX = 60_000
-/** The fraction of the run's duration after which the long call begins. */
+/** The fraction of the run's duration after which the workload's one call with thousands of keys begins. */
 const LONG_CALL_START = 0.2
 /** Calls arrive for this long before and after each planned operation. */
 const OPERATION_GAP_MS = 300

@@ -139,7 +139,7 @@ describe('the checker of the steady simulation', () => {
     [0, ['get', 'getAndTouch'], 65_536],
     [0, ['increment', 'getAndTouch'], 65_537],
   ] as const)(
-    'adds %i round trips to the bounds of %j with values of %i bytes',
+    'allows %i extra round trips of queueing for the calls %j with values of %i bytes',
     (trips, methods, valueBytes) => {
       const workload = { ...quietWorkload(methods), valueBytes }
       const margins = workload.calls.map(

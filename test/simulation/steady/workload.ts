@@ -63,7 +63,9 @@ interface Traits {
   readonly store?: 'needed' | 'refused'
   /** Whether the call waits for a lock. */
   readonly locks?: true
-  /** Whether the call removes or scans the entries that a long call writes. */
+  /**
+   * Whether the call removes or scans the entries written by the workload's `LongCall` (a call with thousands of keys).
+   */
   readonly concernsLongCall?: true
   /**
    * Whether the proxy runs the command as a read followed by a write that is conditional on the entry being unchanged.
@@ -120,7 +122,7 @@ export interface Plan {
   readonly copies: number
   /** The longest time of one write to the disks for snapshots and backups. */
   readonly slowWriteMs: number
-  /** The longest time in which a voter writes the topology. */
+  /** The longest time that a voter takes to write the topology to its disk. */
   readonly voterWriteMs: number
 }
 
@@ -130,14 +132,17 @@ export interface Workload {
   readonly longCall: LongCall | undefined
   /** The number of busy keys for each key type that the calls use. */
   readonly keysPerType: number
-  /** The calls per round trip and per busy key of a type, summed over all clients. */
+  /** How many calls arrive for each busy key of one type during one round trip, summed over all clients. */
   readonly callsPerRoundTrip: number
   /** Whether calls arrive at equal intervals instead of random intervals. */
   readonly isEven: boolean
-  /** The longest round-trip time between a client and a node. `peerPingMs` is the same between two nodes. */
+  /**
+   * The longest round-trip time between a client and a node. `peerPingMs` is the longest round-trip time between two
+   * nodes.
+   */
   readonly clientPingMs: number
   readonly peerPingMs: number
-  /** How long a loader runs, a call of the store takes, and a lock is held. */
+  /** The duration of a loader run, of a database call, and of the work done while holding a lock. */
   readonly loadMs: number
   readonly valueBytes: number
   /** The number of clients, or of proxies if the calls are Redis commands. */
@@ -150,7 +155,10 @@ export interface Workload {
 }
 
 export const BUSY_TAG = 'busy'
-/** The prefix of the busy keys, which the regular calls use. The extra keys of a long call do not have this prefix. */
+/**
+ * The prefix of the few busy keys that the regular calls use. The thousands of extra keys in a `LongCall` do not have
+ * this prefix.
+ */
 export const BUSY_PREFIX = 'busy:'
 
 /**

@@ -8,7 +8,7 @@ import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { every } from '../../../src/kernel/scheduler.ts'
 import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
 
-it('a node that loses its copy before it has removed invalidated entries leaves them to the new primary', async () => {
+it('a new primary finishes removing invalidated entries if the partition moves during the removal', async () => {
   const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
   await cluster.fill(keysOf(200), 1, { tags: ['old'] })
   const [primary, ...others] = cluster.replicas()

@@ -47,7 +47,7 @@ it('invalidated entries stay invalidated when every node restarts from its snaps
   expect(await cluster.run(cache.get('k7'))).toBe('old')
 })
 
-it('an invalidated tag that no entry has still hides entries from reads with that tag after a restart', async () => {
+it('a read that names an invalidated tag still misses after a restart, even if no entry has that tag', async () => {
   const cache = await open(12)
   for (const key of KEYS) await cluster.run(cache.set(key, 'old'))
   await snapshots()

@@ -40,7 +40,7 @@ export class BackupWorld {
   /** The compression that the nodes use to write backups, and that readers use to read them. */
   compression: Compression
   epoch = 5
-  /** The epoch in which each partition last started over, indexed by partition. */
+  /** The epoch in which each partition was last recreated after a data loss, indexed by partition. */
   readonly recoveredAt: number[] = []
   /** Whether the node that runs the backup is cut off, so that no majority of the voters confirms its topology. */
   isCutOff = false
@@ -92,8 +92,8 @@ export class BackupWorld {
   }
 
   /**
-   * Kills a node, which loses the parts that it was writing. If `newPrimary` is given, that node takes over the
-   * partitions in a new epoch.
+   * Kills a node, and so aborts the backup files that it was writing. If `newPrimary` is given, that node takes over
+   * the partitions in a new epoch.
    */
   kill(node: string, newPrimary?: string): void {
     this.#agents.get(node)?.close()

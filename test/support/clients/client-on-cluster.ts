@@ -1,4 +1,7 @@
-/** A client of real nodes on virtual time, for tests of features. The network has no latency, so times are exact. */
+/**
+ * Connects a client to real nodes that run on virtual time, for feature tests. The network has no latency, so times are
+ * exact.
+ */
 
 import { afterAll, beforeAll, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -18,7 +21,7 @@ export interface ClientOnCluster {
   readonly time: VirtualTime
   /** The client under test, which runs on the host `app`. */
   readonly cache: Cache
-  /** The id of the receiving node for each request frame of `cache` that has been delivered. */
+  /** One entry for each delivered request frame of `cache`: the id of the node that received the frame. */
   readonly requests: string[]
   /** Runs virtual time until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T>

@@ -1,4 +1,4 @@
-/** A client of fake nodes on virtual time, for tests of protocol faults. */
+/** Connects a client to fake nodes that run on virtual time, for tests of protocol faults. */
 
 import { type CacheClient, openClient } from '../../../src/client/cache-client.ts'
 import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'

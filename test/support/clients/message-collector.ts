@@ -3,7 +3,7 @@ import { MessageReader } from '../../../src/adapters/grpc/message-reader.ts'
 /** Parses gRPC messages from chunks of bytes, and keeps a `slice` of each message. */
 export class MessageCollector extends MessageReader {
   readonly messages: Uint8Array[] = []
-  /** Reading pauses at this number of messages. */
+  /** The number of collected messages at which reading pauses. */
   countMax: number = Number.POSITIVE_INFINITY
 
   /** @returns the position up to which the chunk was read */

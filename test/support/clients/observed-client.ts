@@ -1,6 +1,6 @@
 /**
- * Connects a client to a test cluster that publishes its calls on the diagnostics channels, as a client created by
- * `connect` does.
+ * Connects a client to a test cluster. The client publishes its calls on the diagnostics channels, as a client created
+ * by `connect` does.
  */
 
 import { onTestFinished } from 'vitest'

@@ -1,4 +1,7 @@
-/** Accepts the gossip streams of a process that does nothing but gossip. A node does this in its `PeerSession`. */
+/**
+ * Accepts a gossip stream for a test process that runs only gossip. In a real node, `PeerSession` accepts these
+ * streams.
+ */
 
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { toCacheError } from '../../../src/kernel/errors.ts'

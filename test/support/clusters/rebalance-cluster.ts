@@ -1,6 +1,7 @@
 /**
- * Models a cluster by its topology alone, for tests of rebalancing. Every proposal is committed. Primaries settle their
- * in-sync sets, promote their learners, and hand partitions over as the ring requires. Time passes in steps of 100 ms.
+ * Models a cluster by its topology alone, for tests of rebalancing. Every proposal is committed. The modelled primaries
+ * confirm changes of their in-sync sets, promote newly copied replicas, and hand partitions over as the ring requires.
+ * Time passes in steps of 100 ms.
  */
 
 import { expect } from 'vitest'

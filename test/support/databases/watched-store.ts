@@ -47,7 +47,10 @@ export class WatchedStore<V = unknown> implements DataStore<V> {
     return this.#store.generation(owner, signal)
   }
 
-  /** A view of this store without `generation`, so that the client cannot use stamps to order the writes of a row. */
+  /**
+   * A view of this store without the `generation` method. The client treats it as a store that cannot order the writes
+   * of a row by their version numbers (stamps).
+   */
   get withoutStamps(): DataStore<V> {
     return { load: (keys, signal) => this.load(keys, signal), write: (rows) => this.write(rows) }
   }
