@@ -55,7 +55,7 @@ it('with snapshots, a lost partition is recovered only on a node that is confirm
 })
 
 it('a lost partition is recovered on a node that was wrongly declared failed, rather than on an empty node', () => {
-  // Node 0 is back, but node 2, which took over from it, has died since.
+  // Node 0, the former primary, is back. Node 2 took over the partition from node 0, and has died since.
   const before = withPartition(makeTopology({ nodes: 3 }), 0, {
     primary: 2,
     inSync: [2],

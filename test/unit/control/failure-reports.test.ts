@@ -38,7 +38,7 @@ describe('FailureReports', () => {
     expect(failed(watch.reports(topology, 0, 0))).toEqual(['n1', 'n2'])
   })
 
-  it('reports an unproven death only after steady contact with the voters and a short wait for a refutation', () => {
+  it('reports a node that is only presumed dead after a short wait, in which the node can prove that it is alive', () => {
     const { watch, liveness, nowMs } = watching(2000)
     liveness.verdicts.set('n1', 'dead')
     expect(watch.reports(topology, 0, nowMs)).toEqual([])
@@ -74,7 +74,7 @@ describe('FailureReports', () => {
     expect(watch.reports(after, 0, 5000)).toEqual([])
   })
 
-  it('does not approve marking a node as failed while this voter considers it alive', () => {
+  it('votes against marking a node as failed while the local failure detector considers that node alive', () => {
     const { watch, liveness } = watching(0)
     const [, node] = topology.nodes
     if (node === undefined) throw new Error('no node')
@@ -116,7 +116,7 @@ describe('FailureReports', () => {
     })
 
     it.each<LivenessVerdict>(['alive', 'suspect'])(
-      'reports a new "dead" verdict after the process was %s in between',
+      'reports the process again if its verdict changes to %s and then back to "dead"',
       (between) => {
         const { watch, liveness, nowMs } = afterReadmission()
         watch.reports(topology, 0, nowMs)
@@ -130,7 +130,7 @@ describe('FailureReports', () => {
       },
     )
 
-    it('reports a proven death at once', () => {
+    it('reports the process at once if it is proven dead', () => {
       const { watch, liveness, nowMs } = afterReadmission()
       watch.reports(topology, 0, nowMs)
       liveness.proven.add('n1')

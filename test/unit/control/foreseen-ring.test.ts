@@ -1,4 +1,4 @@
-/** Tests that the placement for the next hash ring is computed before the ring changes. */
+/** Tests that nodes precompute the placement of partitions for an upcoming change of the hash ring. */
 
 import { expect, it } from 'vitest'
 import { ForeseenRing } from '../../../src/control/foreseen-ring.ts'
@@ -35,7 +35,7 @@ it('the precomputed placement equals the placement computed at the ring change, 
   }
 })
 
-it('the placement is recomputed if the nodes, weights or groups differ from the prediction', () => {
+it('a precomputed partition placement is not used if the nodes, weights or groups turn out to be different', () => {
   const topology = joined()
   const nodes = fullRing(topology, 'keep')
   nextPlacement(topology, nodes)

@@ -57,7 +57,7 @@ async function run(
   return { moved, topology, most }
 }
 
-it('hands over 8 partitions at a time until the primaries match the ring, within 1.5 s', async () => {
+it('a primary hands over 8 partitions at a time, and all primaries match the hash ring within 1.5 s', async () => {
   const { moved, topology, most } = await run(LED_BY_ONE, 1500)
   expect(new Set(moved).size).toBe(40)
   expect(most).toBe(8)
@@ -66,23 +66,23 @@ it('hands over 8 partitions at a time until the primaries match the ring, within
   )
 })
 
-it('does not wait for the missing replicas of other partitions', async () => {
+it('a primary hands over its other partitions even while one partition lacks a replica', async () => {
   const lacking = withPartition(LED_BY_ONE, 11, { inSync: [0, 1] })
   expect((await run(lacking, 1500)).moved.length).toBeGreaterThanOrEqual(39)
 })
 
-it('hands over one partition at a time while the event loop is busy', async () => {
+it('a primary hands over one partition at a time while its event loop is busy', async () => {
   const { moved } = await run(LED_BY_ONE, 2000, 0, 20)
   expect(moved.length).toBeGreaterThan(8 + 3)
   expect(moved.length).toBeLessThanOrEqual(8 + 7)
 })
 
-it('hands over nothing if the node is the primary of no partition, or is not in the topology', async () => {
+it('a node hands over nothing if it is not the primary of any partition, or is not in the topology', async () => {
   expect((await run(LED_BY_ONE, 5000, 1)).moved).toEqual([])
   expect((await run(LED_BY_ONE, 5000, -1)).moved).toEqual([])
 })
 
-it('hands over 32 partitions at a time while no client is served', async () => {
+it('a primary hands over 32 partitions at a time while it serves no clients', async () => {
   const { moved, most } = await run(LED_BY_ONE, 500, 0, 0, false)
   expect(most).toBe(32)
   expect(new Set(moved).size).toBe(40)

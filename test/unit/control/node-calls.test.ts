@@ -39,7 +39,7 @@ function pair(): { time: VirtualTime; a: NodeCalls; b: NodeCalls; link: CallLink
 
 const limits = { timeoutMs: 100 }
 
-describe('a call', () => {
+describe('a call between nodes', () => {
   it('can be sent to another node or to the calling node itself', async () => {
     const { time, a, b } = pair()
     b.serve('add', async (request) => ({ sum: (request as { x: number }).x + 1 }))
@@ -61,7 +61,7 @@ describe('a call', () => {
     await expect(time.until(a.call('c', 'add', {}, limits))).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   })
 
-  it('fails at its timeout, which also aborts the remote handler, or when the stream is lost', async () => {
+  it('fails when it times out or its stream is lost, and a timeout also aborts the remote handler', async () => {
     const { time, a, b, cut } = pair()
     let gaveUp = 0
     b.serve('wait', (_, signal) => {

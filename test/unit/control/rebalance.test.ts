@@ -67,7 +67,7 @@ describe('nodes that join', () => {
     expect(names(cluster.topology.ring.previous)).toEqual(['n0', 'n1', 'n2'])
   })
 
-  it('get their share even if the rebalance driver is replaced at every step', () => {
+  it('get their share of partitions even if the rebalance driver is replaced after every step', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 40 }, { joinSettleMs: 0 })
     checkEveryStep(cluster, 3, 2)
     cluster.join('n3')
@@ -148,7 +148,7 @@ describe('a node that fails', () => {
     expect(cluster.isDone).toBe(true)
   })
 
-  it('and restarts in time gets the same partitions back', () => {
+  it('gets the same partitions back if it restarts before being taken off the hash ring', () => {
     const cluster = new RebalanceCluster({ nodes: 4, partitions: 60 })
     const wanted = cluster.topology.ring.placement
     const held = cluster.held('n2')
@@ -160,11 +160,12 @@ describe('a node that fails', () => {
     expect(cluster.topology.ring.placement).toBe(wanted)
     expect(cluster.held('n2')).toBe(held)
     expect(cluster.isDone).toBe(true)
-    // Restoring replicas copies more partitions at a time than an ordinary move, so it finishes quickly.
+    // The restarted node gets its replicas back quickly, because missing replicas are copied with more parallelism than
+    // ordinary moves.
     expect(tookMs).toBeLessThan(6000)
   })
 
-  it('gets twice as long before it is replaced if it fails again soon', () => {
+  it('is given twice as long to return each time it fails again shortly after returning', () => {
     const waits = { replaceAfterMs: 3000, replaceAfterMaxMs: 60_000 }
     const cluster = new RebalanceCluster({ nodes: 5, partitions: 30 }, waits)
     const replacedAfter = (): number => {
@@ -189,7 +190,7 @@ describe('a node that fails', () => {
     expect(names(cluster.topology.ring.nodes)).toContain('n1')
   })
 
-  it('while it receives partitions starts copying them again', () => {
+  it('starts copying again after its restart if it was receiving partitions at the time', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 30 }, { joinSettleMs: 0 })
     cluster.stalled = true
     cluster.join('n3')
@@ -205,7 +206,7 @@ describe('a node that fails', () => {
 })
 
 describe('EtaEstimator', () => {
-  it('adds a small increase in the remaining steps to the total of the current rebalance', () => {
+  it('treats a small increase in the remaining steps as part of the current rebalance', () => {
     const pace = new EtaEstimator()
     pace.observe(100, 0)
     pace.observe(40, 6000)

@@ -45,13 +45,13 @@ describe('CopyPositions', () => {
     expect(await memories.survey(topology)).toEqual([])
   })
 
-  it('uses only reports from the incarnation that the topology lists', () => {
+  it('ignores log positions that an earlier incarnation of a node reported', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     memories.recordReport('node-0', 'an earlier process', [{ partition: 7, epoch: 9, sequence: 9 }])
     expect(memories.newestHolders(topologyOf('active'), 7, [0])).toEqual([])
   })
 
-  it('waits for missing reports, and waits longer for a connected node', () => {
+  it('waits for nodes that have not reported their log positions, and waits longer if they are connected', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     const topology = topologyOf('active', 'active')
     expect(memories.waitMs(topology, away)).toBe(10_000)
@@ -63,7 +63,7 @@ describe('CopyPositions', () => {
     expect(memories.waitMs(topologyOf('active', 'active', 'gone'), linked)).toBe(0)
   })
 
-  it('keeps the reports of the latest 100 nodes that have not joined yet', () => {
+  it('keeps the reported log positions of at most 100 nodes that have not joined yet', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     for (let i = 0; i <= 100; i++)
       memories.recordReport(`node-${i}`, `process-${i}`, [{ partition: 7, epoch: 1, sequence: 1 }])

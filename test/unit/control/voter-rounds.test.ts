@@ -27,7 +27,7 @@ function setUp() {
   return {
     time,
     rounds,
-    /** The numbers of the contact rounds that were sent. */
+    /** The number of each round of contact messages that was sent to the voters. */
     sent,
     tick: () => rounds.tick(topology, time.monotonicMs()),
     answer: (round: number) =>
@@ -35,7 +35,7 @@ function setUp() {
   }
 }
 
-it('a contact round starts every 500 ms, and at once when a voter may have come back', async () => {
+it('a node contacts the voters every 500 ms, and at once when a voter may have come back', async () => {
   const { time, rounds, sent, tick, answer } = setUp()
   tick()
   await time.advance(499)
@@ -51,7 +51,7 @@ it('a contact round starts every 500 ms, and at once when a voter may have come 
   expect([rounds.contactMs, rounds.isOverdue(1500), rounds.isOverdue(1501)]).toEqual([500, false, true])
 })
 
-it('requests in one event-loop turn share a round, and the next round waits until that round is answered', async () => {
+it('VoterRounds sends one contact round for all requests of an event-loop turn, and only one round at a time', async () => {
   const { time, rounds, sent, answer } = setUp()
   const answered: number[] = []
   const request = () => rounds.request((round) => answered.push(round))

@@ -81,7 +81,7 @@ class Run {
     assert.equal(this.engine.isPrimary(partition), primary)
   }
 
-  /** Picks a random key, and returns it with its partition, its region and the model's entry for it. */
+  /** Picks a random key. Returns the key, its partition and region, and the model's entry for the key. */
   target(): {
     id: string
     partition: number
@@ -196,7 +196,7 @@ class Run {
     draft.tagCount = entry.tagCount
     try {
       if (large && held !== undefined && held.value.length > 65_536 && this.below(3) === 0) {
-        // Stores the large value that the entry already has.
+        // Overwrites the entry with the same large-value object that the entry already holds.
         draft.large = this.engine.largeValue(held.number)?.retain()
         entry.value = held.value
       } else if (large) {
@@ -370,7 +370,8 @@ class Run {
   }
 
   /**
-   * Releases a pinned large value, after checking that its bytes are intact even if its entry was changed or removed.
+   * Releases a large value that the test has retained. First checks that the value's bytes are intact, even if the
+   * entry was changed or removed meanwhile.
    */
   unpin(): void {
     const pin = this.pinned.pop()
@@ -421,7 +422,7 @@ function run(seed: number, operations: number, profile: Profile): Run {
 
 const ROOMY = { memoryBytes: 2 ** 31 }
 
-describe('the engine and a map of objects agree', () => {
+describe('the engine behaves like a simple reference model', () => {
   for (const seed of sized([1], [1, 2, 3])) {
     it(`on many small entries (seed ${seed})`, () => {
       run(seed, sized(20_000, 300_000), {

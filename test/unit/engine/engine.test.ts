@@ -117,7 +117,7 @@ describe('eviction order', () => {
     ['lru', ['own', 'b1', 'a3', 'b4', 'a2', 'later']],
     ['fifo', ['b1', 'a2', 'a3', 'b4', 'own', 'later']],
   ] as const)(
-    '%s evicts the entries of all partitions that it took over in one order, oldest first',
+    '%s: after a takeover of several partitions, their entries are evicted oldest first across partitions',
     (policy, order) => {
       const engine = engineWith({ policy })
       for (const partition of [1, 2]) engine.addPartition(partition)
@@ -142,7 +142,7 @@ describe('eviction order', () => {
       ['own1', 'own4', 'own6', 'a2', 'b3', 'a5', 'a7'],
     ],
   ])(
-    'LRU does not empty other partitions first when the partitions %j have to shrink after a takeover',
+    'LRU: if the partitions %j must shrink after a takeover, the other partitions are not emptied first',
     (partitions, order) => {
       const engine = engineWith()
       for (const partition of [1, 2]) engine.addPartition(partition)
@@ -214,7 +214,7 @@ describe('large values', () => {
     return value
   }
 
-  it('are stored, read in pieces, and outlive their entry while pinned', () => {
+  it('stay readable after their entry is overwritten, until the last reader releases them', () => {
     const engine = engineWith()
     const value = upload(engine)
     const e = put(engine, 'big', '', { large: value })
@@ -329,7 +329,7 @@ describe('the engine at its limits', () => {
 })
 
 describe('enumeration', () => {
-  it('visits each entry of a large partition once and in its bucket, after the index grows and shrinks', () => {
+  it('visits each entry of a large partition exactly once, even after the index has grown and shrunk', () => {
     const engine = engineWith()
     const count = 30_000
     for (let i = 0; i < count; i++) put(engine, `k${i}`, '')

@@ -1,6 +1,6 @@
 /**
- * Tests that an engine without room for another segment compacts garbage that it would normally tolerate, because
- * eviction would not free that memory.
+ * Tests that an engine compacts even small amounts of garbage once it has no room for another segment. Evicting entries
+ * would not free the memory that the garbage occupies.
  */
 
 import { expect, it } from 'vitest'

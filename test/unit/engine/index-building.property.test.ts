@@ -1,6 +1,6 @@
 /**
- * Tests partitions that switch between primary and follower at any stage of building their indexes, while their entries
- * are written, read, expired and evicted.
+ * Tests the engine while this node switches between primary and follower of its partitions. A switch can happen at any
+ * point of building a partition's indexes. Meanwhile, entries are written, read, expired and evicted.
  */
 
 import assert from 'node:assert/strict'
@@ -75,7 +75,7 @@ class World {
 const partitionOf = (key: number): number => key % PARTITIONS.length
 const regionOf = (key: number): number => (key % 100 === 0 ? PINNED : REGION)
 
-describe.each(EVICTION_POLICIES)('with the policy %s, while partitions change their roles', (policy) => {
+describe.each(EVICTION_POLICIES)('with the eviction policy %s, while the node switches between primary and follower', (policy) => {
   it.each(sized([1], [1, 2, 3, 4]))(
     'only entries of primary partitions are counted, expired and evicted (seed %i)',
     (seed) => {
@@ -150,7 +150,7 @@ describe('a large partition', () => {
     return world
   }
 
-  it('changes its role without visiting its entries, which are then indexed or unindexed in small steps', () => {
+  it('switches between primary and follower at once, and updates its indexes afterwards in small steps', () => {
     const { engine } = filled()
     for (const isPrimary of [true, false]) {
       let before = engine.stats.scheduled
@@ -164,14 +164,14 @@ describe('a large partition', () => {
     }
   })
 
-  it('evicts an old entry right after becoming primary, not the entry that was just written', () => {
+  it('evicts an old entry rather than a newly written entry right after the node becomes its primary', () => {
     const world = filled()
     world.engine.setPrimary(0, true)
     const written = world.put(3, 0, 0)
     expect(world.engine.victim(REGION)).not.toBe(written)
   })
 
-  it('has a tag filter that rules out most absent tags with about 5 bytes per tag, even as a follower', () => {
+  it('has a tag filter that uses about 5 bytes per tag and rules out most absent tags, even on a follower', () => {
     const { engine, memory } = filled()
     const before = memory.held('engine')
     while (engine.maintain(1000));
@@ -182,7 +182,7 @@ describe('a large partition', () => {
     expect((memory.held('engine') - before) / KEYS).toBeLessThan(5.1)
   })
 
-  it("does not affect its replacement's tag filter when it is discarded while rebuilding its own filter", () => {
+  it('can be discarded and recreated during a rebuild of its tag filter without corrupting the new filter', () => {
     const world = filled()
     const { engine } = world
     engine.maintain(1000)

@@ -24,7 +24,7 @@ function freshness(table: InvalidationStamps, hash: number, stamp: number, nowMs
   return table.freshness(hash, stamp, key, 0, key.length, nowMs)
 }
 
-describe('tables of invalidation stamps that exchange their changes', () => {
+describe('tables of tag invalidations that exchange their changes', () => {
   const seeds = Array.from({ length: sized(2, 200) }, (_, i) => i + 1)
 
   it.each(seeds)(
@@ -77,7 +77,7 @@ it('a table with 140,000 invalidated tags stays within 7.2 MiB and has under 1 %
   for (const hash of hashes) table.stampTags([hash], 0, 0)
   expect(memory.totalBytes).toBe(table.bytes)
   expect(table.bytes).toBeLessThan(7.2 * 2 ** 20)
-  // The table `far` is further behind than the change history of `table` reaches.
+  // The table `far` has missed more changes than `table` keeps in its change history.
   copy(table, far, 0)
   for (const one of [table, far]) {
     expect(hashes.every((hash, i) => freshness(one, hash, i) === Freshness.gone)).toBe(true)
@@ -86,7 +86,7 @@ it('a table with 140,000 invalidated tags stays within 7.2 MiB and has under 1 %
   }
 })
 
-it('a scoped invalidation stamp affects only the keys in its scopes, also in a copy of the table', () => {
+it('a tag invalidation that is limited to given keys and prefixes affects no other keys, even in a copied table', () => {
   const [table, other] = [newTable(), newTable()]
   const scopes = [
     { bytes: Buffer.from('product:'), isPrefix: true },
@@ -100,7 +100,7 @@ it('a scoped invalidation stamp affects only the keys in its scopes, also in a c
   )
 })
 
-it('the time since a table was serialized is deducted from how long stale entries remain readable', () => {
+it('restoring a saved invalidation table subtracts the elapsed time from how long stale entries stay readable', () => {
   const [table, restarted] = [newTable(), newTable()]
   table.stampTags([7], 1000, 5000)
   for (const section of table.sections(WHOLE_TABLE, () => 5100))

@@ -22,7 +22,9 @@ export interface NaiveEntry {
   graceMs: number
   tags: Buffer
   tagCount: number
-  /** Whether the engine must report the entry once it has expired. */
+  /**
+   * Whether the entry is scheduled for expiry, so that `expireDue` must pass it to the callback once it has expired.
+   */
   scheduled: boolean
 }
 
@@ -33,7 +35,7 @@ export interface NaiveRegion {
   bytes: number
   /** The region's entries in primary partitions, in the order in which they were added or last used. */
   order: Map<string, NaiveEntry>
-  /** The ids of the entries that were added when their partition became primary, and have not been used since. */
+  /** The ids of the entries that have not been used since this node became the primary of their partition. */
   readonly inherited: Set<string>
   /** The ids of the entries that were last used before the first entry of `inherited` was added. */
   earlier: Set<string>

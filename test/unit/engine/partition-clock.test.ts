@@ -11,7 +11,7 @@ describe('the clock of a partition', () => {
     expect(clock.nowMs(350)).toBe(5250)
   })
 
-  it('keeps `reachedMs` at 0 while its time is only a guess', () => {
+  it('reports no confirmed time (`reachedMs` is 0) while its time is only an estimate', () => {
     const clock = new PartitionClock()
     clock.guess(5000, 100)
     expect(clock.reachedMs).toBe(0)
@@ -20,7 +20,7 @@ describe('the clock of a partition', () => {
   })
 
   it.each(['follow', 'observeTime', 'reach'] as const)(
-    'discards a guess that was ahead when it learns the real time through %s',
+    'discards an estimate that was ahead of the real time once `%s` supplies the real time',
     (how) => {
       const clock = new PartitionClock()
       clock.guess(2 * HOUR_MS, 100)
@@ -36,7 +36,7 @@ describe('the clock of a partition', () => {
     expect(clock.nowMs(10_000)).toBe(2 * HOUR_MS + 10_000 - 10)
   })
 
-  it('never goes back in a takeover', () => {
+  it('never moves backwards when a new primary takes over', () => {
     const clock = new PartitionClock()
     clock.follow(HOUR_MS, 0)
     clock.reach(HOUR_MS - 1000, 0)
