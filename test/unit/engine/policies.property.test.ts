@@ -44,8 +44,9 @@ class NumericKeyEngine {
   }
 
   /**
-   * The memory that the eviction policy uses, computed as the engine's memory minus the memory for entries. The modulo
-   * removes a segment that the log may hold in reserve, and works because the policy uses less than a segment.
+   * The memory that the eviction policy uses, computed as the engine's memory minus the memory for entries. The log may
+   * also hold a spare segment, which the modulo excludes. The modulo is safe because the policy uses less than one
+   * segment.
    */
   get policyBytes(): number {
     const { logBytes, idleBytes, columnBytes, indexBytes } = this.engine.stats
@@ -121,15 +122,15 @@ describe.each(SEEDS)('seed %i', (seed) => {
     }
     const first = range(1_000_000, capacity)
     for (const key of first) keys.request(count(key))
-    // Frees one place and fills it before the comparison starts. An entry that leaves the window while the region has
-    // room is admitted without a frequency comparison.
+    // Removes one entry and adds another before comparing the engine with the reference implementation. While the
+    // region has room, the engine admits an entry from the W-TinyLFU window without comparing frequencies.
     keys.remove(keys.find(first.shift() as number))
     keys.request(count(2_000_000))
     const naive = naiveWTinyLfu([...first, 2_000_000], (key) => sketch.estimate(keys.hash(key)))
     compare(keys, naive, () => count(skewed(random, 10 * capacity)))
   })
 
-  it('no entry is lost or counted twice through changes of policy, takeovers and new values', () => {
+  it('no entry is lost or counted twice across eviction policy changes, takeovers and overwrites', () => {
     const random = new SeededRandom(seed)
     const keys = new NumericKeyEngine('lru', 0, 0)
     const { engine } = keys
@@ -179,7 +180,7 @@ describe.each(SEEDS)('seed %i', (seed) => {
 })
 
 describe('the frequency sketch', () => {
-  it('never underestimates, rarely overestimates, halves its counts over time, and keeps them when it grows', () => {
+  it('estimates counts closely, and halves them over time', () => {
     const random = new SeededRandom(1)
     const sketch = new FrequencySketch(new MemoryAccount(2 ** 30))
     sketch.fit(4096)
@@ -196,7 +197,7 @@ describe('the frequency sketch', () => {
     expect(hashes.map((hash) => sketch.estimate(hash))).toEqual(halved)
   })
 
-  it("and the ghost queue do not grow beyond the node's free memory", () => {
+  it("does not grow beyond the node's free memory, and neither does the ghost queue", () => {
     const memory = new MemoryAccount(2000)
     const [sketch, ghosts] = [new FrequencySketch(memory), new GhostQueue(memory)]
     for (const entries of [10, 1000]) {
@@ -208,7 +209,7 @@ describe('the frequency sketch', () => {
     expect([sketch.estimate(7), ghosts.take(7), memory.totalBytes]).toEqual([1, true, 512 + 640])
   })
 
-  it('and the ghost queue grow to their full size once memory becomes free', () => {
+  it('grows to its full size once memory becomes free, and so does the ghost queue', () => {
     const memory = new MemoryAccount(100_000)
     const [sketch, ghosts] = [new FrequencySketch(memory), new GhostQueue(memory)]
     for (const restBytes of [100_000, -100_000]) {
@@ -221,7 +222,7 @@ describe('the frequency sketch', () => {
     expect(memory.totalBytes).toBe(8 * 1024 + 20 * 1000)
   })
 
-  it('falls back to a smaller size if memory is short, because no key would be admitted without a sketch', () => {
+  it('uses a smaller table if memory is short, so that it can still count keys', () => {
     const sketch = new FrequencySketch(new MemoryAccount(5000))
     sketch.fit(1000)
     sketch.count(7)
@@ -240,14 +241,14 @@ describe.each(ADMITTING)('%s', (policy) => {
     for (const key of range(10_000, 500)) keys.request(key, 2000)
   }
 
-  it('keeps hot entries during a scan of larger values, which evicts them all under LRU', () => {
+  it('keeps hot entries during a scan of larger values, whereas LRU evicts all hot entries', () => {
     const [keys, lru] = [warmed(policy), warmed('lru')]
     scan(keys)
     scan(lru)
     expect([keys.kept(hot), lru.kept(hot)]).toEqual([300, 0])
   })
 
-  it('keeps hot entries during a scan after a takeover, and after a change from another policy', () => {
+  it('keeps hot entries during a scan that follows a takeover or a switch from another eviction policy', () => {
     const [inherited, changed] = [warmed(policy), warmed('lru')]
     for (const isPrimary of [false, true]) {
       for (const partition of range(0, PARTITIONS)) inherited.engine.setPrimary(partition, isPrimary)

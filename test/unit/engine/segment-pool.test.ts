@@ -10,7 +10,7 @@ function take(pool: SegmentPool, count: number): Segment[] {
 }
 
 describe('segments that were returned to the pool', () => {
-  it('are reused while large values are being replaced, and freed when that stops', () => {
+  it('are reused while large values keep being replaced, and are freed after the replacements stop', () => {
     const memory = new MemoryAccount(1024 * MIB)
     const pool = new SegmentPool(memory, MIB)
     const seen = new Set<Segment>()
@@ -32,7 +32,7 @@ describe('segments that were returned to the pool', () => {
     expect(pool.idleCount).toBe(64)
   })
 
-  it('are freed except for four if they came from the log', () => {
+  it('are kept up to a limit of four if they came from the log', () => {
     const pool = new SegmentPool(new MemoryAccount(1024 * MIB), MIB)
     for (const segment of take(pool, 200)) pool.give(segment)
     expect(pool.idleCount).toBe(4)
@@ -61,7 +61,7 @@ describe('a memory account that is 1 MiB below its limit, with two idle segments
     return { memory, pool, used }
   }
 
-  it('does not become full when the backlog grows', () => {
+  it('frees an idle segment instead of becoming full when the replication backlog grows', () => {
     const { memory, pool } = nearlyFull()
     memory.add('backlog', MIB)
     expect([memory.level, memory.totalBytes, pool.idleCount]).toEqual(['high', 15 * MIB, 1])
@@ -87,7 +87,7 @@ describe('a memory account that is 1 MiB below its limit, with two idle segments
   })
 })
 
-it('a pool requests compaction while its idle segments cannot cover the memory that the process lacks', () => {
+it('a segment pool is exhausted if the process lacks memory for another segment, even counting idle segments', () => {
   const memory = new MemoryAccount(1024 * MIB, 0.9, HEAP_ALLOCATOR)
   const pool = new SegmentPool(memory, MIB)
   for (const segment of take(pool, 2)) pool.give(segment)

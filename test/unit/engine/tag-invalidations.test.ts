@@ -16,13 +16,13 @@ function written() {
   return w.toBytes()
 }
 
-it("deserialized invalidations keep the time at which a tag's stale entries expire", () => {
+it("a deserialized tag invalidation still records how long the tag's entries may be read as stale", () => {
   const copy = TagInvalidations.read(new ByteReader(written()))
   expect(copy.invalidatedMs(HASH, true, 1499)).toBe(0)
   expect(copy.invalidatedMs(HASH, true, 1500)).toBe(1000)
 })
 
-it('stale entries stay readable if the serialized invalidations lack their expiry time', () => {
+it('invalidated entries stay readable as stale if the serialized invalidation has no end time for stale reads', () => {
   const copy = TagInvalidations.read(new ByteReader(written().subarray(0, -8)))
   expect(copy.invalidatedMs(HASH, true, 1e12)).toBe(0)
   expect(copy.invalidatedMs(HASH, false, 1001)).toBe(1000)

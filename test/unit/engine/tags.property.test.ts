@@ -60,11 +60,14 @@ class Run {
   invalidations: Invalidation[] = []
   invalidated = 0
   /**
-   * The time of the last invalidation, by partition, region and tag. `stale` counts only the invalidations that also
-   * hide entries from readers that accept stale entries.
+   * The time of the last invalidation, by partition, region and tag. `any` covers all invalidations, and `stale` covers
+   * only the invalidations that allow no stale reads.
    */
   readonly lastMs = new Map<string, { any: number; stale: number }>()
-  /** Maps each partition to the sequence of the last invalidation whose hidden entries were removed. */
+  /**
+   * Maps each partition to the sequence number of the last invalidation that has been cleaned up, meaning that the
+   * invalidated entries were removed.
+   */
   readonly settled = new Map(PARTITIONS.map((partition) => [partition, 0]))
 
   constructor(seed: number) {
@@ -256,9 +259,9 @@ class Run {
   }
 }
 
-describe('tags', () => {
+describe('tag invalidation', () => {
   it.each(Array.from({ length: sized(1, 30) }, (_, i) => i + 1))(
-    'hide and find the same entries as the model (seed %i)',
+    'hides and finds the same entries as the reference model (seed %i)',
     (seed) => {
       const run = new Run(seed)
       for (let i = 0; i < sized(3000, 30_000); i++) {
@@ -271,7 +274,7 @@ describe('tags', () => {
     },
   )
 
-  it('still hide old entries after newer invalidations have pushed them out of the history', () => {
+  it('still hides old entries after the invalidation has dropped out of the bounded history', () => {
     const run = new Run(1)
     run.put()
     const [entry] = run.entries.values()
@@ -292,7 +295,7 @@ describe('tags', () => {
     assert.ok((run.engine.tags.invalidations(entry.partition)?.bytes ?? 0) <= 2 * 1024 * 4 * 8)
   })
 
-  it('need no invalidation state in a partition that uses no tags', () => {
+  it('keeps no state for a partition that uses no tags', () => {
     const run = new Run(1)
     const key = bytesOf('k')
     const draft = new EntryDraft()

@@ -111,7 +111,7 @@ describe('TimingWheel', () => {
     expect(times).toEqual([...times].sort((a, b) => a - b))
   })
 
-  it('does not report cancelled entries, even if the callback cancels them', () => {
+  it('does not report a cancelled entry, even if it is cancelled by the callback for another entry', () => {
     const { wheel, entries } = wheelWith([10, 10, 10, 500])
     const [a, b, c, d] = entries as [number, number, number, number]
     wheel.cancel(d)

@@ -81,7 +81,7 @@ describe('regressions found by the fuzzer', () => {
     }
   })
 
-  it('the tag whose hash is 0 is kept like any other', () => {
+  it('the invalidation of a tag whose hash is 0 survives serialization', () => {
     const tags = new TagInvalidations()
     const pending = { regionId: 1, tag: Uint8Array.of(1), sequence: 1, timeMs: 500, graceMaxMs: 0 }
     for (let i = 0; i < 3; i++) tags.add(pending, 0, 1)

@@ -43,8 +43,8 @@ import type { Sample } from './golden-file.ts'
 const ADDRESS_B = '10.0.0.2:7401'
 const ADDRESS_C = '10.0.0.3:7401'
 /**
- * The virtual time at which the client starts. It is early, because the node would soon stop serving without a
- * confirmation that it may serve.
+ * The virtual time at which the client starts. The client must start early, because the node soon stops serving unless
+ * other nodes confirm its role.
  */
 const BEGIN_MS = 10
 const INCARNATION_C = 'aaaaaaaaaaaaaaaa'
@@ -52,8 +52,8 @@ const PARTITIONS = 2
 /** A large value with fixed, incompressible bytes. */
 export const LARGE: Uint8Array = Uint8Array.from({ length: 70_000 }, (_, i) => (i * i * 31 + (i >> 8)) >>> 3)
 /**
- * The number of leading bytes that are kept of a frame with a chunk of a large value. The rest is dropped because the
- * chunk size may change.
+ * The number of leading bytes to record from a frame that carries a chunk of a large value. The rest of the frame is
+ * dropped because the chunk size may change.
  */
 const PIECE_HEAD_BYTES = 32
 
@@ -315,8 +315,8 @@ export async function recordConversation(
 
   const isWhole = (type: number): boolean => type === FrameType.response && featureLevel > 1
   /**
-   * Runs one step and records its frames. Normally only the longest frame of each type is kept, because a delayed
-   * result follows in a separate frame.
+   * Runs one step and records its frames. A step can produce several frames of one type, because a delayed result
+   * arrives in a separate frame. Normally only the longest frame of each type is recorded.
    */
   const hear = async (name: string, what: () => Promise<unknown>): Promise<void> => {
     ear.received = []
@@ -356,14 +356,15 @@ const EFFECTS: ReadonlyMap<number, string> = new Map(
   Object.entries(EffectKind).map(([name, kind]) => [kind, name]),
 )
 /**
- * The size of the start of a REPLICATE frame: its type, number and time, and the first session without its watermark.
+ * The number of leading bytes to record from a REPLICATE frame. They cover the frame's type, number and time, the
+ * session count, and the id of the first client session.
  */
 const LOG_HEAD_BYTES = 22
 /** The size of the part of a SYNC_END frame that all releases read. frames.txt covers the rest of the frame. */
 const SYNC_END_BYTES = 11
 /**
- * The most log records of one kind to keep. This covers the sets in the first partition, and later sets only make the
- * node evict.
+ * The maximum number of log records of one kind to keep as samples. The limit covers the `set` calls of interest in the
+ * first partition. The later `set` calls serve only to trigger evictions.
  */
 const SETS_MAX = 6
 

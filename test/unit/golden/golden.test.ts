@@ -76,8 +76,8 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
 }
 
 /**
- * Some samples are now written with an additional field. This maps their golden file to the file with the extended
- * form. The shorter form must still be readable.
+ * Some samples have gained a field since they were recorded. This object maps the original golden file to the file that
+ * records those samples with the new field. The original samples must still be readable.
  */
 const EXTENDED: Readonly<Record<string, string>> = {
   'loading.txt': 'tag-ends.txt',
@@ -153,8 +153,8 @@ describe('the golden files', () => {
     expect(sorted(opcodes)).toEqual(sorted(Object.values(Opcode)))
     const results = named('RESPONSE').filter((body) => body.length > 9)
     const statuses = new Set(results.map((body) => body[9]))
-    // The status PASSED is in the second result of this frame. The first result is the ABSENT of the refused load,
-    // which has no payload.
+    // The status PASSED occurs only as the second result of a frame, so it is read from offset 14 of this frame. The
+    // frame's first result is an ABSENT without a payload.
     statuses.add(named('RESPONSE passes a value 3')[0]?.[14])
     expect(sorted([...statuses, Status.error])).toEqual(sorted(Object.values(Status)))
   })
@@ -199,7 +199,7 @@ it.each([
   },
 )
 
-describe('a replica of another node', () => {
+describe('a node that receives the recorded frames as a replica', () => {
   const frames = new Map(bodies('conversation.txt'))
 
   /**
@@ -232,8 +232,8 @@ describe('a replica of another node', () => {
     const [tail] = await ask(encodeFetchTail(fetch).slice(FRAME_HEADROOM))
     const r = new ByteReader(tail as Uint8Array, 1)
     expect([tail?.[0], decodeTailHead(r).status]).toEqual([FrameType.tail, TailStatus.entries])
-    // The tail ends before the large value, which would have to be sent first. Its records equal the primary's records
-    // without the partition and the epoch.
+    // The returned log tail stops before the record with the large value, because that value would have to be sent
+    // separately first. Each returned record must equal the primary's record, minus the partition and epoch fields.
     const entries = Buffer.concat(records.map((record) => record.subarray(2)))
     expect(r.remaining).toBeGreaterThan(200)
     expect(

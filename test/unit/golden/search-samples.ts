@@ -1,4 +1,7 @@
-/** Golden samples of searches, invalidation stamps and write stamps, at protocol version 7 and feature level 7. */
+/**
+ * Golden samples of searches and of the logical timestamps (stamps) that order writes and tag invalidations, at
+ * protocol version 7 and feature level 7.
+ */
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { WHOLE_TABLE } from '../../../src/engine/engine.ts'
