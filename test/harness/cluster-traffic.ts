@@ -1,7 +1,7 @@
 /**
- * Counts the messages that the nodes of a simulated cluster send each other: when idle, and for a tag invalidation, a
- * killed node, a join and a hung node. The benchmark `scale` prints the counts, and a test checks them against upper
- * limits.
+ * Counts the messages that the nodes of a simulated cluster send each other in five scenarios: an idle cluster, a tag
+ * invalidation, a killed node, a joining node and a hung node. The benchmark `scale` prints the counts, and a test
+ * checks them against upper limits.
  */
 
 import { progressOf, stepsLeft } from '../../src/control/rebalance/progress.ts'
@@ -17,8 +17,8 @@ export interface Traffic {
   /** The number of messages sent by the busiest node. */
   readonly busiest: number
   /**
-   * The virtual time until the invalidation returned, all partitions were served again after a failure, or all
-   * partition moves finished after a join. The value is 0 for the idle measurement.
+   * The duration of the scenario in virtual time, or 0 for an idle cluster. An invalidation lasts until the call
+   * returns, a failure until all partitions are served again, and a join until all partition moves have finished.
    */
   readonly ms: number
   /** The number of messages of each frame type. */
@@ -28,14 +28,17 @@ export interface Traffic {
 const PARTITIONS = 1024
 /** How long to wait until a node without work counts as idle. */
 const SETTLE_MS = 6000
-/** How long idle traffic is measured, which is one interval of the periodic comparison of replicas. */
+/** How long idle traffic is measured. The time equals the interval at which replicas compare their contents. */
 const IDLE_MS = 5000
 const INVALIDATIONS = 5
-/** About how long gossip updates and watermarks take to spread through the cluster. */
+/**
+ * The approximate time that background updates take to spread through the cluster. These updates are gossip, and the
+ * reports of which client operations are complete.
+ */
 const RUMOUR_MS = 1000
 const LIMIT_MS = 120_000
 const POLL_MS = 10
-/** The size of a heartbeat, which is a REPLICATE frame without watermarks or records. */
+/** The size of a heartbeat, which is a REPLICATE frame without any payload. */
 const HEARTBEAT_BYTES = 14
 const PERIODIC = new Set([
   'heartbeat',
@@ -57,8 +60,8 @@ const FRAME_NAMES = new Map<number | undefined, string>(
  */
 export async function* measureTraffic(nodes: number, seed = 1): AsyncGenerator<[TrafficScenario, Traffic]> {
   const cluster = new TestCluster({ nodes, seed, node: { partitionCount: PARTITIONS } })
-  // The node with the highest id is killed and later paused, because it is neither a voter in a large cluster nor the
-  // coordinator in a small cluster.
+  // The node to kill and later to pause. The node with the highest id is chosen because it is neither a voter in a
+  // large cluster nor the coordinator in a small cluster.
   const victim = cluster.nodes.toSorted((a, b) => (a.nodeId < b.nodeId ? -1 : 1)).at(-1)
   if (victim === undefined) return
   const rebalanced = (): Promise<number> => until(cluster, () => isBalanced(cluster))

@@ -1,6 +1,6 @@
 /**
- * Reads CLOCK_MONOTONIC, which is the same in every process of this machine. All processes of a test run can therefore
- * compare their times.
+ * Reads CLOCK_MONOTONIC, which is the same in every process of this machine. Times from different processes of a test
+ * run are therefore comparable.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'

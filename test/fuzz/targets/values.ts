@@ -37,8 +37,8 @@ const values = target<{ readonly value: unknown }>({
 const plainReader = new PlainReader((bytes, start, end) => packr.unpack(bytes, { start, end }))
 
 /**
- * The fuzz target for `PlainReader`, whose results must match msgpackr's. All inputs share one reader, so that its
- * prediction of object shapes and its generated functions are exercised.
+ * The fuzz target for `PlainReader`, which must decode the same values as msgpackr. All inputs share one reader, so
+ * that the fuzzer also reaches the code that predicts object shapes and generates functions for them.
  */
 const rows = target<void>({
   name: 'rows',

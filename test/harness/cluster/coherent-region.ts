@@ -1,4 +1,7 @@
-/** The coherent region of a `ProcessCluster`, for keys that are read from near caches. */
+/**
+ * The name of the coherent region of a `ProcessCluster`. In a coherent region, writes wait until the clients' near
+ * caches have dropped the old value.
+ */
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

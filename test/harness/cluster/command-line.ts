@@ -1,6 +1,6 @@
 /**
- * Runs `ringcache` commands against the cluster under test as an operator would, from a client's place in the test
- * network.
+ * Runs `ringcache` commands against the cluster under test, as an operator would. The commands run at a client endpoint
+ * of the test network.
  */
 
 import { launchCommand } from '../launch.ts'

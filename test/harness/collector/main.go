@@ -1,4 +1,5 @@
-// An OpenTelemetry Collector for tests, from the official modules: it receives OTLP and logs every span.
+// An OpenTelemetry Collector for tests, built from the official modules. The collector receives OTLP and logs every
+// span.
 package main
 
 import (

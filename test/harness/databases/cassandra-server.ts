@@ -1,4 +1,6 @@
-/** One node of Cassandra for tests and benchmarks. `scripts/install-services.sh cassandra` installs it. */
+/**
+ * Runs a single Cassandra node for tests and benchmarks. `scripts/install-services.sh cassandra` installs Cassandra.
+ */
 
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readdirSync, writeFileSync } from 'node:fs'
@@ -21,8 +23,8 @@ export type CassandraServer = ServerProcess & { readonly access: CassandraAccess
 
 const LIBRARIES = fileURLToPath(new URL('../../../.ringcache/services/cassandra/lib', import.meta.url))
 /**
- * The Java executable. Java 17 or 11 is preferred to the default, which may be newer, because Cassandra 5.0 runs only
- * on those two versions.
+ * The Java executable. Cassandra 5.0 runs only on Java 17 and 11, so these versions are preferred to the system's
+ * default Java.
  */
 const JAVA =
   ['17', '11']

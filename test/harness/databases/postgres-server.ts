@@ -46,7 +46,7 @@ export function postgresUrl(port: number): string {
   return `postgres://${USER}:${PASSWORD}@127.0.0.1:${port}/postgres`
 }
 
-/** Starts an empty server with the default settings: commits wait for the disk. */
+/** Starts an empty server with PostgreSQL's default settings, under which every commit is synced to disk. */
 export async function startPostgres(port: number): Promise<PostgresServer> {
   if (INITDB === undefined) throw new Error('PostgreSQL is missing: run scripts/install-services.sh postgres')
   const template = await templateOf(INITDB)
@@ -56,14 +56,17 @@ export async function startPostgres(port: number): Promise<PostgresServer> {
   if (user.uid !== undefined) await run('chown', ['-R', `${user.uid}:${user.gid}`, folder])
   const program = join(dirname(realpathSync(INITDB)), 'postgres')
   const args = ['-D', 'data', '-h', '127.0.0.1', '-p', String(port), '-k', '']
-  // SIGQUIT ends all PostgreSQL processes without a checkpoint. SIGKILL would leave the session processes running.
+  // Simulate a crash with SIGQUIT, which ends all PostgreSQL processes without a checkpoint. SIGKILL would leave the
+  // session processes running.
   return start(port, { program, args, folder, user, killSignal: 'SIGQUIT' })
 }
 
 /**
  * Returns a template folder with the `data` directory that `initdb` creates, so that `initdb` runs only once per
- * checkout. Each server gets a copy, because tests kill their server, change its roles and settings, and count its
- * sessions. Several processes may create the template concurrently: each writes its own draft, and the first finished
+ * checkout. Each server gets its own copy of the template. Tests cannot share a server, because they kill it, change
+ * its roles and settings, and count its sessions.
+ *
+ * Several processes may create the template concurrently. Each process writes its own draft, and the first finished
  * draft becomes the template.
  */
 async function templateOf(initdb: string): Promise<string> {

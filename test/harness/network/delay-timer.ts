@@ -45,8 +45,9 @@ export class FineTimer implements DelayTimer {
   }
 
   /**
-   * Either runs the due callbacks or sleeps briefly, but never does both in one event-loop turn. Otherwise a quick
-   * reply to the forwarded bytes would be dated to the middle of the sleep.
+   * Either runs the due callbacks or sleeps briefly, but never does both in one event-loop turn. `arrivalMs` assumes
+   * that bytes arrive in the middle of a sleep, which would be too late for a quick reply to bytes that a callback has
+   * just forwarded.
    */
   #turn(): void {
     const nowMs = performance.now()

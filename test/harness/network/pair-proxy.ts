@@ -113,8 +113,8 @@ export class PairProxy {
 }
 
 /**
- * Resets a socket, or destroys it if it is already shutting down. Such a socket cannot be reset: it would stay open,
- * and the process would never exit.
+ * Resets a socket, or destroys the socket if it is already shutting down. A reset during the shutdown would leave the
+ * socket open, and the process would never exit.
  */
 function abort(socket: Socket): void {
   if (socket.writableEnded && !socket.writableFinished) socket.destroy()
@@ -180,8 +180,8 @@ class ProxyPipe {
   /** Whether reading is paused because earlier bytes have used up the rate limit. */
   #isBusy = false
   /**
-   * How the source socket has ended, which must be passed on to the destination. The field is undefined while the
-   * source is open.
+   * How the source socket has ended, or undefined while the source is open. The destination socket must be ended in the
+   * same way.
    */
   #ending: 'end' | 'reset' | undefined
   isFinished = false
@@ -242,8 +242,8 @@ class ProxyPipe {
   }
 
   /**
-   * Pauses reading for `ms` to enforce the rate limit. The current chunk is still forwarded at once, and its
-   * transmission time delays the following chunks.
+   * Pauses reading for `ms` to enforce the rate limit. The current chunk is still forwarded at once, so the pause
+   * delays only the following chunks.
    */
   #hold(ms: number): void {
     if (ms < HELD_MS_MIN) return

@@ -13,7 +13,7 @@ const routes = new Map(Object.entries(JSON.parse(process.env.RINGCACHE_PROXY_ROU
 const connect = Socket.prototype.connect
 
 Socket.prototype.connect = function redirected(...args) {
-  // net.connect() passes its arguments on as one array.
+  // Unwrap the options if necessary, because net.connect() passes its arguments to this method as one array.
   const options = Array.isArray(args[0]) ? args[0][0] : args[0]
   if (typeof options === 'object' && options !== null && options.port !== undefined) {
     const port = routes.get(`${options.host ?? '127.0.0.1'}:${options.port}`)
