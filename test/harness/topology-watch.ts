@@ -1,6 +1,6 @@
 /**
  * An idle client that only follows the topology, to report the primaries and any missing copies. The public API does
- * not expose the topology, so this client is built from `src`, whichever build the nodes run.
+ * not expose the topology, so this client always uses internal code from `src`, even if the nodes run another build.
  */
 
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'

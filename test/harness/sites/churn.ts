@@ -1,9 +1,9 @@
 /**
  * Sets and deletes the same keys in two sites, and checks the remaining values once both sites have caught up.
  *
- * Calls for the same key are separated by a pause, and both sites share a clock. The last call for each key is
- * therefore known, and it must override all earlier values, whether or not its site had seen them. In the end, each
- * site must hold either the value of the last call or no value.
+ * Calls for the same key are separated by a pause, and both sites share a clock, so the last call for each key is
+ * known. That call must override all earlier values, even values that had not yet reached the calling site. In the end,
+ * each site must hold either the value of the last call or no value.
  */
 
 import { randomBytes, randomInt } from 'node:crypto'

@@ -1,4 +1,7 @@
-/** A process of `TwoSites` that runs one synchronizer of the built package. */
+/**
+ * The child process in which `TwoSites` runs a synchronizer from the built package. A synchronizer carries changes from
+ * one site to the other.
+ */
 
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'

@@ -1,9 +1,9 @@
 /**
- * Two clusters of real processes, `eu` and `us`, with a linked region and a slow network link between them.
+ * Runs two clusters of real processes, `eu` and `us`, which synchronize one region over a slow network link.
  *
  * Nodes advertise their own addresses, so clients would bypass a proxy that is simply placed in front of one node.
- * Instead each node has a proxy, and a process that is launched in a site has its connections to the other site
- * redirected (network/redirect.mjs). A Kafka broker counts as part of `eu`. The clients in this process reach both
+ * Instead each node has a proxy. When a process in one site connects to the other site, network/redirect.mjs redirects
+ * the connection through the right proxy. A Kafka broker counts as part of `eu`. The clients in this process reach both
  * sites directly.
  */
 

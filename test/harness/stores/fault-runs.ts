@@ -14,14 +14,14 @@ export interface BehindPlan {
   readonly keys: Uint32Array
   readonly pauseMs: number
   readonly outageMs: number
-  /** How much longer the writes of each phase last than the phase's fault. */
+  /** The extra time for which each phase keeps writing, in addition to the duration of the phase's fault. */
   readonly marginMs: number
 }
 
 export interface BehindResult extends Comparison {
   /**
-   * The number of rows in the paused flusher's batch that were outdated when the flusher resumed. If the number is 0,
-   * the pause has tested nothing.
+   * The number of rows that became outdated while the process that was about to write them to the database was paused.
+   * If the number is 0, the pause has tested nothing.
    */
   readonly overtaken: number
 }
@@ -35,7 +35,10 @@ interface Phase {
 const BEHIND_WRITERS = 2
 const THROUGH_WRITERS = 4
 const THROUGH_KEYS = 10
-/** Another process takes over from a stalled flusher within this time plus the flush interval. */
+/**
+ * If the process that flushes pending writes to the database stalls, another process takes over within this time plus
+ * the flush interval.
+ */
 const TAKEOVER_MS = 10_000
 
 /**
@@ -63,7 +66,8 @@ export async function runBehind(
       if (pauseMs <= TAKEOVER_MS) await writers.flush()
     })
   }
-  // The flusher is paused in a late phase, so that few later writes could hide any damage done by its outdated batch.
+  // The phase that pauses a flushing process comes late. That process resumes with an outdated batch, and many later
+  // writes would hide any damage that the batch does to the database.
   const phases: readonly Phase[] = [
     { name: 'an application is killed', ms: marginMs, fault: () => writers.kill(0) },
     { name: 'the database is away', ms: outageMs + marginMs, fault: outage },
@@ -77,8 +81,9 @@ export async function runBehind(
   await writers.start()
   let elapsedMs = 0
   for (const { name, ms, fault } of phases) {
-    // Wait for all pending writes before the pause. A flusher that is still backing off from an earlier fault might
-    // otherwise get its next batch only after this phase's writes.
+    // Before the pause phase, wait until all pending writes have reached the database. A process can be paused only
+    // when it flushes a batch, and a process that is still backing off from an earlier fault might not flush during
+    // this phase.
     if (fault === pause) await writers.rest()
     say(name)
     const faultAt = (keys.length * (elapsedMs + marginMs / 2)) / totalMs

@@ -12,8 +12,8 @@ export interface Write {
   readonly key: number
   readonly isDeletion: boolean
   /**
-   * The time at which the write began. A set stores this time in its value, which identifies the write among all writes
-   * of the key.
+   * The time at which the write began. A set also stores this time in its value, so that a row shows which write
+   * produced it.
    */
   readonly startMs: number
   /** The time at which the write was acknowledged, or else `UNKNOWN` or `FAILED`. */
@@ -38,8 +38,8 @@ export const UNKNOWN: number = Number.POSITIVE_INFINITY
 export const FAILED: number = Number.NEGATIVE_INFINITY
 
 /**
- * The number of 8-byte fields in a slot. A 32-byte slot never crosses a page boundary, so a kill cannot leave a slot
- * half written.
+ * The number of 8-byte fields in a slot. A 32-byte slot never crosses a page boundary, so killing the writer process
+ * cannot leave a slot half written.
  */
 const FIELDS = 4
 const SLOT_BYTES = FIELDS * Float64Array.BYTES_PER_ELEMENT
@@ -70,8 +70,8 @@ export function readJournal(file: string): Write[] {
 }
 
 /**
- * Checks the database rows against the journalled writes. A row is correct if no acknowledged write of its key began
- * after the write that produced the row had ended.
+ * Checks the database rows against the journalled writes. A row is wrong unless it comes from a write that could be the
+ * last for its key. A write cannot be the last if it ended before an acknowledged write of that key began.
  * @param rowOf returns the `startMs` in the row of a key, or undefined if the key has no row
  */
 export function judge(writes: readonly Write[], rowOf: (key: number) => number | undefined): Verdict {

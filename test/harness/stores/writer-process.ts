@@ -58,8 +58,8 @@ function takeRequest(file: string): boolean {
 }
 
 /**
- * Writes an old batch although its abort signal has fired, as if the batch had been delayed in transit. Nothing but the
- * stamps, which order the writes of a row, then keeps the batch from overwriting newer rows.
+ * Writes an old batch although its abort signal has fired, as if the batch had been delayed in transit. The store must
+ * then rely on the rows' version stamps alone to keep the batch from overwriting newer rows.
  * @returns how many keys of the batch already had a newer row
  */
 async function writeLate(table: Required<DataStore<Row>>, rows: readonly StoreRow<Row>[]): Promise<number> {

@@ -70,7 +70,7 @@ export class Writers implements AsyncDisposable {
   readonly #folder = mkdtempSync(join(tmpdir(), 'ringcache-writers-'))
   readonly #target: Target
   readonly #settings: readonly WriterSettings[]
-  /** The writer processes. The element of a killed process is undefined. */
+  /** The writer processes. A killed process leaves undefined at its index. */
   readonly #processes: (RemoteProcess<WriterMethods> | undefined)[] = []
 
   /** @param keys for each process, the keys of its writes */

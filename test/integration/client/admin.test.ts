@@ -59,7 +59,7 @@ describe('the admin client', () => {
     expect([hits, misses]).toEqual([expect.toSatisfy(atLeast(90)), expect.toSatisfy(atLeast(10))])
     const hitPercent = expect.closeTo((100 * hits) / (hits + misses), 1)
     expect(metrics).toMatchObject({ hits, misses, hitPercent, sets: before.sets + 90, missing: [] })
-    // Without near caches, both ratios are equal.
+    // The application's hit percentage equals the nodes' hit percentage, because no client has a near cache.
     expect(metrics.applicationHitPercent).toEqual(hitPercent)
     // The deprecated fields hold the same percentages.
     expect(metrics.hitRate).toBe(metrics.hitPercent)
@@ -122,7 +122,7 @@ describe('the admin client', () => {
     expect((await admin.alerts.remove('slow')).map(({ name }) => name)).not.toContain('slow')
   })
 
-  it('refuses bad input, and calls after close', async () => {
+  it('rejects invalid arguments, and rejects any call made after close()', async () => {
     await expect(connectAdmin({})).rejects.toThrow('needs the address of a node')
     await expect(admin.getHotKeys({ timeWindow: '2h' })).rejects.toThrow("give '1s' to '1h'")
     await expect(admin.regions.create('x', { size: 'huge' })).rejects.toMatchObject(INVALID)
@@ -134,7 +134,7 @@ describe('the admin client', () => {
     await expect(closed.getMetrics()).rejects.toMatchObject({ code: 'CLOSED' })
   })
 
-  it('fails a node over and back under load, without a failed call or a lost write', async () => {
+  it('moves the primaries off a node and back under load, without a failed call or a lost write', async () => {
     await untilBalanced(processes.addresses)
     const before = await primaries()
     let isLoading = true
@@ -162,7 +162,7 @@ describe('the admin client', () => {
     await expect.poll(primaries).toEqual(before)
   })
 
-  it('emits nodeDown and nodeRecovered once each for its only seed node, which stays failed over', async () => {
+  it('emits nodeDown and nodeRecovered once each when its only seed node dies and returns', async () => {
     await untilBalanced(processes.addresses)
     const seen: string[] = []
     admin.on('nodeDown', (nodeId) => seen.push(`${nodeId} down`))
@@ -182,8 +182,8 @@ describe('the admin client', () => {
     ).toMatchObject({ primaries: 0, copies: 24 })
     expect(seen).toEqual(['node1 down', 'node1 recovered'])
 
-    // Dead nodes must also be reported when no majority can commit their failure, and even when no node is left to
-    // answer.
+    // The admin client must emit nodeDown even when no majority can commit the node's failure, and even when all nodes
+    // are dead.
     await Promise.all(['node1', 'node2', 'node3'].map((nodeId) => processes.kill(nodeId)))
     await until(() => seen.length >= 5)
     await processes.kill('node4')

@@ -11,8 +11,8 @@ import { PATIENT, until } from '../../support/runner/patience.ts'
 const FIRST_PORT = 17_670
 const OPTIONS = { replication: { partitions: 64 } }
 /**
- * Only the connect timeout is raised. Calls keep the default timeout, after which a node counts as unreachable, so the
- * tests retry calls that must succeed.
+ * Only the connect timeout is raised. Calls keep the default timeout, because that timeout also decides when a node
+ * counts as unreachable. The tests therefore retry calls that must succeed.
  */
 const { connectTimeout } = PATIENT
 /**
@@ -84,7 +84,7 @@ describe('the crash of a majority', () => {
   })
 })
 
-describe('calls fail at once when all nodes have been unreachable for a timeout, and recover automatically', () => {
+describe('calls fail at once while all nodes are known to be unreachable, and succeed again when the nodes return', () => {
   const ways: readonly [string, (all: NodeProcesses) => Promise<unknown>, (all: NodeProcesses) => void][] = [
     [
       'after kill -9',
@@ -141,7 +141,7 @@ describe('calls fail at once when all nodes have been unreachable for a timeout,
 })
 
 describe('a client that starts before its cluster', () => {
-  it('serves the application without it, and connects as soon as the cluster is running', async () => {
+  it('lets the application run without the cache, and connects as soon as the cluster is up', async () => {
     const nodes = [6, 7, 8].map((i) => `127.0.0.1:${FIRST_PORT + i}`)
     await using cache = await connect({ nodes, lazy: true })
     const events = eventsOf(cache)

@@ -34,7 +34,7 @@ const PROGRAM = `
   console.log(%InYoungGeneration(read()[0]) ? 'young' : 'old')
 `
 
-it('decodes objects into the young generation, also after a large result has survived a collection', async () => {
+it("decoded objects are allocated in V8's young generation, even after a large result has survived a collection", async () => {
   const args = [...V8_FLAGS, '--import', LOADER, '--input-type=module', '--eval', PROGRAM]
   const { stdout } = await promisify(execFile)(process.execPath, args)
   expect(stdout.trim()).toBe('young')

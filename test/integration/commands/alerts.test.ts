@@ -12,7 +12,7 @@ import { PATIENT_REPLICATION } from '../../support/runner/patience.ts'
 
 const PORT = 21_320
 
-it('reports a lost node once, as events and by webhook', async () => {
+it('the cluster reports a dead node once in its event log and once to the alert webhook', async () => {
   const notices: unknown[] = []
   const hook = createServer((request, response) => {
     void json(request).then((notice) => response.end(String(notices.push(notice))))

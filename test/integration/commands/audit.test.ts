@@ -26,7 +26,7 @@ interface Verified {
   readonly logs: readonly (AuditVerdict & { readonly folder: string })[]
 }
 
-it('the audit log of a node survives its crash, and names who did what', async () => {
+it('the audit log records who did what, and survives a crash of the node', async () => {
   using config = configure(PORT, 1, { audit: { folder: 'audit' } })
   const folder = join(config.folder, 'audit', 'node1')
   const ringcache = (...args: string[]): Promise<Printed> => ask(config.addresses, ...args)
