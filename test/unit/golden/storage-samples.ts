@@ -86,8 +86,10 @@ class OrderedStore implements SnapshotStore {
 }
 
 /**
- * @param format the snapshot format that the content requires. Format 2 adds a grace period and an entry that an
- * invalidated tag hides. Format 5 adds an invalidation stamp and a write stamp. Format 6 adds a pending clear.
+ * Returns an engine that holds the sample entries for a snapshot.
+ * @param format the snapshot format whose features the entries use. Format 2 adds an entry with a grace period and an
+ * invalidated tag. Format 5 adds the logical timestamps (stamps) that order writes and tag invalidations. Format 6 adds
+ * an unfinished `clear`.
  */
 function filledEngine(format: 1 | 2 | 5 | 6 = 1): Engine {
   const engine = newEngine()
@@ -187,7 +189,7 @@ class Bench {
   }
 }
 
-/** The prefix of a snapshot sample's name. The record's key follows it. */
+/** The prefix of a snapshot sample's name. The rest of the name is the key of the snapshot record. */
 export const SNAPSHOT = 'snapshot '
 
 /** Writes a snapshot, and returns one sample for each of its records. */

@@ -52,8 +52,8 @@ function settleSteps(client: CacheClient): Step[] {
 }
 
 /**
- * Builds a PENDING request by hand. A client never sends this request alone, and the recorded conversation keeps only
- * the longest request of each step.
+ * Builds a PENDING request, which lists pending database writes, by hand. `recordConversation` would miss this request:
+ * a client never sends it alone, and only the longest request of each step is recorded.
  */
 function pageSample(): Sample {
   const w = new ByteWriter(64)

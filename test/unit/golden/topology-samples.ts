@@ -202,7 +202,7 @@ const withGroups: Topology = {
   regions: atLevel7.regions.map((region, i) => (i === 0 ? { ...region, group: 'more' } : region)),
 }
 
-/** A topology whose first node kept a partition during a graceful stop. */
+/** A topology which records that the first node kept its copy of partition 1 when it stopped gracefully. */
 const withKept: Topology = {
   ...atLevel7,
   featureLevel: 9,
@@ -256,7 +256,7 @@ const withSites: Topology = {
   ),
 }
 
-/** One sample of each kind of topology change, in the order of the kinds' numbers in the encoding. */
+/** One sample of each kind of topology change, ordered by the number that identifies the kind on the wire. */
 const TRANSFORMS: TransformOf = {
   NodeJoined: { kind: 'NodeJoined', node: joining },
   NodeRestarted: { kind: 'NodeRestarted', old: owner, node: joining },
@@ -350,7 +350,9 @@ const TRANSFORMS: TransformOf = {
   AlertDropped: { kind: 'AlertDropped', name: 'misses' },
   CallerKeyMade: { kind: 'CallerKeyMade', key: '0123456789abcdef'.repeat(4) },
 }
-/** The variants of changes that are encoded with separate kind numbers from feature level 2 on. */
+/**
+ * Variants of topology changes that need feature level 2 or later. Each variant has its own kind number on the wire.
+ */
 const WITH_LEVELS: readonly TopologyChange[] = [
   { kind: 'NodeJoined', node: joining, levelMax: 2 },
   { kind: 'NodeRestarted', old: owner, node: joining, levelMax: 2 },

@@ -98,9 +98,9 @@ type ByType<Union extends { readonly type: string }> = {
   readonly [Type in Union['type']]: Extract<Union, { readonly type: Type }>
 }
 
-/** The size of the range of feature levels at the end of a handshake frame. */
+/** The number of bytes at the end of a handshake frame that hold the lowest and highest supported feature level. */
 const LEVELS_BYTES = 2
-/** A sequence number that needs more than 32 bits, as does `TIME_MS` below. */
+/** A sequence number that does not fit in 32 bits. `TIME_MS` below also exceeds 32 bits. */
 const SEQUENCE = 0x0102_0304_0506
 const TIME_MS = 1_704_067_200_123.5
 const BYTES: Uint8Array = Uint8Array.of(0, 1, 0x7f, 0x80, 0xff)
@@ -135,8 +135,8 @@ function withAndWithoutLevels<T extends object>(
     },
     {
       name: `${name} with levels`,
-      // The highest level is fixed at 2, as in the first release that sent levels, so the sample does not change with
-      // new releases.
+      // Sets the highest supported feature level to 2, so that the sample does not change with new releases. The first
+      // release that sent feature levels used this value.
       bytes: Uint8Array.of(...bytes.subarray(0, -1), 2),
       read: (body) => read(new ByteReader(body, 1)),
       value: { ...value, levels: { min: 1, max: 2 } },

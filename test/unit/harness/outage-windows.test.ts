@@ -41,7 +41,7 @@ describe('the outage window of a fault', () => {
     expect(summary).toMatchObject({ errors: 1, unknown: 1, stalled: 1, longestMs: 400 })
   })
 
-  it('is the longest episode of bad calls, where a gap of over 200 ms separates episodes', () => {
+  it('is the longest run of stalled or failed calls, where a gap of over 200 ms ends a run', () => {
     const calls = samples([
       [0, 150, 0],
       [400, 401, 1],

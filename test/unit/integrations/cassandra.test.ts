@@ -27,7 +27,7 @@ function storeOn(
   return cassandraStore({ client: Object.assign(client, { execute }), keyspace: 'k', table: 't', ...options })
 }
 
-it('limits concurrent requests across calls, and counts the requests of aborted calls until they finish', async () => {
+it('the Cassandra store limits its concurrent requests, including the unfinished requests of aborted calls', async () => {
   const warn = vi.spyOn(process, 'emitWarning')
   onTestFinished(() => warn.mockRestore())
   const ends: ((result: object) => void)[] = []
@@ -50,7 +50,7 @@ it('limits concurrent requests across calls, and counts the requests of aborted 
 })
 
 it.for([MIB / 2, 5 * MIB])(
-  'limits the bytes in flight across calls, with values of %i bytes',
+  'the Cassandra store limits the total bytes in flight, with values of %i bytes',
   async (size) => {
     let [bytes, bytesMax] = [0, 0]
     const store = storeOn(async () => {
@@ -75,7 +75,7 @@ it.for<[cassandra.DseClientOptions, Partial<CassandraStoreOptions>, number]>([
   [{ profiles: [new cassandra.ExecutionProfile('default', { consistency: all })] }, {}, all],
   [{ queryOptions: { consistency: all } }, { consistency: 'LOCAL_QUORUM' }, localQuorum],
 ])(
-  'takes the consistency level from its option, or from the client if that level is strong enough (case %#)',
+  "the Cassandra store uses its `consistency` option, or the driver's level if that is strong enough (case %#)",
   async ([ofClient, options, level]) => {
     const used: unknown[] = []
     const rows: object[] = []
@@ -97,11 +97,11 @@ it.for<[cassandra.DseClientOptions, Partial<CassandraStoreOptions>, number]>([
   },
 )
 
-it('refuses a consistency level at which a load can miss a write', () => {
+it('the Cassandra store refuses a consistency level at which a read can miss a write', () => {
   expect(() => storeOn(async () => ({}), {}, { consistency: 'ONE' as never })).toThrow('can miss a write')
 })
 
-it('does not blame a row for an error that affects every write of its key, or that has just stopped', async () => {
+it('the Cassandra store does not treat a row as invalid if the server error is transient or unrelated to the value', async () => {
   let faults = 2
   const store = storeOn(async () => {
     if (faults-- > 0) throw new cassandra.errors.ResponseError(0x2200, 'disk usage exceeds failure threshold')

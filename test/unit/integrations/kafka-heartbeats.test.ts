@@ -20,7 +20,7 @@ const hex = (messages: readonly Uint8Array[]): string[] =>
   messages.map((one) => Buffer.from(one).toString('hex'))
 const restored = (all: readonly WrittenMessage[]): string[] => hex(new HeartbeatRestorer().restore(all))
 
-it('two idle sites write less than 23 MB a day', () => {
+it('two idle linked sites write less than 23 MB of heartbeats to Kafka per day', () => {
   const seconds = 120
   const bytes = written(Array.from({ length: seconds }, (_, s) => heartbeat(NOW_MS + 1000 * s)))
     .map(({ isRepeat, bytes }) => STORED_BYTES + (isRepeat ? bytes : gzipSync(bytes)).length)
@@ -28,13 +28,13 @@ it('two idle sites write less than 23 MB a day', () => {
   expect((2 * bytes * 86_400) / seconds).toBeLessThan(23e6)
 })
 
-it('a reader gets every other kind of message, but only the last of consecutive equal heartbeats', () => {
+it('a Kafka reader gets only the last of several equal heartbeats in a row, and gets all other messages', () => {
   const other = Buffer.from('changes')
   const sent = [heartbeat(1), heartbeat(2), heartbeat(3), other, heartbeat(4), heartbeat(5, 1)]
   expect(restored(written(sent))).toEqual(hex(sent.slice(2)))
 })
 
-it('a repeat marker is dropped if its original heartbeat was lost, so that it cannot hide the loss', () => {
+it('a Kafka reader drops a "repeat the last heartbeat" message if the original heartbeat was lost', () => {
   const all = written([heartbeat(1), heartbeat(2, 1), heartbeat(3, 1), heartbeat(4, 1)])
   expect(all.map(({ isRepeat }) => isRepeat)).toEqual([false, false, true])
   expect(restored(all.toSpliced(1, 1))).toEqual(hex([heartbeat(1)]))

@@ -87,7 +87,7 @@ class GrowingTopic implements Partitions {
   }
 }
 
-it('a reader gets all messages in order across restarts, and ends up reading a single partition', async () => {
+it('a Kafka reader gets all messages in order while the topic gains partitions and the reader restarts', async () => {
   for (let seed = 1; seed <= 200; seed++) {
     const topic = new GrowingTopic(seed)
     let checkpoint: Checkpoint = { partitionCount: 1, offset: 0n, timeMs: 0 }

@@ -20,12 +20,12 @@ it.each([
   [{ ...VALID, ssl: true }, 'kafka() has no option "ssl"'],
   [{ ...VALID, tls: 'ca.crt' }, 'tls must be true'],
   [{ ...VALID, sasl: { mechanism: 'plain' } }, 'sasl.mechanism must be one of PLAIN'],
-])('refuses the options %j', (options, words) => {
+])('`kafka()` refuses the options %j', (options, words) => {
   expect(() => kafka(options as KafkaOptions)).toThrow(words)
 })
 
 it.each(['20.19.0', '22.21.1', '23.11.0', '24.5.0'])(
-  'reports that Node.js %s is too old for the Kafka client',
+  '`kafka()` throws an error on Node.js %s, which is too old for the Kafka client',
   (release) => {
     setNodeVersion(release)
     expect(() => kafka(VALID)).toThrow(
@@ -34,7 +34,7 @@ it.each(['20.19.0', '22.21.1', '23.11.0', '24.5.0'])(
   },
 )
 
-it.each(['22.22.0', '24.6.0', '26.0.0'])('creates a Kafka bus on Node.js %s', (release) => {
+it.each(['22.22.0', '24.6.0', '26.0.0'])('`kafka()` creates a Kafka bus on Node.js %s', (release) => {
   setNodeVersion(release)
   expect(kafka(VALID).open).toBeTypeOf('function')
 })

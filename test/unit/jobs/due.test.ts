@@ -50,12 +50,12 @@ describe('nextDue', () => {
     })
   })
 
-  it('also reports the newest run as missed once `startWithinMs` has passed', () => {
+  it('reports even the newest run as missed if it is more than `startWithinMs` late', () => {
     const due = nextDue(job(START, 0, 1000), schedule, START + 5 * MINUTE + 2000)
     expect(due).toMatchObject({ kind: 'missed', toMs: START + 5 * MINUTE, count: 5 })
   })
 
-  it('reports runs as missed that became due during the previous run', () => {
+  it('reports a run as missed if it became due while the previous run was still in progress', () => {
     const due = nextDue(job(START + MINUTE, START + 3 * MINUTE + 5), schedule, START + 3 * MINUTE + 10)
     expect(due).toEqual({
       kind: 'missed',
@@ -71,7 +71,7 @@ describe('nextDue', () => {
     expect(due).toMatchObject({ kind: 'missed', count: COUNT_MAX, toMs: START + 999_999 * MINUTE })
   })
 
-  it('handles each scheduled time once and in order, whenever it is called', () => {
+  it('handles each scheduled time exactly once and in order, however irregularly `nextDue` is called', () => {
     const steps = fc.array(
       fc.record({
         waitMs: fc.integer({ min: 0, max: 20 * MINUTE }),

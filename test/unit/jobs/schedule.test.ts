@@ -17,11 +17,11 @@ describe('a schedule', () => {
     ['0 3 * * MON', '2026-03-01T00:00:00Z', '2026-03-02T03:00:00.000Z'],
     ['0 0 29 2 *', '2026-03-01T00:00:00Z', '2028-02-29T00:00:00.000Z'],
     ['@daily', '2026-03-01T00:00:00Z', '2026-03-02T00:00:00.000Z'],
-  ])('%s is next due after %s at %s', (expression, from, expected) => {
+  ])('%s, evaluated at %s, is next due at %s', (expression, from, expected) => {
     expect(next(expression, from)).toBe(expected)
   })
 
-  it('handles daylight saving time by running once in a repeated hour, and right after a skipped hour', () => {
+  it('runs once in an hour that daylight saving time repeats, and right after an hour that it skips', () => {
     const daily = '30 2 * * *'
     const zone = 'Europe/Berlin'
     expect(next(daily, '2026-03-28T12:00:00Z', zone)).toBe('2026-03-29T01:00:00.000Z')
@@ -50,7 +50,7 @@ describe('a schedule', () => {
     expect(() => parseSchedule(expression)).toThrow('use a cron expression of five fields')
   })
 
-  it('with an unknown time zone is refused', () => {
+  it('is refused if its time zone is unknown', () => {
     expect(() => parseSchedule('@daily', 'Mars/Base')).toThrow('"Mars/Base" is not a time zone; use UTC')
   })
 })

@@ -40,7 +40,7 @@ function bench(seed = 1): Bench {
 }
 
 it.each(['failWrite', 'failSync'] as const)(
-  'writes that are confirmed after a disk error (%s) survive a crash',
+  'writes that CheckedStore confirms after a disk error (%s) survive a crash',
   async (fail) => {
     for (let seed = 1; seed < 20; seed++) {
       const { time, disk, put, restart } = bench(seed)
@@ -53,7 +53,7 @@ it.each(['failWrite', 'failSync'] as const)(
   },
 )
 
-it('rejects writes while the disk is full, and works again without a restart', async () => {
+it('CheckedStore rejects writes while the disk is full, and recovers without a restart', async () => {
   const { time, disk, store, put } = bench()
   await time.until(put(1))
   disk.full = true
@@ -65,7 +65,7 @@ it('rejects writes while the disk is full, and works again without a restart', a
   expect(await time.until(store.get('k'))).toEqual(bytes(5))
 })
 
-it('waits for a timed-out write to finish before it starts the next write', async () => {
+it('CheckedStore waits for a timed-out write to finish before starting the next write', async () => {
   const { time, disk, put, restart } = bench()
   await time.until(put(1))
   disk.hangs = true
@@ -79,7 +79,7 @@ it('waits for a timed-out write to finish before it starts the next write', asyn
   expect(await time.until(restart().get('k'))).toEqual(bytes(4))
 })
 
-it('writes in call order, and combines waiting writes into one batch', async () => {
+it('CheckedStore writes in call order, and combines waiting writes into one batch', async () => {
   const { time, disk, put, restart } = bench()
   await time.until(put(0))
   const before = disk.syncs
@@ -93,7 +93,7 @@ it('writes in call order, and combines waiting writes into one batch', async () 
   ])
 })
 
-it('reports confirmed writes that the disk lost, and rewrites them before it confirms new writes', async () => {
+it('CheckedStore detects confirmed writes that the disk lost, and rewrites them before confirming new writes', async () => {
   const { time, disk, store, put } = bench()
   await time.until(put(1, 'a'))
   await time.until(put(2, 'b'))
@@ -105,7 +105,7 @@ it('reports confirmed writes that the disk lost, and rewrites them before it con
   expect(await time.until(store.get('a'))).toEqual(bytes(1))
 })
 
-it('can be closed while it is opening, and leaves no underlying store open', async () => {
+it('CheckedStore can be closed while it is opening, and leaves no underlying store open', async () => {
   const time = new VirtualTime()
   let open = 0
   const store = new CheckedStore({
@@ -131,7 +131,7 @@ it('can be closed while it is opening, and leaves no underlying store open', asy
   await expect(time.until(store.get('k'))).rejects.toMatchObject({ code: 'CLOSED' })
 })
 
-it('does not count a pause of the process towards the disk timeout', async () => {
+it('CheckedStore does not count a pause of the process towards the disk timeout', async () => {
   const time = new VirtualTime()
   const host = new SimulatedHost('a', time)
   const store = new CheckedStore({

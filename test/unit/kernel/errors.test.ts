@@ -20,7 +20,7 @@ describe('an error code', () => {
     }
   })
 
-  it('that this release does not know is INTERNAL', () => {
+  it('is decoded as INTERNAL if this release does not know its wire number', () => {
     expect([0, 200, 255, -1, Number.NaN].map(errorCodeFromWire)).toEqual(Array(5).fill('INTERNAL'))
   })
 
@@ -31,7 +31,7 @@ describe('an error code', () => {
     }
   })
 
-  it('whose outcome is unknown is never retryable', () => {
+  it('is never retryable if it means that the outcome of the operation is unknown', () => {
     for (const code of codes) {
       const error = new CacheError(code, 'x')
       if (error.outcome === 'unknown') expect(error.retryable).toBe(false)

@@ -6,7 +6,7 @@ import { GlobIndex } from '../../../src/kernel/glob-index.ts'
 const bytesOf = (...units: string[]) =>
   fc.string({ unit: fc.constantFrom(...units), maxLength: 7 }).map((text) => Buffer.from(text))
 
-it('finds exactly the patterns that match a key', () => {
+it('GlobIndex finds exactly the patterns that match a key', () => {
   const patterns = fc.array(
     bytesOf('a', 'abab', 'é', '*', '*', '?', '[a]', '[^a]', '[ab]', '[a-b]', '\\', '['),
     { minLength: 30 },
@@ -27,7 +27,7 @@ it('finds exactly the patterns that match a key', () => {
 })
 
 it.each(['user:#:*', 'product:#:*', '*:user:#', 'product:*:#:x', 'product:*:x'])(
-  'evaluates fewer than 20 of 1,000 patterns like %s for one key',
+  'GlobIndex tests a key against fewer than 20 of 1,000 patterns of the form %s',
   (form) => {
     const index = new GlobIndex<number>()
     for (let i = 0; i < 1000; i++) index.add(Buffer.from(form.replace('#', String(i))), i)

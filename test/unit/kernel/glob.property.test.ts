@@ -158,7 +158,8 @@ describe('a glob pattern', () => {
     expect(isMatch).toBe(text === '*a'.repeat(500))
     const firstSteps = glob.steps
     for (let i = 0; i < 9; i++) expect(glob.matches(key, 0, key.length)).toBe(isMatch)
-    // The automaton processes 32 pattern positions, which is one machine word, in each step.
+    // The limit divides the pattern length by 32, because each step of the automaton processes 32 pattern positions
+    // (one machine word).
     const most = key.length * (pattern.length / 32 + 12) + 4 * (key.length + pattern.length) + 2000
     expect(glob.steps).toBeLessThan(10 * most)
     expect(firstSteps).toBeLessThan(most)
