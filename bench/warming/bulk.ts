@@ -1,6 +1,7 @@
 /**
- * Compares several ways to fill an empty region on three nodes, in alternating runs. The rows are generated lazily. A
- * final, untimed run of each method collects garbage after each tenth of the rows, and records the heap size.
+ * Compares several ways to fill an empty region on three nodes, in alternating runs. The rows are generated lazily. To
+ * show memory use, each method also gets an untimed run, which forces a garbage collection and records the heap size
+ * after every 10 % of the rows.
  */
 
 import { setFlagsFromString } from 'node:v8'

@@ -46,7 +46,9 @@ export interface VirtualCluster {
   disconnect(): void
 }
 
-/** Returns a test that runs on a new cluster. Virtual time advances whenever the test waits. */
+/**
+ * Wraps `test` so that it runs on a new simulated cluster. The cluster's virtual time advances whenever the test waits.
+ */
 export function virtual(
   { client = {}, otherClient = client, ...options }: VirtualOptions,
   test: (given: VirtualCluster) => Promise<void>,
@@ -88,8 +90,9 @@ async function createFullCluster({
 }
 
 /**
- * Runs the nodes of a cluster.yaml in this process, on real sockets. The nodes are named `node1`, `node2` and so on.
- * They run as embedded nodes, so that the heap of the tests does not count against their memory limit.
+ * Runs a cluster inside the test process, on real sockets and from a generated cluster.yaml. The nodes are named
+ * `node1`, `node2` and so on. They run in embedded mode, so that the test's own heap does not count against the nodes'
+ * memory limit.
  */
 export class RealCluster {
   readonly folder: string = mkdtempSync(join(tmpdir(), 'ringcache-acceptance-'))

@@ -29,7 +29,7 @@ class Table implements DataStore<string> {
 
 describe('read-through', () => {
   it(
-    'loads a row at its first read, and then serves it to all processes from the cache',
+    'loads a row from the database on the first read, and then serves the row to all processes from the cache',
     virtual({}, async ({ cache, other }) => {
       const store = new Table()
       store.rows.set('book:1', 'Emma')

@@ -3,7 +3,7 @@ import { entriesOf, numbered, virtual } from './clusters.ts'
 
 describe('an entry', () => {
   it(
-    'is written by one process, and read and deleted by another',
+    'that one process has written can be read and deleted by another process',
     virtual({}, async ({ cache, other }) => {
       const book = { title: 'Emma', published: new Date('1815-12-23') }
       await cache.set('book:1', book)
@@ -16,7 +16,7 @@ describe('an entry', () => {
   )
 
   it(
-    'expires after its time to live, unless expire has extended it',
+    'expires after its time to live, unless expire() has extended that time',
     virtual({}, async ({ cache, sleep }) => {
       await cache.set('short', 1, { ttl: '2s' })
       await cache.set('extended', 2, { ttl: 2000 })
@@ -60,7 +60,7 @@ describe('an entry', () => {
   )
 
   it(
-    'is created by only one of two concurrent writes with the condition absent',
+    'is created only once when two clients concurrently set it with the option when: absent',
     virtual({}, async ({ cache, other }) => {
       const results = await Promise.all([
         cache.set('seat:4', 'Ada', { when: 'absent' }),
@@ -72,7 +72,7 @@ describe('an entry', () => {
   )
 
   it(
-    'is returned during its grace period only to reads with allowStale',
+    'that has expired but is within its grace period is returned only to reads with allowStale',
     virtual({}, async ({ cache, sleep }) => {
       await cache.set('rate', 1.08, { ttl: '1s', grace: '1m' })
       await sleep(2000)
@@ -82,7 +82,7 @@ describe('an entry', () => {
   )
 
   it(
-    'is read as the fallback value when it is missing or the cluster is unreachable',
+    'that is missing or unreachable makes get() return the fallback value',
     virtual({}, async ({ cache, disconnect }) => {
       expect(await cache.get('theme', { fallback: 'light' })).toBe('light')
       expect(await cache.has('theme')).toBe(false)
@@ -98,7 +98,7 @@ describe('an entry', () => {
 
 describe('many entries', () => {
   it(
-    'are written and read in one call each',
+    'can be written with one mset call and read with one mget call',
     virtual({}, async ({ cache, sleep }) => {
       await cache.mset({ tea: 3, coffee: 4 }, { ttl: '1s' })
       expect(await cache.mget(['coffee', 'milk', 'tea'])).toEqual([4, undefined, 3])
@@ -140,7 +140,7 @@ describe('many entries', () => {
   )
 
   it(
-    'are found by a pattern on all nodes',
+    'can be listed by a key pattern across all nodes',
     virtual({}, async ({ cache }) => {
       const books = numbered('book', 50).sort()
       await cache.mset(entriesOf([...books, ...numbered('film', 50)]))
@@ -154,7 +154,7 @@ describe('many entries', () => {
 
 describe('keys', () => {
   it(
-    'of a client with a keyPrefix are separate from other keys, and clear removes only the prefixed keys',
+    'are isolated by the keyPrefix of a client, so clear() removes only keys with that prefix',
     virtual({ client: { keyPrefix: 'shop:' }, otherClient: {} }, async ({ cache, other }) => {
       await cache.set('title', 'Shop')
       await other.set('title', 'Blog')

@@ -27,14 +27,15 @@ beforeAll(async () => {
   cache = await cluster.connect()
   admin = await cluster.admin()
   await untilSafe()
-  // Rebalance first, because a node that was slow to start is not the primary of any partition for a while.
+  // Rebalance first, so that every node is the primary of some partitions. A node that was slow to start would
+  // otherwise have no primaries for a while.
   await admin.rebalance({ wait: true })
   await cache.mset(entriesOf(KEYS))
 })
 afterAll(() => cluster.close())
 
 describe('an operator', () => {
-  it('can fail a node over to another node, and fail it back', async () => {
+  it('can move the primaries of a node to another node with failoverNode, and back with failbackNode', async () => {
     // Wait until node1 has keys, because a node that has stalled is not the primary of any partition for a while.
     await expect.poll(() => keysOn('node1')).toBeGreaterThan(0)
     const { gained } = await admin.failoverNode('node1', 'node2')
@@ -45,7 +46,7 @@ describe('an operator', () => {
     await expect.poll(() => keysOn('node1')).toBeGreaterThan(0)
   })
 
-  it('moves all keys off a node, and rebalances them back', async () => {
+  it('can drain all keys off a node, and move them back with a rebalance', async () => {
     expect(await admin.drainNode('node2', { wait: true })).toMatchObject({ primaries: 0, backups: 0 })
     await expect.poll(() => keysOn('node2')).toBe(0)
     expect(await cache.mget(KEYS)).toEqual(KEYS)
@@ -56,7 +57,7 @@ describe('an operator', () => {
 })
 
 describe('a node that stops and returns', () => {
-  it('triggers nodeDown and nodeRecovered events, and its keys move without an operator', async () => {
+  it('triggers nodeDown and nodeRecovered events, and hands over and regains its keys automatically', async () => {
     await untilSafe()
     const events: string[] = []
     admin.on('nodeDown', (nodeId) => events.push(`${nodeId} down`))
@@ -70,7 +71,7 @@ describe('a node that stops and returns', () => {
     expect(await cache.mget(KEYS)).toEqual(KEYS)
   })
 
-  it('loses keys when the rebalance job runs, because it returned with a lower weight', async () => {
+  it('with a lower weight gets a smaller share of the keys once the rebalance job runs', async () => {
     await expect.poll(() => percentOn('node3')).toBeGreaterThan(20)
     // Run the job repeatedly, because the job does nothing while an earlier rebalance is still in progress.
     const percentAfterTask = async () => {

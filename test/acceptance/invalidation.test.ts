@@ -58,9 +58,9 @@ describe('an invalidation', () => {
   )
 })
 
-describe('other processes', () => {
+describe('a process other than the writer', () => {
   it(
-    'read the changes of entries as a stream',
+    'receives changes to entries as a stream from watch()',
     virtual({}, async ({ cache, other }) => {
       const changes = await other.watch({ pattern: 'price:*' })
       await cache.set('stock:lamp', 3)
@@ -76,7 +76,7 @@ describe('other processes', () => {
   )
 
   it(
-    'receive the messages that the application publishes on a channel',
+    'receives the messages that are published on a channel it subscribes to',
     virtual({}, async ({ cache, other }) => {
       const messages = (await other.subscribe('outdated'))[Symbol.asyncIterator]()
       expect(await cache.publish('outdated', ['price:lamp'])).toBe(1)

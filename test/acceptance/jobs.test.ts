@@ -46,8 +46,8 @@ beforeAll(async () => {
 })
 afterAll(() => cluster.close())
 
-describe('on the schedule of cluster.yaml', () => {
-  it('a cleanup removes the old entries of its regions', async () => {
+describe('with jobs scheduled in cluster.yaml', () => {
+  it('the cleanup job removes old entries only from the configured regions', async () => {
     await expect.poll(() => cache.region('drafts').has('letter'), { interval: 200 }).toBe(false)
     expect(await cache.get('book:1')).toBe('Emma')
   })
@@ -62,7 +62,7 @@ describe('on the schedule of cluster.yaml', () => {
     expect(await cache.get('book:1')).toBe('Emma')
   })
 
-  it('a compaction frees the memory of deleted entries, and keeps the others', async () => {
+  it('the compaction job frees the memory of deleted entries, and keeps the remaining entries', async () => {
     // Keep the data small, because a node compacts larger amounts of deleted data even without the job.
     const [keys, value] = [numbered('page', 1500), 'x'.repeat(4000)]
     const [deleted, kept] = [keys.filter((_, i) => i % 2 === 0), keys.filter((_, i) => i % 2 === 1)]
@@ -80,7 +80,7 @@ describe('on the schedule of cluster.yaml', () => {
 })
 
 describe('a backup', () => {
-  it('is deleted after its retention, and not before', async () => {
+  it('is deleted when its retention period has passed, and not earlier', async () => {
     for (const name of ['backup', 'cleanup', 'compact']) await unschedule(name)
     const now = Date.now
     const clock = vi.spyOn(Date, 'now')

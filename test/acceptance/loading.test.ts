@@ -71,7 +71,7 @@ describe('an expired entry with a grace period', () => {
   const options = { ttl: '1s', grace: '1m', softTimeout: '20ms' }
 
   it(
-    'is served while a slow load replaces it',
+    'is still served while a slow loader computes the new value',
     virtual({ nodes: 1 }, async ({ cache, sleep }) => {
       await cache.getOrSet('news', () => 'old', options)
       await sleep(1500)
@@ -82,7 +82,7 @@ describe('an expired entry with a grace period', () => {
   )
 
   it(
-    'is served while the database is down, and the circuit breaker stops further loads',
+    'is still served when loads fail, and repeated failures open the circuit breaker',
     virtual({ client: { circuitBreaker: { failures: 2, retryAfter: '3s' } } }, async ({ cache, sleep }) => {
       await cache.getOrSet('news', () => 'old', options)
       await sleep(1500)

@@ -14,7 +14,7 @@ describe('a lock', () => {
   )
 
   it(
-    'that is held makes tryLock return undefined, and lock fail after waitTimeout',
+    'cannot be taken while held: tryLock() returns undefined, and lock() fails after waitTimeout',
     virtual({}, async ({ cache, other }) => {
       await cache.lock('invoices', { ttl: '30s' })
       expect(await other.tryLock('invoices')).toBeUndefined()

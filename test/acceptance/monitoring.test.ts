@@ -32,8 +32,8 @@ afterAll(() => cluster.close())
 
 describe('after 30 hits and 10 misses', () => {
   it('a client reports the statistics of its region and its own metrics', async () => {
-    // Poll, because entries are counted by their primaries, and primaries keep changing for a while after a node has
-    // stalled.
+    // Poll until the entry count is stable. Each primary counts its own entries, and partitions may keep changing
+    // primaries for a while after a node has stalled.
     await expect
       .poll(() => cache.stats())
       .toMatchObject({
@@ -96,7 +96,7 @@ describe('the cluster', () => {
     await expect.poll(hotKeys).toEqual(['book:7'])
   })
 
-  it('raises the alerts of cluster.yaml as events, when memory fills and entries are evicted', async () => {
+  it('raises the configured alerts for memory use and eviction rate, and reports them as events', async () => {
     const firing = async () =>
       (await admin.alerts.list())
         .filter(({ name, firing }) => firing && ['churn', 'memory'].includes(name))

@@ -67,7 +67,7 @@ describe('a near cache', () => {
   )
 
   it(
-    'has dropped the old value when a write to a coherent region resolves',
+    'drops the old value before the write of another client resolves, if the region is configured as coherent',
     virtual({ client, regions: [{ coherent: true }] }, async ({ cluster, cache, other }) => {
       await other.set('theme', 'light')
       await cache.get('theme')
@@ -79,7 +79,7 @@ describe('a near cache', () => {
   )
 
   it(
-    'keeps at most maxEntries entries, and serves none after being disconnected for maxStaleness',
+    'holds at most maxEntries entries, and stops serving them once it has been disconnected for maxStaleness',
     virtual(
       { client: { nearCache: { maxEntries: 10, maxStaleness: '2s' } } },
       async ({ cache, other, sleep, disconnect }) => {

@@ -402,7 +402,7 @@ function recordWarnings(): () => string[] {
 /** A counter that gives each case a different unknown option name, because the same warning is emitted only once. */
 let count = 0
 
-describe.each(Object.entries(ENTRY_POINTS))('an unknown option of %s', (_, { refused = {}, warned = {} }) => {
+describe.each(Object.entries(ENTRY_POINTS))('an unknown option passed to the package entry point %s', (_, { refused = {}, warned = {} }) => {
   for (const [name, call] of Object.entries(refused))
     it(`is refused by ${name}`, async () => {
       const error = await failureOf(call, { tiemout: 'secret' })
@@ -411,7 +411,7 @@ describe.each(Object.entries(ENTRY_POINTS))('an unknown option of %s', (_, { ref
     })
 
   for (const [name, call] of Object.entries(warned))
-    it(`gets a warning from ${name}`, async () => {
+    it(`is ignored by ${name}, which emits a warning`, async () => {
       const warnings = recordWarnings()
       const usual = await failureOf(call, {})
       expect(warnings()).toEqual([])
@@ -444,7 +444,7 @@ describe('the test cases for unknown options cover', () => {
     )
     expect(documented.length).toBeGreaterThan(100)
     expect(documented.filter((name) => !cases.includes(name)).sort()).toEqual([
-      // This method is exempt, because ringcache calls it and does not implement it.
+      // This method needs no test case, because the Cassandra driver implements it and ringcache only calls it.
       'CassandraClient.execute',
       // This method needs a database, so it is tested in test/services/postgres-invalidator.test.ts.
       'PostgresInvalidator.flush',

@@ -3,8 +3,8 @@ import type { Admin } from 'ringcache/admin'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { entriesOf, numbered, RealCluster } from './clusters.ts'
 
-// These tests use a single node, which cannot fail over. A failover would lose the LRU order and the eviction count,
-// which are local to a node.
+// These tests use a single node, so that no failover can happen. A failover would lose the LRU order and the eviction
+// count, because neither is replicated.
 const single = new RealCluster(25605, 1).configure(`
 replication: { partitions: 8 }
 memory: { limit: 2gb }
@@ -18,7 +18,7 @@ regions:
 `)
 let cache: Cache
 
-describe('a region of cluster.yaml', () => {
+describe('a region configured in cluster.yaml', () => {
   beforeAll(async () => {
     await single.start()
     cache = await single.connect({ compression: false })
@@ -29,7 +29,7 @@ describe('a region of cluster.yaml', () => {
     ['recent', 3_600_000, true],
     ['queue', 1_800_000, false],
   ] as const)(
-    'named %s applies its own time to live, entry limit and eviction policy',
+    'applies its own time to live, entry limit and eviction policy (region "%s")',
     async ([name, ttlMs, keepsUsed]) => {
       const region = cache.region(name)
       await region.set('favourite', 1)

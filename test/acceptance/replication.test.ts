@@ -8,7 +8,7 @@ const SLOW_MS = 300
 const lastNode = (cluster: TestCluster): TestNode => cluster.nodes.at(-1) as TestNode
 
 describe('a write', () => {
-  it.for([2, 3])('with %i copies survives the death of a node', (replicationFactor) =>
+  it.for([2, 3])('survives the crash of a node with a replication factor of %i', (replicationFactor) =>
     virtual({ node: { replicationFactor } }, async ({ cluster, cache }) => {
       await cache.mset(entriesOf(KEYS))
       const { nodes } = await cache.stats()
@@ -25,7 +25,7 @@ describe('a write', () => {
     [{ durability: 'quorum' }, true],
     [{ durability: 'all' }, true],
     [{ replication: 2 }, true],
-  ] as const)('with %o waits for a follower: %s', ([options, waits]) =>
+  ] as const)('waits for a follower only if its options require that (options: %o, waits: %s)', ([options, waits]) =>
     virtual({ regions: [{ durability: 'one' }] }, async ({ cluster, cache }) => {
       for (const from of cluster.nodes)
         for (const to of cluster.nodes) cluster.network.delay(from.nodeId, to.nodeId, SLOW_MS)
@@ -55,7 +55,7 @@ describe('a read', () => {
     ['replica', 'open'],
     ['majority', 'paid'],
     ['linearizable', 'paid'],
-  ] as const)('in mode %s returns the value %s while the followers lag', ([read, found]) =>
+  ] as const)('in mode %s returns "%s" while an update from "open" to "paid" has not yet reached the followers', ([read, found]) =>
     virtual({}, async ({ cluster, cache, other }) => {
       await cache.set('order:1', 'open', { durability: 'all' })
       for (const from of cluster.nodes)
@@ -80,7 +80,7 @@ describe('a read', () => {
 
 describe('a node that joins', () => {
   it(
-    'takes a share of the keys, and none is lost',
+    'takes over a share of the keys without losing any entry',
     virtual({}, async ({ cluster, cache, sleep }) => {
       await cache.mset(entriesOf(KEYS))
       cluster.startNode(cluster.addNode())

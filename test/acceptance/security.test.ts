@@ -66,7 +66,7 @@ describe('a secured cluster', () => {
 })
 
 describe('an encrypted value', () => {
-  it('can be read only with its key, and encryption can be chosen per write', async () => {
+  it('is unreadable for clients without the encryption key, unlike a value written without encryption', async () => {
     const encryption = { keys: [newKey('one')], algorithm: 'AES-256-GCM', enabled: false } as const
     const cache = await cluster.connect({ ...asBilling, encryption })
     await cache.set('iban', 'DE02', { encryption: true })
@@ -108,7 +108,8 @@ describe('an encrypted value', () => {
     virtual(
       { nodes: 1, client: { encryption: { keys: [newKey('master')], keyRotationInterval: '10s' } } },
       async ({ cluster, cache, sleep }) => {
-        // In a value, the 40 bytes of the wrapped data key follow the id of the master key.
+        // Collect the data keys from the network traffic. An encrypted value contains the id of the master key,
+        // followed by the 40 bytes of the wrapped data key.
         const dataKeys = new Set<string>()
         cluster.network.onDelivery = (from, _to, body) => {
           const [, rest] = Buffer.from(body).toString('latin1').split('master')

@@ -53,7 +53,7 @@ afterAll(async () => {
   await Promise.all(clusters.map((cluster) => cluster.close()))
 })
 
-describe('the sites of a region', () => {
+describe('the sites that replicate a region', () => {
   it('receive the sets and deletes made in the other sites', async () => {
     await eu.cache.set('greeting', 'hello')
     await expect.poll(() => getInOtherSites('greeting')).toEqual(['hello', 'hello'])
@@ -61,7 +61,7 @@ describe('the sites of a region', () => {
     for (const { cache } of [eu, us]) await expect.poll(() => cache.has('greeting')).toBe(false)
   })
 
-  it('receive an entry written before they were linked only when syncAcrossRegions sends it', async () => {
+  it('receive an entry from before replication was set up only when syncAcrossRegions is called for its key', async () => {
     expect(await getInOtherSites('motto')).toEqual([undefined, undefined])
     expect(await sync.syncAcrossRegions('motto')).toMatchObject({ sent: 1 })
     expect(await getInOtherSites('motto')).toEqual(['motto', 'motto'])
@@ -87,7 +87,7 @@ describe('the sites of a region', () => {
     expect(await getInOtherSites('draft:1')).toEqual(['draft:1', 'draft:1'])
   })
 
-  it('agree on the value that the application merges from a conflict', async () => {
+  it('converge on the value that a conflict handler of the application has merged from concurrent writes', async () => {
     await stopSynchronizers()
     await Promise.all([eu.cache.set('cart', ['tea']), us.cache.set('cart', ['coffee'])])
     sync = await synchronizer(eu.cache)

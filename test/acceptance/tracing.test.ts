@@ -23,7 +23,7 @@ async function collect(): Promise<() => string> {
 }
 
 describe('tracing', () => {
-  it('continues an incoming trace, applies the sampling rate to other calls, and exports the service name', async () => {
+  it('exports the spans of a sampled incoming trace under the service name, and no others if samplingRate is 0', async () => {
     const exported = await collect()
     const cache = await connect({ embedded: true, timeout: '30s' })
     onTestFinished(() => cache.close())
