@@ -27,7 +27,7 @@ describe('a value', () => {
     [{ threshold: '8kb' }, false],
     [{ algorithm: 'lz4', enabled: false }, false],
     [{ enabled: false, threshold: 1024 }, false],
-  ] as const)('of 6 kB with the compression %j is compressed: %s', ([compression, isCompressed]) =>
+  ] as const)('of 6 kB is compressed or not as the client option says (option: %j, compressed: %s)', ([compression, isCompressed]) =>
     virtual({ nodes: 1, client: { compression } }, async ({ cache }) => {
       await cache.set('text', 'a'.repeat(6000))
       expect((await cache.stats()).bytes < 6000).toBe(isCompressed)
@@ -35,7 +35,7 @@ describe('a value', () => {
   )
 
   it(
-    'keeps its types in MessagePack, and becomes plain data in JSON',
+    'keeps a Date with the MessagePack serializer, but turns the Date into a string with JSON',
     virtual(
       { client: { serializer: 'msgpack' }, otherClient: { serializer: 'json' } },
       async ({ cache, other }) => {
@@ -61,7 +61,7 @@ describe('a value', () => {
   )
 })
 
-describe('a region with a new value version', () => {
+describe('a region opened with a newer version of the value format', () => {
   it(
     'treats entries of the old version as misses, and removeOldVersions deletes them',
     virtual({ nodes: 1 }, async ({ cache }) => {
@@ -75,7 +75,7 @@ describe('a region with a new value version', () => {
   )
 
   it(
-    'converts entries of an old version for which it has a migration',
+    'converts entries of an old version if a migration for that version is given',
     virtual({ nodes: 1 }, async ({ cache }) => {
       await cache.region('default', { version: 'v1' }).set('author:1', 'Jane Austen')
       const authors = cache.region('default', {

@@ -1,4 +1,4 @@
-/** `npm run chaos`: real nodes and clients under faults; see docs/internals/chaos.md. */
+/** `npm run chaos` runs real node and client processes, and injects faults into them. See docs/internals/chaos.md. */
 
 import { join, resolve } from 'node:path'
 import { CommandLine, UsageError } from '../harness/command-line.ts'

@@ -14,7 +14,7 @@ export interface ChaosOptions {
   readonly workers: number
   readonly thinkMs: number
   readonly hotKeys: number
-  /** The writes per second and client of the ledger workload, which detects lost writes. */
+  /** How many writes each client makes per second in the workload that detects lost writes (client/ledger.ts). */
   readonly ledgerRate: number
   readonly partitions: number
   readonly faults: readonly FaultName[]

@@ -1,7 +1,7 @@
 /**
  * Checks all data in a cluster of real processes. After each fault, the cold (rarely changed) entries must match their
- * expected state, all replicas must be equal, and no large value may be left in staging. At the end, no log may contain
- * an internal error.
+ * expected state, and all replicas must be equal. No node may keep an unfinished ("staged") transfer of a large value.
+ * At the end of the run, no log may contain an internal error.
  */
 
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
@@ -19,7 +19,10 @@ export function hasVerify(build: string): boolean {
   return existsSync(join(build, 'dist', 'admin', 'verify.js'))
 }
 
-/** Checks the cold entries, the replicas and the staged large values, and returns a description of each problem. */
+/**
+ * Checks that the rarely changed entries are correct, that all replicas are equal, and that no unfinished transfer of a
+ * large value is left. Returns a description of each problem.
+ */
 export async function checkWholeData(
   client: RemoteProcess<ClientMethods>,
   commandLine: CommandLine,

@@ -1,7 +1,9 @@
 /**
- * Runs workers on a few hot keys. Each worker makes one operation at a time, and records the request and the response
- * for the linearizability checker. Every written value is unique within a run. After an unknown outcome, a worker
- * continues under a new process number in the history, because its last operation may still take effect.
+ * Runs workers on a few hot keys. Each worker makes one call at a time, and records the request and the response in a
+ * history for the linearizability checker. Every written value is unique within a run.
+ *
+ * A call with an unknown outcome may still take effect later. The worker therefore records its further calls as a new
+ * logical process in the history.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -14,7 +16,10 @@ import { nowNs } from '../../harness/monotonic.ts'
 import { type HotKey, HotKeys } from './hot-keys.ts'
 import type { ReadMode, WorkloadSettings } from './messages.ts'
 
-/** The size of each client's range of process numbers in the history. */
+/**
+ * The number of logical process ids reserved for each client. The linearizability history uses these ids to tell
+ * workers apart.
+ */
 const PROCESSES_PER_CLIENT = 1_000_000
 
 type Step = readonly [op: HistoryOp, input: HistoryInput, run: () => Promise<HistoryOutput>]

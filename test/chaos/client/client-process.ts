@@ -47,8 +47,8 @@ class ChaosClient {
   #probes = 0
   readonly #cold = new ColdEntries(5000)
   /**
-   * The client for the cold (rarely changed) entries. It is never closed, because `close` would try to flush their
-   * pending rows.
+   * The client for the cold (rarely changed) entries. This client is never closed, because `close` would try to flush
+   * their pending write-behind rows.
    */
   #coldClient: Cache | undefined
   #changing: Promise<void> | undefined

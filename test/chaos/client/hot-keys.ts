@@ -1,8 +1,10 @@
 /**
- * Chooses the keys that are currently hot. The small set of keys changes with each period, so that the history of each
- * key stays short enough to check. All clients of a run derive the same set from the clock. After several unknown
- * outcomes on a key, this client avoids the key for the rest of the period, because each such operation may take effect
- * at any later time and the checker has to try every possibility.
+ * Chooses the few hot keys that the workers operate on. The keys are replaced at fixed intervals ("periods"), so that
+ * the history of each key stays short enough for the linearizability checker. All clients derive the same keys from the
+ * clock.
+ *
+ * An operation with an unknown outcome may take effect at any later time, and the checker has to try every possibility.
+ * After several such operations on a key, this client therefore avoids the key for the rest of the period.
  */
 
 import { integerBetween, type Random } from '../../../src/kernel/random.ts'
@@ -11,8 +13,8 @@ export interface HotKey {
   readonly key: string
   readonly kind: 'value' | 'counter'
   /**
-   * Whether the key is in the coherent region. Such a key is mostly read with `get`, which uses the client's near cache
-   * if it has a near cache.
+   * Whether the key is in the coherent region, where writes wait until near caches are invalidated. Such a key is
+   * mostly read with `get`, so that the read can be served by a near cache.
    */
   readonly isCoherent: boolean
   unknowns: number

@@ -13,13 +13,13 @@ import { nowNs } from '../../harness/monotonic.ts'
 import type { WorkloadSettings } from './messages.ts'
 
 const WORKERS = 2
-/** The number of locks that all clients compete for in each period. */
+/** The number of locks that all clients compete for at a time. The lock names change every `periodMs`. */
 const LOCKS = 2
 const TTL_MS = 1000
 const STEP_MS = 5
 /**
- * The offset that separates the lock workers' process numbers in the history from the numbers of the client's other
- * workers.
+ * The offset of the lock workers' logical process ids in the linearizability history. The offset keeps these ids apart
+ * from the ids of the client's other workers.
  */
 const FIRST_PROCESS = 500_000
 const PROCESSES_PER_CLIENT = 1_000_000
@@ -82,7 +82,8 @@ export class LockWorkload {
       const heldNs = await this.#hold(lock)
       const unlocking = this.#recorder.begin(process, key, 'unlock', { owner }, heldNs)
       if (lock.signal.aborted) {
-        // The lock was lost, so the cluster releases it at some unknown later time.
+        // The client has lost the lock. Record the unlock with an unknown outcome, because the client cannot tell when
+        // the cluster releases the lock.
         unlocking.unknown()
         continue
       }

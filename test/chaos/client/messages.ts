@@ -17,10 +17,10 @@ export interface WorkloadSettings {
   readonly workers: number
   /** Mean pause of a worker between two operations. */
   readonly thinkMs: number
-  /** The number of keys that are hot in each period. */
+  /** The number of hot keys in use at a time. The keys are replaced every `periodMs`. */
   readonly hotKeys: number
   readonly periodMs: number
-  /** The start of the first period, in nanoseconds on the monotonic clock. */
+  /** The time at which the first set of hot keys comes into use, in nanoseconds on the monotonic clock. */
   readonly startNs: number
   readonly historyFile: string
   /**
@@ -54,7 +54,7 @@ export interface LedgerCounts {
   readonly acknowledged: number
   readonly unknown: number
   readonly refused: number
-  /** Descriptions of the reads that did not return a write that was acknowledged before the read began. */
+  /** Descriptions of stale reads. A read is stale if it misses a write that was acknowledged before the read began. */
   readonly staleReads: readonly string[]
 }
 
@@ -78,8 +78,8 @@ export interface ClientMethods {
   checkCold: { params: null; result: readonly string[] }
   readLedger: { params: null; result: LedgerVerdict }
   /**
-   * Checks the cluster's health from the client. `problem` is set if replicas are missing, or if writes to all replicas
-   * fail.
+   * Checks the cluster's health from the client. `problem` is set if replicas are missing, or if a write with
+   * `durability: 'all'` fails.
    */
   probe: { params: { timeoutMs: number }; result: { problem: string | undefined } }
   /** Returns the ids of the nodes that are the primary of at least one partition. */

@@ -5,7 +5,10 @@ import { ShiftedClock } from '../../harness/cluster/false-clock.ts'
 import { SmallDisk } from '../../harness/cluster/small-disk.ts'
 import { between, type Fault, FaultError, pick, seconds } from './fault.ts'
 
-/** How long to wait after resetting the clock, which is longer than a process may cache the old offset. */
+/**
+ * How long to wait after resetting a node's clock. A process caches the fake clock offset for a while, and the wait
+ * must outlast that cache.
+ */
 const CLOCK_SETTLES_MS = 1_500
 const JUMPS_SECONDS = [-3_600, -30, -2, 2, 30, 3_600] as const
 

@@ -53,7 +53,7 @@ export class Counters {
   #expiring: { readonly keys: readonly string[]; readonly goneMs: number } | undefined
   #rounds = 0
   acknowledged = 0
-  /** The greatest age of a lost write at the moment when all nodes were killed. */
+  /** The age of the oldest lost write, measured at the moment when all nodes were killed. */
   lostMsMax = 0
   readonly problems: string[] = []
 

@@ -47,8 +47,8 @@ export interface KillReport {
   readonly kills: number
   readonly rounds: Readonly<Record<Round, number>>
   /**
-   * The number of snapshots on killed nodes that were verified byte by byte. `cutShort` counts the snapshots that a
-   * kill interrupted.
+   * The number of snapshots that were verified byte by byte after their node was killed. `cutShort` counts the
+   * snapshots that were unfinished when their node was killed.
    */
   readonly audited: number
   readonly cutShort: number
@@ -85,7 +85,7 @@ const INTERVAL_MS = 1000
 const BYTES_PER_SECOND = 2 * 1024 * 1024
 const SNAPSHOTS = { interval: '1s', keep: 1, bytesPerSecond: '2mb' }
 const STILL_BYTES = 4096
-/** A margin for the delay between the recorded time of a kill and the actual kill. */
+/** A margin for the delay between recording the time and actually killing the nodes. */
 const SLACK_MS = 500
 const PROBLEMS_MAX = 20
 
@@ -211,7 +211,7 @@ class KillRun {
   async #killOne(): Promise<void> {
     const counters = this.#counters
     await this.#write()
-    // Writes continue during the kill, and the surviving nodes have to acknowledge them.
+    // The client keeps writing while the node is killed, and the surviving nodes have to acknowledge these writes.
     await this.#kill([this.#anyNode()])
     await this.#audit()
     await this.#start()

@@ -16,7 +16,7 @@ import { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
 export interface Audit {
   /** The number of listed snapshots, each of which was verified byte by byte. */
   readonly listed: number
-  /** The number of snapshots that the kill has interrupted. */
+  /** The number of snapshots that were unfinished when the node was killed. */
   readonly unfinished: number
   readonly problems: readonly string[]
 }

@@ -1,10 +1,12 @@
 /**
- * Checks the history of operations that a chaos run has recorded.
+ * Checks the history of operations that a chaos run has recorded. With linearizable reads, the whole history must be
+ * linearizable.
  *
- * With linearizable reads, the whole history must be linearizable. A weaker rule applies if the client supports only
- * primary reads, because a primary may return a write that no quorum holds yet, and a primary that was cut off may be
- * stale. In that case the history must be linearizable after removing the reads and the values that failed conditions
- * returned. Each read must also return either nothing or a value whose write began before the read ended.
+ * Reads from the primary promise less: a primary may return a write that no quorum holds yet, and a primary that was
+ * cut off may be stale. If the client supports only such reads, two weaker rules apply:
+ * - The history must be linearizable when reads, and the current values reported by rejected conditional writes, are
+ *   ignored.
+ * - Each read must return either nothing or a value whose write began before the read ended.
  */
 
 import type { HistoryOperation } from '../../../src/testing/history.ts'
