@@ -46,14 +46,17 @@ export class KeyvRingcache extends EventEmitter {
   readonly #source: CacheSource
   #underKeyv6 = false
 
-  /** @param cache an open cache, which stays open after `disconnect`, or the options of `connect` */
+  /**
+   * @param cache an open cache, or the options of `connect`. `disconnect` does not close a cache that was passed in.
+   */
   constructor(cache: CacheOrOptions) {
     super()
     this.#source = new CacheSource(cache, 'KeyvRingcache')
   }
 
   /**
-   * The store's capabilities. Only Keyv 6 reads this property, on receiving the store, which reveals the Keyv version.
+   * The store's capabilities. Keyv 6 reads this property when it is given the store, and Keyv 5 never does, so the
+   * getter also detects the Keyv version.
    */
   get capabilities(): { readonly expires: false } {
     this.#underKeyv6 = true

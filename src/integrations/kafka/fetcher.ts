@@ -68,8 +68,8 @@ export class Fetcher implements Partitions {
       for (const { offsetDelta, key, value, headers } of records) {
         const offset = firstOffset + BigInt(offsetDelta)
         const isRepeat = key?.equals(this.#place.repeatKey) === true
-        // Skip records before the requested offset, where a batch may begin, and records of other sites and regions
-        // that share the partition.
+        // Skip records before the requested offset, because the broker returns whole batches. Also skip the records of
+        // other sites and regions that share the partition.
         if (offset < lane.offset || value === null || !(isRepeat || key?.equals(this.#place.key))) continue
         lane.waiting.push({ partition, offset, timeMs: Number(maxTimestamp), isRepeat, bytes: value })
         const [, count] = headers.find(([name]) => String(name) === COUNT_HEADER) ?? []

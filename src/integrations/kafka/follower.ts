@@ -29,7 +29,10 @@ const RETRY = { firstMs: 100, maxMs: 2_000 }
 const COMMIT_INTERVAL_MS = 1_000
 /** The maximum number of fetches whose messages are still waiting to be imported. */
 const FETCHES_UNDER_WAY_MAX = 8
-/** An upper bound on how long a site sends short repeats of one heartbeat before it sends a full heartbeat again. */
+/**
+ * An upper bound on the time between two full heartbeats of an idle site. In between, the site sends only short
+ * messages that refer to the last full heartbeat.
+ */
 const REPEATED_MS_MAX = 600_000
 
 /** Reads and imports the peer's messages, retrying after failures, until `context.signal` aborts. Never rejects. */
@@ -122,14 +125,15 @@ class ReadAttempt {
     const imported = Promise.all([this.#imports.at(-1), ...imports]).then(() => {
       this.#imported = checkpoint ?? this.#imported
     })
-    // Prevent an unhandled rejection. The promise rejects only when the bus is closed, when nothing may await it.
+    // Prevent an unhandled rejection. The promise rejects only after the bus is closed, and by then it is possible that
+    // no caller awaits it.
     imported.catch(() => {})
     this.#imports.push(imported)
   }
 
   /**
-   * Moves the checkpoint back to the last full heartbeat while the site sends only short repeats of it. A reader that
-   * resumes from the checkpoint needs the full heartbeat to expand the repeats.
+   * Moves the checkpoint back to the last full heartbeat if the site is idle. An idle site sends only short messages
+   * that refer to that heartbeat, so a reader that resumes from the checkpoint must read the heartbeat first.
    */
   #beforeRepeats(checkpoint: Checkpoint): Checkpoint {
     const { repeated } = this.#heartbeats

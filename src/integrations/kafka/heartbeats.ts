@@ -44,7 +44,10 @@ export class HeartbeatShortener {
     return this.#digest !== undefined
   }
 
-  /** Returns the message in full or as a short repeat, or undefined if nothing needs to be written for it. */
+  /**
+   * Returns what to write to the topic for this message. An unchanged heartbeat is usually shortened to a reference to
+   * the last full heartbeat, or skipped, in which case the result is undefined.
+   */
   shorten(message: Uint8Array): WrittenMessage | undefined {
     const heartbeat = heartbeatOf(message)
     const isSame = heartbeat !== undefined && this.#digest?.equals(heartbeat.digest) === true
@@ -65,13 +68,16 @@ export class HeartbeatShortener {
 }
 
 export class HeartbeatRestorer<W extends WrittenMessage> {
-  /** The last full message, if it was a heartbeat. A reader that takes over must start at this message. */
+  /**
+   * The last full message, if it was a heartbeat. Later shortened heartbeats refer to this message, so a reader that
+   * takes over must start here.
+   */
   repeated: W | undefined
   #heartbeat: Heartbeat | undefined
 
   /**
-   * Expands repeats to full heartbeats, and returns the messages to import. A repeat supersedes the heartbeat or repeat
-   * directly before it.
+   * Expands shortened heartbeats to full heartbeats, and returns the messages to import. If a heartbeat is repeated
+   * several times in a row, only the newest repetition is returned.
    */
   restore(all: readonly W[]): Uint8Array[] {
     const messages: (() => Uint8Array)[] = []

@@ -103,7 +103,8 @@ export class Topic {
   }
 
   explain(error: unknown): CacheError {
-    // If all brokers have failed, prefer the error of a broker that refused. It is more informative than "unreachable".
+    // If all brokers have failed, prefer the error of a broker that rejected the request. That error is more
+    // informative than "unreachable".
     const all = (error instanceof AggregateError ? error.errors : []).map((one) => this.#diagnose(one))
     const { code, problem } = all.find((one) => one.code !== 'UNAVAILABLE') ?? this.#diagnose(error)
     return this.failure(code, problem, error)

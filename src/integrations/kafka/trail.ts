@@ -3,8 +3,8 @@
  *
  * A site writes to the partition `hash % count`, using the latest partition count that it knows. After the count has
  * increased, the site's messages may therefore be in the partition for any intermediate count, and the site may return
- * to a partition that it had left. `OrderedReader` reads all these partitions and merges their messages by timestamp, until the
- * site must have learned the new count.
+ * to a partition that it had left. `OrderedReader` reads all these partitions and merges their messages by timestamp,
+ * until the site must have learned the new count.
  *
  * Invariant: a message is passed on only if every other partition has delivered a later message, or has been read to
  * its end since the message was fetched. A site writes one message at a time, so no earlier message can appear after
@@ -49,7 +49,10 @@ export interface Partitions {
   count(): Promise<number>
   /** Returns the offset of the first message at or after `timeMs`, or the end offset if there is no such message. */
   offsetSince(partition: number, timeMs: number): Promise<bigint>
-  /** Fetches messages into the lanes and advances their offsets. Waits up to `waitMs` for a message. */
+  /**
+   * Fetches new messages for each given partition into its `waiting` list, and advances its offset. Waits up to
+   * `waitMs` for a message.
+   */
   fetch(lanes: readonly Lane[], waitMs: number): Promise<void>
 }
 
@@ -58,12 +61,15 @@ export interface Partitions {
  * learns the new count (in 5 s), and its last message to the old partition arrives or fails.
  */
 export const SETTLE_MS = 30_000
-/** The tolerated clock skew: how far the clock of a site's next synchronizer may lag behind its predecessor's clock. */
+/**
+ * The tolerated clock skew. When another process takes over writing a site's messages, its clock may be this far behind
+ * the clock of the previous writer.
+ */
 const SKEW_MS = 60_000
 const WAIT_MS = 1_000
 /**
- * The fetch wait while several partitions are merged. It is short because waiting for an idle broker delays the
- * messages from other brokers.
+ * How long a fetch waits for messages while several partitions are being merged. The time is short, because waiting for
+ * an idle broker delays the messages from other brokers.
  */
 const MERGING_WAIT_MS = 100
 
@@ -124,8 +130,9 @@ export class OrderedReader {
   }
 
   /**
-   * Removes the waiting messages whose order is certain from the lanes, and returns them in timestamp order.
-   * @param held the lanes that already had waiting messages before the last fetch
+   * Dequeues fetched messages from all partitions in timestamp order. Stops as soon as another partition might still
+   * deliver an earlier message.
+   * @param held the partitions that already had waiting messages before the last fetch
    */
   #merge(held: readonly Lane[]): Stored[] {
     const lanes = this.#lanes.filter((lane) => !isDrained(lane))

@@ -65,8 +65,8 @@ export class Writer {
   }
 
   /**
-   * Returns whether a reader of this repeat can find the full heartbeat that it refers to. The heartbeat may have been
-   * deleted, or may be in a partition that the site no longer uses.
+   * Returns whether a reader can still find the full heartbeat to which the shortened heartbeat at `repeat` refers. The
+   * full heartbeat may have been deleted, or may be in a partition that the site no longer uses.
    */
   async #isHeartbeatReadable(repeat: Address | undefined): Promise<boolean> {
     const last = this.#last

@@ -108,8 +108,9 @@ export class BuildFiles {
   }
 
   /**
-   * Returns whether the build stored the page under its cache key, as builds with `adapterPath` do. A server without
-   * ringcache writes files with the same names, but adds `routeCacheLastModified` to them.
+   * Returns whether the build stored the page under its cache key, as builds with `adapterPath` do. Files that contain
+   * `routeCacheLastModified` do not count, because a server without ringcache wrote them at run time under the same
+   * names.
    */
   async #isBuiltAt(key: string): Promise<boolean> {
     const meta: Meta = JSON.parse(await this.#fs.readFile(`${this.#folder}${key}.meta`, 'utf8'))

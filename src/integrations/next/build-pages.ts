@@ -19,7 +19,7 @@ export interface BuiltHit {
   readonly value: IncrementalEntry
   readonly isStale: boolean
   /**
-   * The start record against which invalidations are checked (results.ts), or undefined if the cluster is unavailable.
+   * The marker entry used to detect later tag invalidations (see `Start`), or undefined if the cluster is unavailable.
    */
   readonly start: Start | undefined
 }
@@ -58,8 +58,8 @@ export class BuildPages {
 
   async find(key: string, { kind, isFallback = false }: GetContext): Promise<BuiltPage | undefined> {
     const page = await this.#files?.page(key, kind)
-    // Accept a postponed shell even if no fallback was requested, because a navigation reads its route's shell as a
-    // page.
+    // Accept a partially prerendered (postponed) shell even if no fallback was requested. During a navigation, Next.js
+    // requests the route's shell as if it were an ordinary page.
     return page?.isFallback === isFallback || page?.value?.postponed !== undefined ? page : undefined
   }
 

@@ -1,17 +1,19 @@
 /**
  * Tracks whether the pages prerendered by the build have been invalidated (decision 0036).
  *
- * Invalidations are detected through a start record, an empty entry that is written before a render (results.ts). The
- * build cannot write such a record, so the application instances that run the build agree on a shared record. Each
- * instance writes a record when it starts, and the record of the first instance to get a request wins. Each process
- * also remembers the invalidations that it has made or been notified of, and the pages that it has found outdated.
+ * Invalidations are detected through a start record, an empty entry that is written before a render (results.ts). `next
+ * build` cannot write such a record, so the application instances that serve the build agree on a shared record. Each
+ * instance writes a record when it starts, and all instances use the record of the instance that first gets a request.
+ * Each process also remembers the invalidations that it has made or been notified of, and the pages that it has found
+ * outdated.
  *
  * Invariants:
  * - A page that a process knows to be outdated stays outdated, whatever the cluster answers.
  * - While the cluster is unavailable, this local knowledge alone decides, as in an instance without ringcache.
  * - A new record does not reflect earlier invalidations. If the record is lost, all pages with data tags therefore
- *   count as outdated, because any service may have invalidated those tags. Paths are invalidated by the instances, and
- *   each instance replays the invalidations that it knows within POLL_MS. Reads wait for this replay.
+ *   count as outdated, because any service may have invalidated those tags. Paths are invalidated by the instances
+ *   themselves, so within POLL_MS each instance replays the path invalidations that it knows. Reads wait for this
+ *   replay.
  * - Invalidations are replayed under build-specific tags, so that they affect no other cached result.
  *
  * Checking a page costs one read. Each poll costs three reads, and also keeps the record from being evicted as idle.
@@ -31,8 +33,9 @@ import { LIFE_MS_MAX, type Results, type Start, writeRecord } from './results.ts
 const POLL_MS = 1000
 const SETTLE_MS = 3 * POLL_MS
 /**
- * How often one check may find the build's start record missing before the process stops serving prerendered pages.
- * This happens in a region that evicts each new record immediately.
+ * The number of attempts to read the marker entry that detects invalidations of the build's pages. If the entry is
+ * missing every time, the process stops serving prerendered pages. This happens in a region that evicts each new entry
+ * immediately.
  */
 const TRIES = 3
 /** An implicit tag of every page that has at least one data tag, that is, a tag that does not name a path. */
@@ -43,8 +46,9 @@ export class BuildRecord {
   readonly #results: Results
   readonly #ports: NextPorts
   /**
-   * The key of the start record that this process writes at startup. The instances can agree on a shared record only
-   * later, because Next.js reveals the build with the first request.
+   * The key of the marker entry that this process writes at startup, in order to detect later invalidations. All
+   * instances of a build agree on one such entry, but only after the first request, when Next.js reveals which build is
+   * running.
    */
   readonly #own: Promise<string | undefined>
   #build: string | undefined
@@ -56,7 +60,8 @@ export class BuildRecord {
    */
   readonly #outdated = new Set<string>()
   /**
-   * Map each invalidated path tag and data tag to the monotonic time from which its pages may not even be served stale.
+   * These two maps hold the invalidated path tags and data tags. Each value is the monotonic time after which pages
+   * with the tag must not be served, not even as stale.
    */
   readonly #pathsGoneMs = new Recent<number>()
   readonly #dataGoneMs = new Recent<number>()
@@ -71,7 +76,8 @@ export class BuildRecord {
   }
 
   /**
-   * Starts polling the build's start record. Call this method before `check` and `retire`. Repeated calls do nothing.
+   * Starts polling the cluster for invalidations of the build's pages. Call this method before `check` and `retire`.
+   * Repeated calls do nothing.
    */
   follow(build: string): void {
     if (this.#build !== undefined) return
@@ -101,8 +107,9 @@ export class BuildRecord {
 
   /**
    * Returns the freshness of a prerendered page with these tags.
-   * @returns `start` only if the cluster has answered. Without an answer, the freshness is `unknown` if this process
-   * may have forgotten an invalidation.
+   *
+   * If the cluster does not answer, the result has no `start` and is based on the invalidations that this process
+   * remembers. The freshness is then `unknown` if the process may have forgotten an invalidation.
    */
   async check(tags: readonly string[]): Promise<{ freshness: Freshness | 'unknown'; start?: Start }> {
     const names = [EVERY_RESULT, ...tags, ...(tags.every(isPathTag) ? [] : [WITH_DATA])]
@@ -145,7 +152,10 @@ export class BuildRecord {
     return freshness !== 'gone' || (await exists(cache, key)) ? freshness : 'lost'
   }
 
-  /** Checks the build's start record periodically. Failures are ignored here, because requests report them. */
+  /**
+   * Periodically checks whether all pages of the build have been invalidated, and whether the marker entry that detects
+   * invalidations still exists. Cluster failures are ignored here, because page requests already warn about them.
+   */
   async #poll(): Promise<void> {
     for (; ; await sleep(this.#ports.scheduler, POLL_MS)) {
       try {
@@ -158,7 +168,10 @@ export class BuildRecord {
     }
   }
 
-  /** Agrees with the other instances on the build's start record, and returns its key. */
+  /**
+   * Agrees with the other instances on one marker entry for detecting invalidations of the build's pages, and returns
+   * the entry's key.
+   */
   #agree(cache: Cache): Promise<string> {
     this.#agreeing ??= this.#elect(cache)
       .then(({ key, isAfterLoss }) => {
@@ -172,8 +185,9 @@ export class BuildRecord {
   }
 
   /**
-   * Reads the cache entry that points to the build's start record. If the entry or the record is missing, this process
-   * proposes the oldest record that it knows.
+   * Finds the marker entry that all instances use to detect invalidations of the build's pages. A pointer under a fixed
+   * key names that marker. If the pointer or the marker is missing, this process proposes the oldest marker that it
+   * knows.
    */
   async #elect(cache: Cache): Promise<{ key: string; isAfterLoss: boolean }> {
     const name = `next:build:${hashIfTooLong(this.#build ?? '')}`
@@ -189,8 +203,9 @@ export class BuildRecord {
   }
 
   /**
-   * Switches to the given start record, and replays the known invalidations, which may predate the record. Even the
-   * first record needs the replay, because the cluster may have been unavailable since this process started.
+   * Switches to the marker entry `key` for detecting invalidations. A marker reflects only invalidations made after it
+   * was written, so the known invalidations are sent again. Even the first marker needs this, because the cluster may
+   * have been unavailable since this process started.
    */
   #adopt(key: string, isAfterLoss: boolean): void {
     this.#agreed = key

@@ -38,8 +38,9 @@ export class Copies {
   readonly #clock: Clock
   readonly #copies = new RecentBytes<Copy>()
   /**
-   * Invalidations that forbid stale results are kept apart from invalidations that allow them (through a Next.js cache
-   * profile), so that a lenient invalidation cannot overwrite a strict invalidation.
+   * `#expired` holds the invalidations that forbid stale results. `#stale` holds the invalidations whose Next.js cache
+   * profile allows stale results. The maps are separate, so that a lenient invalidation cannot overwrite a strict
+   * invalidation.
    */
   readonly #expired = new Recent<Invalidation>()
   readonly #stale = new Recent<Invalidation>()
@@ -83,7 +84,8 @@ export class Copies {
     const nowMs = this.#clock.monotonicMs()
     for (const table of [this.#expired, this.#stale]) {
       const [oldest] = table.values()
-      // Do not use the copy if the full table may have dropped an invalidation that is newer than the copy.
+      // A table at its size limit drops its oldest invalidations. Do not use the copy if a dropped invalidation could
+      // be newer than the copy.
       if (table.size >= RECENT_MAX && oldest !== undefined && oldest.atMs >= copy.sinceMs) return undefined
       for (const tag of [EVERY_RESULT, ...result.tags, ...furtherTags].flatMap(spellingsOf)) {
         const last = table.get(tag)

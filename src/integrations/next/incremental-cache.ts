@@ -1,13 +1,14 @@
 /**
  * The `cacheHandler` for one request. It caches pages, route handlers, `fetch`, `unstable_cache` and images.
  *
- * Next.js reads a key before it renders the key's value, in the same request. The first read of a key provides the
- * start record (see results.ts) for everything that the request stores under that key.
+ * Next.js reads a key before it renders the key's value, in the same request. The first read of a key obtains a start
+ * record, a marker entry that detects later invalidations (results.ts). Everything that the request stores under that
+ * key refers to this record.
  *
  * A page request keeps the data that it has read or stored, and returns that data again without waiting for the
- * cluster. The reason is that Next.js holds a lock during a read and shares the lock with the request's background
- * prerender, which fails if it has to wait. The request therefore reuses even data that is stale or has since been
- * invalidated, but results rendered from such data are not stored.
+ * cluster. Waiting would fail the request's background prerender, which needs a lock that Next.js holds during each
+ * read. The request therefore reuses even data that is stale or has since been invalidated, but results rendered from
+ * such data are not stored.
  */
 
 import { type BuildPages, type BuiltHit, isEmptyShell } from './build-pages.ts'
@@ -51,8 +52,8 @@ interface Kept {
 interface FoundPage {
   readonly value: IncrementalValue
   /**
-   * The start record of the stored page. Undefined for a prerendered page or a local copy, which are not written back
-   * to the cluster.
+   * The marker entry that detects invalidations of the stored page. Undefined for a prerendered page or a local copy,
+   * because neither is written back to the cluster.
    */
   readonly start: Start | undefined
 }
@@ -85,8 +86,8 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const { kind, tags = [], softTags = [] } = context
     const key = await this.#keyOf(nextKey, kind)
     if (key === undefined) return null
-    // The key of a data entry is also checked as a tag, because `set` invalidates that tag if it cannot replace the
-    // entry.
+    // When reading data, also treat the key as a tag. If `set` cannot replace an entry, it invalidates the tag that is
+    // named after the key.
     const hit = isOfPage(kind)
       ? await this.#readPage(nextKey, key, context)
       : await this.#readData(key, [key, ...tags, ...softTags], context)
@@ -110,8 +111,9 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const read = this.#parts.reads.get(key)
     if (read?.kept !== undefined) read.kept.data = { value: entry, isStale: false }
     const start = kind === 'IMAGE' ? await results.begin() : read?.start
-    // An on-demand revalidation fetches without reading first, so its result has no start record and cannot be stored.
-    // Remove the old entry instead, which makes the next read fetch again.
+    // An on-demand revalidation fetches data without reading the cache first. There is then no `start` marker to detect
+    // invalidations during the fetch, so the result cannot be stored. Remove the old entry instead, which makes the
+    // next read fetch again.
     const isReplaced =
       start === undefined
         ? read === undefined && (await results.remove(key))
@@ -152,8 +154,8 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const read = reads.get(key)
     const tags = tagsOf(entry.value)
     if (entry.value !== null && read?.page?.value === entry.value) {
-      // The render has failed, and Next.js stores the old page again. Reuse the page's old start record, so that this
-      // write does not undo an invalidation.
+      // The render has failed, and Next.js stores the old page again. Keep the page's old `start` marker, so that
+      // invalidations since the original render still apply to the page.
       if (read.page.start !== undefined) await this.#write(key, read.page.start, entry, tags)
       return
     }
@@ -201,15 +203,15 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const { start, kept } = reads.get(key) ?? {}
     if (kept?.data === undefined || !tags.every((tag) => kept.tags.includes(tag))) return undefined
     void results.checkKept(start, context.tags ?? [])
-    // Check the key and the soft tags together with EVERY_RESULT, because a result rendered from the data may not carry
-    // these tags.
+    // Also check the key and the soft tags. Results rendered from this data might not carry those tags, so add
+    // EVERY_RESULT: if the check fails, no running render is stored.
     void results.checkKept(start, [EVERY_RESULT, key, ...(context.softTags ?? [])])
     return kept.data
   }
 
   /**
-   * Returns whether the read fetches data for a page, so that the request may reuse the data. Route handlers and server
-   * actions are excluded, because they may have another service invalidate the data and then read it again.
+   * Returns whether the read fetches data for a page, in which case the request may reuse the data. Route handlers and
+   * server actions must not reuse data, because between two reads they might ask another service to invalidate it.
    */
   #isDataOfPage({ kind, softTags = [] }: GetContext): boolean {
     return kind === 'FETCH' && !this.#parts.mayRunAction && isPage(softTags)

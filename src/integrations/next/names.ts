@@ -2,7 +2,9 @@
 
 import { createHash } from 'node:crypto'
 
-/** The maximum length of a ringcache tag. A key of this length also has room left for its prefixes. */
+/**
+ * The maximum length of a ringcache tag. The same limit is applied to keys, where it leaves enough room for prefixes.
+ */
 const NAME_BYTES_MAX = 256
 const PAGE_TAG = 'next:page:'
 const BUILD_TAG = 'next:build:'
@@ -54,7 +56,10 @@ export function isPathTag(tag: string): boolean {
   return tag.startsWith('_N_T_') || tag.startsWith(PAGE_TAG)
 }
 
-/** Returns the build-specific variant of `tag`, under which the build's instances replay known invalidations. */
+/**
+ * Returns a variant of `tag` that applies only to the prerendered pages of one build. Invalidating the variant affects
+ * no other cached result.
+ */
 export function buildTagOf(build: string, tag: string): string {
   return `${BUILD_TAG}${build}:${tag}`
 }

@@ -1,9 +1,11 @@
 /**
- * Records the latest page reads in this process, so that a write can find the start record (see results.ts) of a read
- * made through a different handler instance. Next.js uses two instances when it replaces a shell in the background.
+ * Records the latest page reads in this process. Each read obtains a start record, a marker entry that detects later
+ * invalidations (results.ts), and the write of the rendered page needs that record. When Next.js replaces a shell in
+ * the background, it reads and writes through different handler instances, so the writer looks up the record here.
  *
- * Both handlers are constructed before the read. The first read of the key since the writing handler was constructed is
- * therefore the matching read or an earlier read, and in both cases its start record is older than the render.
+ * The writer uses the first read of the key since its own construction. Both handlers are constructed before the
+ * matching read, so the writer finds either that read or an earlier read. In both cases, the start record is older than
+ * the render.
  */
 
 import { Recent } from './recent.ts'
@@ -19,8 +21,8 @@ export class PageReads {
   }
 
   /**
-   * Returns the start record of the first read of `key` whose number is at least `from`. Returns undefined if there is
-   * no such read, or if it may have been forgotten.
+   * Finds the first read of `key`, searching from read number `from`, and returns the `start` that was recorded for it.
+   * Returns undefined if there is no such read, or if the read may have been forgotten.
    */
   firstStart(key: string, from: number): Start | undefined {
     for (let at = from; ; at++) {
