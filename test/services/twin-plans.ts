@@ -16,8 +16,8 @@ export interface ColumnType {
   /** The initial values of the rows, as SQL literals. Many of these values lose precision when they are loaded. */
   readonly seeds: readonly string[]
   /**
-   * The values that the test writes. No sample equals the rounded value that loading a seed gives, because writing such
-   * a sample would look like leaving the column unchanged.
+   * The values that the test writes. Each differs from every initial value (`seeds`), even after loading has rounded
+   * that value. Otherwise, the write would look as if it left the column unchanged.
    */
   readonly samples: readonly Sample[]
   /** A wider type to which a migration may change the column. */
@@ -116,8 +116,8 @@ const WEIGHTS: Readonly<Record<Kind, number>> = {
 }
 
 /**
- * The time zones in which the steps run. No sample time below falls into an hour that one of these zones skips when its
- * clocks go forward.
+ * The time zones in which the steps run. The sample times below avoid the hours that these zones skip at the start of
+ * daylight saving time.
  */
 const ZONES = ['UTC', 'Europe/Berlin', 'America/Los_Angeles', 'Asia/Kolkata', 'Pacific/Kiritimati']
 const MICROS = '2026-01-05 10:00:00.123456'
@@ -131,7 +131,7 @@ const local = (time: string, sql = time): Sample => [() => new Date(time), text(
 const type = (sql: string, seeds: string[], samples: Sample[], wider?: string): ColumnType => ({
   sql,
   seeds: seeds.map(text),
-  // SQL NULL is not a sample if the JSON null is a seed, because both are loaded as `null`.
+  // Do not write SQL NULL to a column that may initially hold the JSON null, because both are loaded as `null`.
   samples: seeds.includes('null') ? samples : [...samples, NULL],
   ...(wider !== undefined && { wider }),
 })

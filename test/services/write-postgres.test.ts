@@ -16,8 +16,8 @@ import type { Target } from '../harness/stores/writers.ts'
 const PORT = 21480
 const WRITES = 6000
 /**
- * The `storeTimeout` for write-through. The key of a killed writer stays blocked for this long, and the test has to
- * wait that out.
+ * The `storeTimeout` for write-through. If a process is killed during a write, the key stays blocked for this long, so
+ * the test must wait as long.
  */
 const STORE_MS = 10_000
 
@@ -38,7 +38,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL behind a cluster', () => {
     await database?.stop()
   })
 
-  it('the cache and the table end up equal after write-throughs from four processes, some of which are killed', async () => {
+  it('write-through keeps the cache and the table equal, even if writing processes are killed', async () => {
     const [result] = await runThrough(
       targetOf('through', { flushInterval: 200, storeTimeout: STORE_MS }),
       1,
@@ -49,8 +49,9 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL behind a cluster', () => {
     expect(result?.cached).toBeGreaterThan(0)
   })
 
-  it('the table has every acknowledged write-behind after kills, an outage and a paused flusher', async () => {
-    // Choose the keys so that many receive their final write during each fault.
+  it('write-behind stores every acknowledged write despite killed and paused processes and a database outage', async () => {
+    // Choose the sequence of keys so that during each fault, many keys are written for the last time. A later write
+    // would hide a lost write.
     const keys = Uint32Array.from(
       { length: WRITES },
       (_, at) => Math.floor((at % (WRITES / 2)) / 3) + (at % 7) * 60,

@@ -1,5 +1,6 @@
 /**
- * Tests that the admin client keeps waiting while an operation makes progress, and fails with the cause when it cannot.
+ * Tests that the admin client keeps waiting while an operation makes progress. If the operation is stuck, the wait must
+ * fail with an error that names the cause.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -92,7 +93,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
     ['failed: node-3', [2]],
     ['missing: node-2, node-3', [1, 2]],
   ])(
-    'the wait reports "%s" and times out, and the moves continue once the nodes return',
+    'the admin client reports "%s" and times out, but the moves resume when the nodes return',
     async (cause, victims) => {
       const cluster = await ScriptedCluster.start({ nodes: 4 })
       const { said, end } = await startWaitAndKill(cluster, work, victims)
@@ -108,7 +109,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
     },
   )
 
-  it('the wait succeeds if the failed node restarts in time', async () => {
+  it("the admin client's wait succeeds if the failed node restarts before the timeout", async () => {
     const cluster = await ScriptedCluster.start({ nodes: 4 })
     const { said, end } = await startWaitAndKill(cluster, work, [2])
     await cluster.time.advance(9000)
@@ -118,7 +119,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
     expect(end()).toBe('done')
   })
 
-  it('the wait continues while a restarted node slowly loads its snapshots', async () => {
+  it('the admin client keeps waiting while a restarted node slowly loads its snapshots', async () => {
     const cluster = await ScriptedCluster.start({ nodes: 4, node: { snapshots: SNAPSHOTS } })
     const disk = cluster.node(2).snapshotDisk as SimulatedDisk
     const { said, end } = await startWaitAndKill(cluster, work, [2])
@@ -132,7 +133,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
     expect(end()).toBe('done')
   })
 
-  it("the wait succeeds if another node can take over the failed node's copies", async () => {
+  it("the admin client's wait succeeds if another node can take over the failed node's replicas", async () => {
     const cluster = await ScriptedCluster.start({ nodes: 5 })
     const { said, end } = await startWaitAndKill(cluster, work, [2])
     await cluster.time.advance(10_000)
@@ -156,7 +157,7 @@ it('waiting for a safe cluster survives a long outage of one node and a restart 
   expect(await end()).toBeUndefined()
 })
 
-it('a wait lasts for hours while slow work progresses, and times out after 15 minutes without progress', async () => {
+it('the admin client waits for hours if work progresses, but times out after 15 minutes without progress', async () => {
   const time = new VirtualTime()
   const findings = [{ code: 'partitions-learning', severity: 'info', message: 'being copied' }]
   // This stub needs only `clusterCheck`, because the `WaitMonitor` class makes no other call.

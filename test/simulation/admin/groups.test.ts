@@ -53,7 +53,7 @@ async function withUsers(nodes = 4) {
 }
 
 describe('a placement group', () => {
-  it('is placed on its configured nodes, and moves to other nodes without ever having fewer copies', async () => {
+  it('starts on its configured nodes, and keeps its replication factor while it moves to other nodes', async () => {
     const { cluster, cache, admin, run, time } = await withUsers()
     expect(setsOf(cluster, 'users')).toEqual(['node-3,node-4'])
     const added = cluster.addNode()
@@ -70,7 +70,7 @@ describe('a placement group', () => {
     expect(await run(cache.mget(KEYS))).toEqual(VALUES)
   })
 
-  it('that lacks a node does not keep other groups from being repaired, and is reported', async () => {
+  it('does not block the repair of other groups when it is short of a node, and appears in the cluster check', async () => {
     const { cluster, admin, run } = await withUsers()
     cluster.killNode(nodeOf(cluster, 'node-4'))
     await cluster.waitFor(() => setsOf(cluster, 'default').join() === 'node-1,node-2,node-3', 60_000)
@@ -81,7 +81,7 @@ describe('a placement group', () => {
     )
   })
 
-  it('prevents draining its nodes, and moves to other nodes if all of its nodes are drained by force', async () => {
+  it('lets its nodes be drained only by force, and then moves to other nodes', async () => {
     const { cluster, cache, admin, run } = await withUsers(5)
     await expect(run(admin.drainNode('node-4'))).rejects.toThrow('of the group users')
     for (const nodeId of ['node-3', 'node-4']) await run(admin.drainNode(nodeId, { force: true, wait: true }))
@@ -92,7 +92,7 @@ describe('a placement group', () => {
     )
   })
 
-  it('restarts on its own nodes when all its copies are lost', async () => {
+  it("recreates a partition on one of the group's nodes when all replicas of that partition are lost", async () => {
     const { cluster, cache, admin, run } = await withUsers(5)
     await run(admin.groups.alter('users', { factor: 1 }, { wait: true }))
     cluster.killNode(nodeOf(cluster, 'node-4'))
@@ -125,7 +125,7 @@ describe('a placement group', () => {
     await expect(run(moving)).rejects.toThrow('the rebalance is paused')
   })
 
-  it('gets more or fewer copies while the rebalance is paused', async () => {
+  it('can change its replication factor while the rebalance is paused', async () => {
     const { cluster, admin, run } = await withUsers()
     await run(admin.pauseRebalance())
     for (const factor of [4, 2]) {
@@ -138,7 +138,7 @@ describe('a placement group', () => {
 
   const deaths = [1, 2, 3, 4].flatMap((node) => [2, 5].map((commits) => [node, commits] as const))
   it.each(sized([[3, 2] as const], deaths))(
-    'loses no acknowledged write if node-%i dies %i commits into a move and a reduction of its copies',
+    'loses no acknowledged write if node-%i dies %i topology changes after the placement was altered',
     async (node, commits) => {
       const { cluster, cache, run, time } = await withUsers()
       // Delay the links to node-2, so that its copies lack the latest writes. A majority acknowledges these writes
@@ -174,7 +174,7 @@ describe('a placement group', () => {
     },
   )
 
-  it('cannot be changed before all nodes support it', async () => {
+  it('cannot be changed until all nodes support placement groups', async () => {
     const { cluster, run } = await openOwnCluster({}, { node: { featureLevels: { min: 1, max: 6 } } })
     await expect(run(adminOf(cluster).groups.alter('default', { factor: 2 }))).rejects.toMatchObject({
       code: 'UNSUPPORTED',
@@ -243,7 +243,7 @@ describe('a partitioner', () => {
     expect(await run(routed.mdelete(['s:1', 'a', 'b']))).toBe(2)
   })
 
-  it('rejects a partitionKey that returns no region, and the partitions option without the admin option', async () => {
+  it('rejects a partitionKey function that returns no region, and requires `admin` if `partitions` is set', async () => {
     const { cache, failure } = await open()
     const routed = partitioner(cache, { partitionKey: () => undefined as never })
     expect(await failure(routed.get('a'))).toMatchObject({ code: 'INVALID_ARGUMENT' })
@@ -263,7 +263,7 @@ describe('a partitioner', () => {
   })
 })
 
-describe('replication: n', () => {
+describe('a write with the option `replication: n`', () => {
   const writes: Record<string, (cache: Cache, options: { replication: number }) => Promise<unknown>> = {
     set: (cache, options) => cache.set('k', 1, options),
     largeSet: (cache, options) => cache.set('k', new Uint8Array(100_000), options),
@@ -293,7 +293,7 @@ describe('replication: n', () => {
     expect(await copiesAfter('strict', 1)).toBe(3)
   })
 
-  it('is refused if n exceeds the replication factor or the in-sync replicas, but waits for a returning node', async () => {
+  it('fails if fewer than n replicas are in sync, unless a node returns before the timeout', async () => {
     const { cluster, cache, run, failure, time } = await openOwnCluster({ timeout: 500 })
     const third = nodeOf(cluster, 'node-3')
     cluster.killNode(third)

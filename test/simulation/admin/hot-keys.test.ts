@@ -56,7 +56,7 @@ describe('hot keys', () => {
   it.each([
     { coherent: false, method: 'get' },
     { coherent: true, method: 'getOrSet' },
-  ] as const)("nearCache: 'hot' takes 90 % of a changing key's reads off its primary: %o", async (given) => {
+  ] as const)("nearCache: 'hot' serves 90 % of a hot key's reads locally, even while the key changes (%o)", async (given) => {
     const { removed, behindMax } = await mitigate({ ...given, seconds: sized(2, 10) })
     expect(removed).toBeGreaterThanOrEqual(0.9)
     expect(behindMax).toBeLessThanOrEqual(given.coherent ? 0 : 1)
@@ -89,7 +89,7 @@ describe('hot keys', () => {
     expect(((await hotKeysOf(cluster, 300_000))[0]?.perMinute ?? 0) / 2500).toBeCloseTo(1, 1)
   })
 
-  it('reads that an embedded node answers directly are counted', async () => {
+  it('reads count towards hot keys even if an embedded node answers them in its own process', async () => {
     const { cluster } = await openOwnCluster({}, { nodes: 1 })
     const { core, host } = cluster.nodes[0] as TestNode
     const op = Object.assign(new Operation(), { opcode: Opcode.get, keyEnd: 3 })
@@ -138,7 +138,7 @@ describe('slow calls', () => {
     expect(calls[0]?.key).toMatch(/^k\d+$/)
   })
 
-  it('a large value is named as the cause', async () => {
+  it('a slow write of a large value is listed with the cause "size"', async () => {
     const { cluster, cache, run } = await openOwnCluster({ compression: false }, FAR)
     await run(cache.set('video', Buffer.alloc(1_000_000)))
     expect(await slowCalls(cluster)).toMatchObject([
@@ -172,7 +172,7 @@ it('a client is listed once, with its request rate summed over all nodes', async
   ])
 })
 
-it('the holder of a lock is known after a failover', async () => {
+it("the list of locks still names a lock's holder after a failover", async () => {
   const { cluster, cache, run, connect } = await openOwnCluster({ name: 'worker' })
   await cluster.waitFor(() =>
     cluster.nodes.every(({ core }) => core?.dataPlane?.topology.featureLevel === SUPPORTED_LEVELS.max),
@@ -186,7 +186,7 @@ it('the holder of a lock is known after a failover', async () => {
   ])
 })
 
-it('keys are shown only to callers who may read them', async () => {
+it('the lists of hot keys, big keys and slow calls hide keys that the caller may not read', async () => {
   const guarded = await GuardedCluster.open({ network: { latencyMinMs: 10, latencyMaxMs: 10 } })
   const { cluster } = guarded
   onTestFinished(() => cluster.close())

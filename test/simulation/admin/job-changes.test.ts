@@ -1,4 +1,4 @@
-/** Tests changing and dropping a job through different nodes, while one of the nodes learns of commits late. */
+/** Tests changing and dropping a job through different nodes, while one node still has an outdated view of the job. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { NodeJobs } from '../../../src/node/jobs/node-jobs.ts'

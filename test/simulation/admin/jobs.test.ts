@@ -24,7 +24,7 @@ const PROBE: JobDefinition = {
 const SLOW: JobDefinition = { ...PROBE, name: 'slow', schedule: '*/5 * * * * *' }
 
 const STEP_MS = 150
-/** Returns the number of steps of a short run, which takes up to 1.5 s. */
+/** Returns how many steps a short job run has. Such a run takes up to 1.5 s. */
 const short = ({ atMs }: RunName): number => 1 + ((atMs / 1000) % 10)
 
 interface Bench {
@@ -101,7 +101,7 @@ describe('a cluster with jobs', () => {
   })
 
   it.each(sized([0], [0, 1, 2, 3, 4, 5, 6, 7, 8]))(
-    'repeats a run on another node when its owner dies during the run (seed %i)',
+    'repeats a job on another node if the executing node dies (seed %i)',
     async (seed) => {
       const bench = await openBench(100 + seed)
       const { cluster, ledger } = bench
@@ -148,9 +148,10 @@ describe('a cluster with jobs', () => {
   })
 
   it.each(sized([0], [0, 1, 2, 3, 4, 5]))(
-    'lets only one node at a time execute a run when its owner is cut off (seed %i)',
+    'never runs a job on two nodes at once if the executing node is partitioned away (seed %i)',
     async (seed) => {
-      // Speed up failure detection, so that the other nodes notice the cut before the owner would finish its run.
+      // Speed up failure detection, so that the other nodes notice the network partition before the isolated node
+      // finishes the job.
       const membership = { probeIntervalMs: 100, probeTimeoutMs: 50, suspicionMultiplier: 4 }
       const bench = await openBench(
         400 + seed,

@@ -23,7 +23,7 @@ async function run(kind: string, spec: object, isDryRun = false): Promise<EndedR
   return cluster.run(jobs.whenEnded(name))
 }
 
-describe('cleanup', () => {
+describe('the cleanup job', () => {
   it('removes entries that were not written recently from all replicas of the given regions', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 1, regions: [{}, { name: 'kept' }] })
     const cache = await cluster.connect()
@@ -57,7 +57,7 @@ describe('cleanup', () => {
     })
   })
 
-  it('is repeated from the start when the node that owns the run dies', async () => {
+  it('starts again on another node if the node that runs it dies', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 3 })
     const cache = await cluster.connect()
     const keys = Array.from({ length: 2000 }, (_, i) => `k${i}`)
@@ -95,7 +95,7 @@ describe('a job whose work is spread over all nodes', () => {
   })
 })
 
-describe('compact', () => {
+describe('the compact job', () => {
   it('frees the memory of dead records if their share exceeds the threshold', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 4 })
     const cache = await cluster.connect()
@@ -121,7 +121,7 @@ describe('compact', () => {
   })
 })
 
-describe('rebalance', () => {
+describe('the rebalance job', () => {
   it('starts only when a node holds more than its share of the partitions', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 5, node: { partitionCount: 32 } })
     expect((await run('rebalance', { threshold: 0.2 })).result).toMatch(/nothing to do$/)
@@ -140,7 +140,7 @@ describe('rebalance', () => {
   })
 })
 
-describe('a manually started run', () => {
+describe('a manually started job run', () => {
   it('is refused while a run of the same job is in progress, and can be cancelled', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 7 })
     const { jobs } = firstCore()

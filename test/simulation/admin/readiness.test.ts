@@ -22,7 +22,10 @@ function readinessOf({ nodes }: ScriptedCluster): Readiness[] {
   return nodes.flatMap(({ core }) => (core === undefined ? [] : new Readiness(core)))
 }
 
-/** Waits until any node is ready, and then makes calls whose timeout is too short to wait for a partition. */
+/**
+ * Waits until any node reports that it is ready, and then expects calls to succeed. Their timeout is short, so they
+ * fail if any partition is not serving yet.
+ */
 async function expectCallsOnceReady(cluster: ScriptedCluster, limitMs: number): Promise<void> {
   const all = readinessOf(cluster)
   await cluster.waitFor(() => all.some(({ obstacle }) => obstacle === undefined), limitMs)
@@ -32,7 +35,7 @@ async function expectCallsOnceReady(cluster: ScriptedCluster, limitMs: number): 
   await cluster.waitFor(() => all.every(({ obstacle }) => obstacle === undefined))
 }
 
-it('a node that joins while all other nodes restart does not delay the partitions', async () => {
+it('a restarted cluster becomes ready without delay even if a new node joins at the same time', async () => {
   const cluster = await filled()
   await cluster.stopAll()
   cluster.addNode()
@@ -97,7 +100,7 @@ it('the failure of a node does not make the others unready', async () => {
   }
 })
 
-it('a cluster whose partitions all wait for an operator has started, but is not ready', async () => {
+it('nodes report started but not ready while all partitions wait for manual recovery', async () => {
   const cluster = await filled({ node: { onMajorityLoss: 'block' } })
   await cluster.stopAll()
   cluster.startAll()

@@ -39,7 +39,7 @@ async function adviceFor(name: string): Promise<RegionAdvice> {
   return advice
 }
 
-/** @returns the hit ratio */
+/** Runs the workload `round` repeatedly with random keys, and returns the measured hit ratio. */
 async function play(cache: Cache<string>, round: Round, rounds = ROUNDS): Promise<number> {
   const random = new SeededRandom(1)
   let [hits, reads] = [0, 0]
@@ -169,7 +169,7 @@ describe('the predicted hit ratio curve of a region', () => {
     expect(summary).toMatch(/would buy nothing.*half the size would do as well/)
   })
 
-  it('reports node memory as the limit of a full region that has no budget', async () => {
+  it("names the node's memory as the limiting factor if a full region has no size limit of its own", async () => {
     const value = new Uint8Array(40_000)
       .map((_, at) => Math.imul(at, at) >>> 7)
       .join()

@@ -1,6 +1,6 @@
 /**
- * Tests that calls on one key are not limited to one per round trip. When the work itself is the bottleneck, the error
- * must say so.
+ * Tests that a client can make more than one call per round trip on the same key. If a key does get more calls than it
+ * can handle, the error must name that key as the cause.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -40,7 +40,7 @@ describe('calls on one key at a rate of twenty per round trip', () => {
     expect(slowestMs).toBeLessThanOrEqual(4 * ROUND_TRIP_MS)
   })
 
-  it('keep their order and all succeed if the event loop stalls while the client holds them back', async () => {
+  it("all succeed in order if the client's event loop stalls while they are queued", async () => {
     const { cluster, cache } = await timedCluster({}, { timeout: '2s' })
     const host = cluster.clientHost('client')
     // Let this read be sent before any write queues behind it, so that the client has to hold back all later calls.
@@ -54,7 +54,7 @@ describe('calls on one key at a rate of twenty per round trip', () => {
     expect(await cluster.run(Promise.all(calls))).toEqual(calls.map((_, i) => 1 + Math.floor(i / 2)))
   })
 
-  it('keep their order at a feature level at which nodes do not yet record answers', async () => {
+  it('keep their order on older nodes, which do not remember read results for retries', async () => {
     const { cluster, cache } = await timedCluster({ node: { featureLevels: { min: 1, max: 8 } } })
     const calls = Array.from({ length: 40 }, (_, i) => (i % 2 === 0 ? cache.increment('k') : cache.get('k')))
     expect(await cluster.run(Promise.all(calls))).toEqual(calls.map((_, i) => 1 + Math.floor(i / 2)))

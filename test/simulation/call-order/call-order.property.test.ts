@@ -69,7 +69,7 @@ const steps = fc.record({
   pauseMs: fc.constantFrom(0, 0, 0, 0.5, 2),
 })
 
-it('a burst of reads and writes has the results of a sequence of awaited calls, even if answers are lost', async () => {
+it('a burst of unawaited calls gives the same results as sequential calls, even if responses are lost', async () => {
   const property = fc.asyncProperty(
     fc.array(steps, { minLength: 10, maxLength: 60, size: 'max' }),
     fc.constantFrom(...Object.keys(FAULTS)),
