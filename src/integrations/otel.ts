@@ -1,6 +1,7 @@
 /**
- * `ringcache/otel`: OpenTelemetry spans for the calls of all clients in this process (docs/reference/tracing.md). Needs
- * the package `@opentelemetry/api`, and with `endpoint` also those of the SDK.
+ * `ringcache/otel` creates OpenTelemetry spans for the calls of all clients in this process
+ * (docs/reference/tracing.md). It needs the package `@opentelemetry/api`. The option `endpoint` also needs the packages
+ * of the OpenTelemetry SDK.
  */
 
 import type * as Otel from '@opentelemetry/api'
@@ -38,7 +39,10 @@ export interface TracingOptions {
 }
 
 export interface Tracing {
-  /** Ends tracing. With `endpoint` it first sends the remaining spans, and rejects if that fails. */
+  /**
+   * Ends tracing. If the option `endpoint` was given, first exports the remaining spans, and rejects if the export
+   * fails.
+   */
   stop(): Promise<void>
 }
 

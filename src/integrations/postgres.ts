@@ -117,12 +117,13 @@ class Store<V> implements PostgresStore<V>, TableStore<V> {
   readonly #open: Open<V>
   readonly #stamps: Stamps
   /**
-   * The result of the set-up. Until a set-up has succeeded, each call runs its own, so that aborting one call cannot
-   * fail another call.
+   * The result of the set-up. Until a set-up has succeeded, each call runs a separate set-up, so that aborting one call
+   * cannot fail another call.
    */
   #known: Known<V> | undefined
   /**
-   * The most recent table definition. Unlike `#known`, it survives a failure, after which the definition is read again.
+   * The most recent table definition. A failure clears `#known` but not this field, which is needed to find the same
+   * table when the definition is read again.
    */
   #last: Table<V> | undefined
 

@@ -12,7 +12,9 @@ export interface FileSystem {
   stat(path: string): Promise<{ readonly mtimeMs: number }>
 }
 
-/** The fields that ringcache uses from the context that Next.js passes to the constructor of a `cacheHandler`. */
+/**
+ * The context that Next.js passes to the constructor of a `cacheHandler`, reduced to the fields that ringcache uses.
+ */
 export interface HandlerContext {
   readonly fs?: FileSystem
   readonly serverDistDir?: string

@@ -1,10 +1,13 @@
 /**
  * Stores render results in the cluster, and checks whether they are still valid (decision 0036).
  *
- * Cache entries do not carry the tags of their results, because the tags are known only after the render, the soft tags
- * are known only to the reader, and there may be more tags than an entry can carry. Instead, an empty *start record* is
- * written before the render, and the result refers to that record. A read requests the record with the option `tags`,
- * and the cluster returns it only if none of the tags has been invalidated since the record was written.
+ * A result's tags are not attached to its cache entry, for three reasons. The tags are known only after the render.
+ * Next.js passes the soft tags (the implicit tags of a route) only to the reader. There may also be more tags than an
+ * entry can carry.
+ *
+ * Instead, an empty entry, the *start record*, is written before the render, and the result refers to that record. A
+ * read requests the record with the option `tags`, and the cluster returns the record only if none of the tags has been
+ * invalidated since the record was written.
  *
  * Invariants:
  * - A result's start record was written before its render began. An older record is safe, and at worst costs an extra
@@ -12,7 +15,7 @@
  * - A result whose start record is missing is a miss, so eviction never revives an invalidated result. No clocks are
  *   compared.
  * - All start records are in one partition, so an invalidation reaches them atomically. A page render that begins after
- *   an invalidation therefore never finds data from before it.
+ *   an invalidation therefore never finds data from before the invalidation.
  * - No method rejects. After a timeout, no requests are sent to the cluster for a while, so that a page with many reads
  *   waits only once.
  *
@@ -46,14 +49,19 @@ export interface Start {
 }
 
 export interface Hit<T> extends Result<T> {
-  /** The result's start record. Undefined if the hit is this process's local copy, which always counts as stale. */
+  /**
+   * The marker entry that was written before the result's render, to detect later invalidations. Undefined if the hit
+   * is this process's local copy, which always counts as stale.
+   */
   readonly start: Start | undefined
   readonly isStale: boolean
 }
 
 interface Stored<T> extends Result<T> {
   readonly start: string
-  /** A random id of this result, which avoids serializing the same local copy again on every hit. */
+  /**
+   * A random id of this result. If a process's local copy already has this id, a hit need not serialize the copy again.
+   */
   readonly id?: number
 }
 
@@ -64,11 +72,17 @@ interface Stored<T> extends Result<T> {
 export const MADE_OF_STALE = 'ringcache:stale'
 /** The maximum duration of a render. The result of a longer render is not stored. */
 export const RENDER_MS_MAX = 300_000
-/** The number of levels of nested `'use cache'` calls through which the use of an outdated result is tracked. */
+/**
+ * If a `'use cache'` result is outdated, the results of the enclosing calls are outdated too. This is tracked through
+ * at most this many levels of nesting.
+ */
 export const NESTING_MAX = 3
 /** The maximum time to live. Every result must expire, because the results of an old build are never read again. */
 export const LIFE_MS_MAX: number = 30 * 24 * 3_600_000
-/** How long the start record of a replaced result is kept, so that reads in progress can still find it. */
+/**
+ * After a result is replaced, its marker entry (see `Start`) is kept for this long, so that reads in progress can still
+ * validate the old result.
+ */
 const REPLACED_MS = 10_000
 const TAGS_PER_READ = 64
 const PAUSE_MS = 1000
@@ -80,9 +94,11 @@ export class Results {
   readonly #ports: NextPorts
   readonly #invalidations: Invalidations
   /**
-   * One map per nesting depth, from a tag to the last time at which running renders were found to use an outdated
-   * result with that tag. Map n + 1 covers results that may have been rendered from a result in map n. The depth is
-   * limited, because continuously overlapping renders would otherwise never be stored.
+   * Records, for each tag, when a result with that tag was last found to be outdated while in use. A render that was
+   * running at that time and has the tag is not stored.
+   *
+   * There is one map per nesting depth: map n + 1 covers results that may have been rendered from a result in map n.
+   * The depth is limited, because continuously overlapping renders would otherwise never be stored.
    */
   readonly #outdatedMs = Array.from({ length: NESTING_MAX }, () => new Recent<number>())
   /** The calls of `checkShared` and `checkKept` that are under way. */
@@ -116,15 +132,15 @@ export class Results {
     if (hit !== undefined) return hit
     const copy = this.copies.find<T>(key, furtherTags)
     if (copy === undefined) return undefined
-    // Prevent all running renders from being stored. Another process may have invalidated the copy, and the cluster may
-    // be available again by the time a render that used the copy ends.
+    // Prevent all running renders from being stored, because they may use this copy, which another process may have
+    // invalidated. Otherwise, if the cluster recovers before such a render ends, outdated data would be cached.
     this.#markOutdated(0, [EVERY_RESULT])
     return { ...copy, start: undefined, isStale: true }
   }
 
   /**
-   * Writes a start record, against which later invalidations are detected. The render must not begin before this
-   * resolves.
+   * Writes a start record, an empty entry that is used to detect all later tag invalidations. The render must not begin
+   * before the returned promise resolves.
    */
   begin(): Promise<Start | undefined> {
     return this.attempt(async (cache) => {
@@ -134,7 +150,8 @@ export class Results {
   }
 
   /**
-   * Returns a new start record for a finished render, or undefined if any of its tags was invalidated since `start`.
+   * Writes a new marker entry to replace `start` for a finished render. Returns undefined if any of the render's tags
+   * has been invalidated since `start` was written.
    */
   async renew(start: Start, tags: readonly string[]): Promise<Start | undefined> {
     const renewed = await this.begin()
@@ -165,28 +182,29 @@ export class Results {
       ])
       if (record === undefined) return false
       await cache.set(key, { ...result, start: start.key, id: this.#ports.random.uint32() }, { ttl })
-      // Extend the start record's life only after the write has succeeded. Otherwise every request for a page that is
-      // too large to store would leave a record behind for the page's whole lifetime.
+      // Extend the time to live of the `start` entry only after the result has been stored. Otherwise, if a page is too
+      // large to store, every request for the page would leave a long-lived entry behind.
       await Promise.all([
         cache.expire(start.key, ttl + REPLACED_MS),
         replaced !== undefined && replaced.start !== start.key && cache.expire(replaced.start, REPLACED_MS),
       ])
       return true
     })
-    // Remove the old result if the new result was not stored. Otherwise the stale result would be served until it
-    // expires, if every refresh is too large or has its start record evicted.
+    // Remove the old result if the new result was not stored. Every refresh may fail in the same way, because the
+    // result is too large or its `start` entry is evicted. The stale result would then be served until it expires.
     if (isStored !== true) await this.remove(key)
     return isStored === true
   }
 
   /**
-   * Checks a result that Next.js shares with renders that began later than the result's own render. If the result was
-   * invalidated meanwhile, the start records of those renders may be too new to detect that. In that case, running
-   * renders with any of the result's tags are prevented from being stored.
+   * Checks whether a result was invalidated while it was being computed, and if so, prevents running renders with any
+   * of its tags from being stored.
    *
-   * Call this method as soon as the result is complete, for the renders that already have it, and again once no further
-   * render can get it.
-   * @param start the result's start record. A result without a start record counts as invalidated.
+   * Next.js shares a pending result with other renders. A render that began after the invalidation would not notice by
+   * itself that the shared result is outdated.
+   *
+   * Call this method twice: as soon as the result is complete, and again once no further render can receive the result.
+   * @param start the marker entry written before the result was computed. Without it, the result counts as invalidated.
    */
   async checkShared(
     start: Start | undefined,
@@ -238,8 +256,8 @@ export class Results {
   }
 
   /**
-   * Returns the freshness of a result with these tags, given the invalidations since its start record was written. Call
-   * this method inside `attempt`, which handles failures.
+   * Returns the freshness of a result with these tags, given the invalidations since the entry `startKey` was written.
+   * Call this method inside `attempt`, which handles failures.
    */
   async freshness(cache: Cache, startKey: string, tags: readonly string[]): Promise<Freshness> {
     const names = [...new Set([EVERY_RESULT, ...tags.flatMap(spellingsOf)])]
@@ -252,8 +270,8 @@ export class Results {
     }
     const unconfirmed = this.#invalidations.freshness(names)
     if (unconfirmed === 'gone') return 'gone'
-    // Read without `allowStale` first. A single read with `allowStale` could distinguish fresh from stale, but a node
-    // that is cut off from the cluster may answer such a read.
+    // Read without `allowStale` first. A node that is cut off from the cluster may answer a read with `allowStale`, so
+    // such a read cannot prove that the result is fresh.
     if (await isShown(false)) return unconfirmed
     return (await isShown(true)) ? 'stale' : 'gone'
   }
@@ -294,8 +312,9 @@ export class Results {
   }
 
   /**
-   * Returns the tags that may have been invalidated since `start`. Soft tags are checked individually, because some
-   * soft tags are common to all pages.
+   * Returns the tags that may have been invalidated since `start`. Soft tags (the implicit tags of a route) are checked
+   * one by one. Some are common to all pages, so reporting them needlessly would prevent all running renders from being
+   * stored.
    */
   async #outdatedAmong(
     start: Start | undefined,
@@ -303,8 +322,8 @@ export class Results {
     softTags: readonly string[],
   ): Promise<readonly string[]> {
     if ((await this.#freshnessIfKnown(start, [...tags, ...softTags])) === 'fresh') return []
-    // If the start record is missing, report only the result's own tags. A full region can evict the record of every
-    // slow call, and that must not prevent all other renders from being stored.
+    // If the `start` entry is missing, return only the result's own tags. A region that is out of space may evict this
+    // entry during every slow call, which must not prevent all other renders from being stored.
     const record = start && (await this.attempt((cache) => cache.get(start.key, { read: 'primary' })))
     if (record === undefined) return tags
     const groups = [tags, ...[EVERY_RESULT, ...softTags].map((tag) => [tag])]

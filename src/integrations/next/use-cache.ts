@@ -2,9 +2,10 @@
  * The cache handler for `'use cache'`, for the Next.js option `cacheHandlers`. The keys that Next.js passes already
  * contain the build and the arguments of the call.
  *
- * A `set` can be matched to the preceding `get` only by the key and by the time at which the render began. The process
- * therefore remembers one start record (see results.ts) per key, and uses that record only for a render that began
- * after it was written.
+ * Each `set` needs the start record that the preceding `get` obtained, a marker entry that detects invalidations during
+ * the render (results.ts). The two calls can be matched only by the key and by the time at which the render began. The
+ * process therefore remembers one start record per key, and uses it only for a render that began after the record was
+ * written.
  */
 
 import type { Durations } from './invalidations.ts'
@@ -36,23 +37,24 @@ type Value = Omit<UseCacheEntry, 'value' | 'tags'> & { readonly bytes: Uint8Arra
 
 /** The state that the last `get` of a key has left for the `set` that may follow. */
 interface Prepared {
-  /** The start record for the render, or undefined if the record could not be written. */
+  /** The marker entry that detects invalidations during the render, or undefined if the entry could not be written. */
   readonly start: Start | undefined
   /**
-   * Whether the start record was written for a render that is still running. Later misses do not replace such a record,
-   * because a slow render could then never be stored.
+   * Whether `start` was written for a render that is still running. If so, later misses must not replace `start`. A
+   * render needs a `start` that is older than itself, so a slow render could otherwise never be stored.
    */
   readonly isUnused: boolean
   readonly softTags: readonly string[]
   /**
-   * The time at which the first render after the `get` ended. A render that begins later had no `get` of its own, as
-   * happens with the key for root params.
+   * The time at which the first render after the `get` ended. A render that begins later had no `get` of its own, and
+   * is not stored. Next.js causes such renders for the key that it uses for root params.
    */
   readonly usedMs?: number
 }
 
 /**
- * The minimum size charged for a remembered read. A read may be larger, because its soft tags contain the request path.
+ * The minimum size that an entry of `prepared` counts towards the map's limit. An entry may count for more, because its
+ * soft tags contain the request path.
  */
 const PREPARED_BYTES = 2048
 
@@ -75,8 +77,8 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
   async function prepareRender(key: string, hit: Hit<Value> | undefined, softTags: string[]): Promise<void> {
     const { start, isUnused = false } = prepared.get(key) ?? {}
     if (hit?.isStale === false && hit.start?.key !== start?.key) {
-      // Remember the start record even for a fresh hit, because Next.js may consider the entry too old and render it
-      // again.
+      // Prepare for a `set` even after a fresh hit, because Next.js may decide that the entry is due for revalidation
+      // and render it again.
       remember(key, { start: hit.start, isUnused: false, softTags })
       return
     }
@@ -92,19 +94,21 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
     results.copies.keep(key, rendered, beganMs)
     const known = prepared.get(key)
     if (known === undefined) {
-      // If the render's read was evicted, treat the result as invalidated, because other requests may share this
-      // result.
+      // If the state of this render's `get` was evicted from `prepared`, the result cannot be validated. Treat the
+      // result as invalidated, because other requests may be using it.
       if (hasForgotten(beganMs)) await results.checkShared(undefined, rendered.tags, [])
       return
     }
     const { softTags, usedMs } = known
-    // Discard a render that began before the start record was known. No other request can share that render, because
-    // Next.js does not read a key while it shares a running call for the key.
+    // Discard a render that began before the `start` marker existed, because the marker could miss an invalidation. No
+    // other request can be using that render: the marker comes from a `get`, and Next.js does not call `get` while it
+    // shares a running render of the key.
     if (known.start !== undefined && known.start.knownMs > beganMs) return
     if (usedMs !== undefined && beganMs > usedMs) return
     remember(key, { ...known, isUnused: false, usedMs: usedMs ?? clock.monotonicMs() })
-    // Use the start of the render as `knownMs`. The record of a hit may be much older, and results found outdated
-    // before the render began cannot have gone into this render.
+    // Set `knownMs` to the time at which the render began, although the marker entry may be much older. Results that
+    // were found outdated before that time cannot have gone into this render, so they must not prevent it from being
+    // stored.
     const start = known.start && { key: known.start.key, knownMs: beganMs }
     await Promise.all([
       start !== undefined && results.write(key, start, rendered, rendered.value.expire, softTags),
@@ -124,8 +128,8 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
       const { bytes, ...times } = hit.value
       const entry = { ...times, tags: [...hit.tags], value: streamOf(bytes) }
       if (!hit.isStale) return entry
-      // Backdate the stale entry so that Next.js refreshes it. Renders that share this read inherit its tags and
-      // `revalidate`, so `revalidate` must remain a valid value for a page.
+      // Backdate the stale entry so that Next.js refreshes it. `revalidate` is lowered only to 1 s, because pages that
+      // use this entry inherit its tags and its `revalidate`, and the value must be valid for a page.
       return {
         ...entry,
         tags: [...hit.tags, MADE_OF_STALE],

@@ -29,8 +29,8 @@ interface OpenSpan {
   /** The context in which `span` is the active span. */
   context: Otel.Context
   /**
-   * The offset that converts monotonic time to wall-clock time. Nested spans share one offset, because the wall clock
-   * has only millisecond resolution.
+   * The offset that converts monotonic time to wall-clock time. Nested spans share one offset, because separate
+   * readings of the wall clock could shift them against each other by up to a millisecond.
    */
   readonly originMs: number
   readonly startMs: number
@@ -76,7 +76,8 @@ export class Spans {
       name: `store.${method} ${region}`,
       kind: INTERNAL,
       attributes: { 'ringcache.key_count': keyCount },
-      // A flush starts a new trace, because its active context belongs to whichever call happened to start the timer.
+      // A background flush to the store starts a new trace. The active context belongs to an unrelated call, which
+      // merely happened to start the flush timer.
       isRoot: method === 'flush',
     }))
     // The cast is needed because diagnostics channels are untyped.

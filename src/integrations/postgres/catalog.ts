@@ -54,8 +54,8 @@ export type Begin = (query: Query, sql: string) => Promise<{ readonly isSecured:
 export interface Table<V> {
   readonly relation: Relation
   /**
-   * `stamps` is the quoted name of the table with the column `stamp`, which orders the writes of a key. `generations`
-   * is the quoted name of the table of generation numbers.
+   * `stamps` and `generations` are quoted table names. The first table has the column `stamp`, a number that orders the
+   * writes of a key. The second table numbers each recreation of the region, so that those numbers keep rising.
    */
   readonly stamps: string
   readonly generations: string

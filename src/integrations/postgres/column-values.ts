@@ -16,15 +16,15 @@ export function isLocalTime({ baseType }: Column): boolean {
 }
 
 /**
- * Returns whether the column may contain floating-point numbers. This is assumed for unknown types, such as composite
- * types.
+ * Returns whether the column may contain floating-point numbers. The result is true for unknown types, such as
+ * composite types.
  */
 export function mayHaveFloats({ baseType, labels }: Column): boolean {
   return labels === null && !WITHOUT_FLOATS.test(baseType)
 }
 
 /**
- * Returns whether this module does not know the column's type. The text form of such a type may contain binary data or
+ * Returns true for column types that this module does not know. The text form of such a type may contain binary data or
  * object names, as with a composite type or `regclass`.
  */
 export function hasUnknownType(column: Column): boolean {

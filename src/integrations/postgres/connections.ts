@@ -165,8 +165,8 @@ export class Connections {
         throw error
       }
     }
-    // Ignore the `error` event, which would end the process without a listener. A lost connection also fails the
-    // statement.
+    // Ignore the `error` event, because without a listener it would crash the process. A lost connection is noticed
+    // anyway, because the statement fails too.
     client.on('error', ignore)
     let isSound = true
     try {

@@ -2,10 +2,15 @@
  * Stores values in an existing application table. Some columns form the key, and the other columns are the properties
  * of the value.
  *
- * The stamps that order the writes of each key are kept in an auxiliary table. A write transaction first raises the
- * stamps, which locks them. It then locks and reads the rows whose stamps increased, and writes only the properties
- * that differ, because a load may round a column and writing it back would change it. These steps must be separate
- * statements, because a single statement would not see a row that was inserted while it waited for the lock on a stamp.
+ * Each write has a stamp, a number that orders the writes of a key. The stamps are kept in an auxiliary table. A write
+ * transaction has three steps:
+ * 1. Store each stamp that is higher than the key's stored stamp. This also locks the stamps.
+ * 2. Lock and read the rows whose stamps increased.
+ * 3. Write only the properties that differ. A load may round a column's value, so writing back an unchanged property
+ *    could alter the column.
+ *
+ * The steps must be separate statements. A single statement would miss a row that was inserted during the wait in step
+ * 1.
  *
  * Each read also checks that the table's columns have not changed.
  */
@@ -190,7 +195,10 @@ export class ExistingTable<V> implements Table<V> {
     return found
   }
 
-  /** Stores each row's stamp if it is higher than the stored stamp, and returns the rows for which it was higher. */
+  /**
+   * Returns the rows that are newer than the last write of their key, and records their stamps (the numbers that order
+   * writes).
+   */
   async #raiseStamps(query: Query, rows: readonly TableRow<V>[]): Promise<TableRow<V>[]> {
     const raised = await query<[string]>(
       `insert into ${this.stamps} as t (key, stamp) select * from unnest($1::text[], $2::numeric[])
@@ -310,7 +318,8 @@ export class ExistingTable<V> implements Table<V> {
         `the member ${quoteKey(unlisted)} is not in the option \`columns\``,
         TemporaryRefusal,
       )
-    // Compare only the counts, because PostgreSQL keeps the number of a dropped column but not its name.
+    // Accept the unknown properties if at least as many columns have been dropped since the value was cached. Names
+    // cannot be compared, because PostgreSQL does not keep the name of a dropped column.
     const dropped = this.relation.dropped.filter((number) => (columnBits >> BigInt(number)) & 1n)
     if (dropped.length >= foreign.length) return given
     throw this.#refusal(key, `it has no column ${foreign.map(quoteKey).join(' or ')}`, TemporaryRefusal)

@@ -1,10 +1,10 @@
 /**
- * Executes the invalidations in one batch of outbox rows, with one call for all tags and one call for all keys of a
- * region.
+ * Executes the invalidations in one batch of outbox rows. For each region, one call invalidates all tags, and another
+ * call deletes all keys.
  *
- * A row is deleted only when no entry that it invalidates can remain: each of its tags and keys has been invalidated,
- * or is a name that no entry can have. If the cache refuses a call, bisection finds the offending tag or key, so that
- * it blocks no other tag or key, even in the same row.
+ * An outbox row is deleted only when each of its tags and keys has been invalidated, or is so malformed that no entry
+ * can have it. If the cache refuses a call, bisection finds the offending tag or key. All other tags and keys are still
+ * invalidated, even if they are in the same row.
  */
 
 import type { Cache } from '../../../client/cache.ts'
@@ -21,8 +21,8 @@ export interface BatchParts {
 /** The error codes for an invalid tag or key, which no entry can have. */
 const IMPOSSIBLE: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'KEY_TOO_LARGE'])
 /**
- * The error codes of refusals that persist until an operator acts. Any other error is a cluster failure, and ends the
- * current pass over the outbox.
+ * The error codes of refusals that persist until an operator acts. Any other error counts as a cluster failure, and
+ * stops the processing of the outbox until the next attempt.
  */
 const REFUSED: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_REGION', 'PERMISSION_DENIED', 'UNSUPPORTED'])
 /**
@@ -35,7 +35,7 @@ const DURABLY = { durability: 'quorum' } as const
  */
 const KEYS_MAX = 1000
 const SIDE_BY_SIDE_MAX = 256
-/** How long a batch waits for write-throughs of its keys. */
+/** How long the invalidation of keys waits for running write-through operations on those keys to finish. */
 const WRITE_WAIT_MS = 250
 
 /**
