@@ -29,8 +29,8 @@ const IDLE_MS = 5_000
 
 export interface UnstorageDriverOptions {
   /**
-   * An open cache, which stays open after `dispose`, or the options of `connect`, where `longKeys` defaults to
-   * `'hash'`.
+   * An open cache, or the options of `connect`. In the options, `longKeys` defaults to `'hash'`. `dispose` does not
+   * close a cache that was passed in.
    */
   readonly cache: CacheOrOptions
   /**
@@ -182,8 +182,8 @@ function withColon(base: string): string {
 }
 
 /**
- * Converts an item, which may have been written with `setItemRaw`, to the text that `getItem` returns for unstorage to
- * parse.
+ * Converts a stored item to text, because unstorage expects text from `getItem` and parses it. The item may have
+ * another type if it was written with `setItemRaw`.
  */
 function textOf(stored: unknown): string | null {
   if (stored === null || typeof stored === 'string') return stored

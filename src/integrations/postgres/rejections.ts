@@ -55,8 +55,8 @@ const STATEMENT_SHARE = 0.6
 const CHARACTERS_PER_MS = 100
 
 /**
- * Returns the SQL that begins a write transaction. With `timeoutMs`, the wait for locks is short, because such a caller
- * skips locked rows and retries them later.
+ * Returns the SQL that begins a write transaction. If `timeoutMs` is given, the transaction waits only briefly for
+ * locks, because callers with a timeout skip locked rows and retry them later.
  * @param length the total length of the values that the next statement sends
  */
 export function beginOfWrite(timeoutMs: number | undefined, length = 0): string {
@@ -80,8 +80,8 @@ export async function writeBatch(query: Query, batch: Batch): Promise<void> {
   } catch (error) {
     const failure = serverErrorOf(error)
     if (failure === undefined && !(error instanceof StoreRefusal)) throw error
-    // Do not send ROLLBACK in a read-only session. A pooler closes its server connection only if the client disconnects
-    // inside a transaction.
+    // Do not send ROLLBACK in a read-only session. Disconnecting inside the open transaction makes a connection pooler
+    // close its server connection too, so that the next attempt can reach a writable server.
     if (isReadOnly(error)) throw rollback(batch.place, error, 'table')
     // If the rollback fails, the outcome is unknown, because an error that ends the session may come after the commit.
     await query('rollback').catch(() => Promise.reject(error))
@@ -115,7 +115,7 @@ async function errorWithoutRows(
   first: unknown,
 ): Promise<unknown> {
   const [text, ...values] = statement ?? ['commit']
-  // A failed commit needs no rerun, because only the written rows can make a commit fail.
+  // A failed commit is always caused by the written rows, so there is no need to test the statement without rows.
   if (text === 'commit') return undefined
   // The statement that begins the transaction has no rows, so no row can have caused its error.
   if (values.length === 0) return first

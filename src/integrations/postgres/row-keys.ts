@@ -22,8 +22,8 @@ interface KeyType {
   /** The SQL type in which key values are compared. */
   readonly sql: string
   /**
-   * With `too`, the column is additionally compared as exact text, because its collation may ignore case. With `only`,
-   * the text comparison is the only comparison.
+   * Whether the column is compared as exact text. `'too'` adds this comparison to the normal comparison, whose
+   * collation may ignore case. `'only'` replaces the normal comparison.
    */
   readonly asText?: 'too' | 'only'
   /**
@@ -109,8 +109,8 @@ export class RowKeys {
   }
 
   /**
-   * Returns whether a write may use the key, which includes checking enum labels. Reads skip the label check, because
-   * an enum may have gained labels.
+   * Returns whether a write may use the key. Key parts for enum columns must be known labels. Reads skip this check,
+   * because the enum may have gained labels since the table's definition was read.
    */
   isStorable(key: string): boolean {
     return this.partsOf(key)?.every((part, i) => this.columns[i]?.labels?.includes(part) ?? true) ?? false
@@ -131,8 +131,8 @@ export class RowKeys {
   }
 
   /**
-   * Converts the property that a value has for key column `index` to text. Returns undefined if the property differs
-   * from `part`, the column's value in the key.
+   * Converts `member`, the cached value's property for key column `index`, to text. Returns undefined if the text does
+   * not match `part`, the corresponding part of the cache key.
    */
   textOf(index: number, member: unknown, part: string | undefined): string | undefined {
     const isDate = types.isDate(member) && !Number.isNaN(member.getTime())

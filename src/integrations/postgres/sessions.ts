@@ -23,15 +23,20 @@ class UnusualSession extends Error {}
 export const IDLE_MS = 5000
 
 /**
- * The SQL condition under which a load may read rows. A serializable read can abort other transactions, and `pg` parses
- * only ISO dates and UTF-8.
+ * An SQL condition that is true if the session's settings are safe for a load. The isolation level must be READ
+ * COMMITTED, because a serializable read can abort other transactions. Dates must be ISO and text must be UTF-8,
+ * because `pg` parses nothing else.
  */
 export const IS_ORDINARY = `current_setting('transaction_isolation') = 'read committed' and current_setting('datestyle') like 'ISO%'
   and current_setting('client_encoding') = 'UTF8'`
-/** An additional SQL condition for loading floating-point numbers, which PostgreSQL would otherwise round. */
+/**
+ * An SQL condition that is true if the session prints floating-point numbers without rounding. A load of such numbers
+ * requires this in addition to `IS_ORDINARY`.
+ */
 export const HAS_EXACT_FLOATS = `current_setting('extra_float_digits')::integer > 0`
 /**
- * An additional SQL condition for loading values that are returned as text and may contain binary data or object names.
+ * An SQL condition that is true if the session prints binary data and object names in the default format. A load
+ * requires this in addition to `IS_ORDINARY` if the text of a column may contain either.
  */
 export const HAS_USUAL_TEXTS = `current_setting('bytea_output') = 'hex' and current_setting('quote_all_identifiers') = 'off'`
 

@@ -1,7 +1,8 @@
 /**
- * Assigns generation numbers, and protects the integrity of stamps. A stamp orders the writes of a row, and its high
- * bits are the writer's generation. A write with a lower stamp than the stored stamp is ignored without an error, so
- * damage to the tables of stamps and generations would lose writes silently.
+ * Maintains the numbers that order writes to the database. Each write of a row has a *stamp*. The high bits of a stamp
+ * are the *generation*, which increases whenever the region or cluster is recreated. A write with a lower stamp than
+ * the stored stamp is ignored without an error, so damage to the tables of stamps and generations would lose writes
+ * silently.
  *
  * The round trip that begins a write therefore checks that the definition of the stamps table is unchanged, and that
  * this store's generation is still recorded. Without that record, another process could be assigned a lower generation.
@@ -22,11 +23,14 @@ import {
 import type { Query } from './connections.ts'
 import { checkVisible } from './sessions.ts'
 
-/** The bit position of the generation number within a stamp. */
+/**
+ * A stamp is the number that orders the writes of a row. Its bits from this position up hold the generation, which
+ * increases whenever the region or cluster is recreated.
+ */
 const GENERATION_SHIFT = 80n
 /**
- * The minimum number of digits of the `stamp` column, which suffices for the first 80 generations. A type with fewer
- * digits could hold hardly any stamp.
+ * The minimum number of digits of the `stamp` column, which orders writes. Its values grow by 2^80 each time the region
+ * is recreated, so this minimum suffices for about 80 recreations. A narrower type would overflow almost immediately.
  */
 const DIGITS_MIN = 26
 
@@ -98,7 +102,8 @@ export class Stamps {
   }
 
   /**
-   * Records this store's generation again if a tool has dropped the table or a failover has lost the table's last row.
+   * Inserts this store's row into the `generations` table again if the row is missing. A tool may have dropped the
+   * table, or a database failover may have lost the table's last row.
    */
   async #restore(query: Query, { generations, stamps }: Table<unknown>): Promise<void> {
     if (this.#given === undefined) return

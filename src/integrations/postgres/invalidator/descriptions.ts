@@ -1,5 +1,6 @@
 /**
- * Generates the trigger functions that fill the outbox when a table changes, from the application's trigger options.
+ * Turns the application's trigger options into trigger functions, which add invalidations to the outbox when a table
+ * changes.
  *
  * The triggers are row-level, because statement-level triggers miss writes that go directly to a partition. A trigger
  * function runs with its owner's privileges, so a role that may change the table needs no further privilege.

@@ -45,8 +45,8 @@ export interface PostgresInvalidatorOptions {
    */
   readonly triggers?: readonly InvalidationTrigger[] | undefined
   /**
-   * Called when rows are refused, the outbox was dropped, or the cache or the database fails. By default, a process
-   * warning is emitted at most once a minute.
+   * Called when the cache refuses an invalidation, when the outbox table has been dropped, and when the cache or the
+   * database fails. By default, a process warning is emitted at most once a minute.
    */
   readonly onError?: ((error: CacheError) => void) | undefined
 }
@@ -82,8 +82,9 @@ const REST_AFTER_FAILURE_MS = 1000
 const FLUSH_TIMEOUT_MS = 10_000
 const WARNINGS_APART_MS = 60_000
 /**
- * The polling lock's time to live, and the interval for renewing or requesting the lock. After the sum of both times,
- * another process takes over from a process that is paused or cut off.
+ * `LOCK_MS` is the time to live of the lock that selects the polling process, and `LOCK_STEP_MS` is the interval for
+ * renewing or requesting that lock. If the holder is paused or cut off, another process takes over within the sum of
+ * both times.
  */
 const LOCK_MS = 2500
 const LOCK_STEP_MS = 500
@@ -128,7 +129,8 @@ class Invalidator implements PostgresInvalidator {
   #stopListening: (() => void) | undefined
   #running: Promise<void> | undefined
   /**
-   * `#passes` resolves when the last requested pass over the outbox has ended. `#next` is that pass until it begins.
+   * `#passes` resolves when all requested scans of the outbox have ended. `#next` is the scan that is queued but has
+   * not begun, if any.
    */
   #passes: Promise<unknown> = Promise.resolve()
   #next: Promise<void> | undefined
@@ -149,8 +151,8 @@ class Invalidator implements PostgresInvalidator {
       // Call the listener asynchronously, so that an exception from it does not end the polling.
       return (error) => systemScheduler.endOfTurn(() => tell(error))
     }
-    // Give the outbox its own rate limit for warnings. It reports each problem only once, so other warnings must not
-    // suppress that report.
+    // Give the outbox its own rate limit for warnings. The outbox warns about each problem only once, so a shared limit
+    // could suppress that warning for good.
     const outbox = new Outbox(connections, schema, this.#abort.signal, reporter())
     this.#parts = { cache, outbox, report: reporter() }
   }
@@ -222,14 +224,14 @@ class Invalidator implements PostgresInvalidator {
     const identity = await outbox.identity()
     const key = `ringcache-invalidator:${identity}`
     try {
-      // Use `tryLock` in a loop, because a call that waits for the lock or runs under it would block `close({ drain:
-      // true })`.
+      // Use `tryLock` in a loop. Waiting in `lock` or running inside `withLock` would count as a call in progress, and
+      // would block `close({ drain: true })`.
       for (; ; await sleep(systemScheduler, LOCK_STEP_MS, signal)) {
         await using lock = await cache.tryLock(key, { ttl: LOCK_MS, signal })
         if (lock !== undefined)
           return identity === (await outbox.identity()) ? await this.#poll(lock) : undefined
-        // If no process holds the lock, process the outbox anyway. A partition that has restarted after losing its data
-        // grants no locks for half a minute.
+        // If the lock was refused although no process holds it, process the outbox without the lock. This happens for
+        // half a minute after the lock's partition has restarted without its data.
         if ((await (cache as CacheClient<unknown>).locks.find(key)) === undefined) await this.#pass()
       }
     } catch (error) {
@@ -263,8 +265,8 @@ class Invalidator implements PostgresInvalidator {
   }
 
   /**
-   * Resolves at the end of a pass over the outbox that begins after this call. All calls made before the pass begins
-   * share that pass.
+   * Requests a scan that processes all waiting outbox rows, and resolves when the scan ends. The scan begins after this
+   * call, and all calls made before it begins share it.
    */
   #pass(): Promise<void> {
     if (this.#next !== undefined) return this.#next
@@ -278,8 +280,8 @@ class Invalidator implements PostgresInvalidator {
   }
 
   /**
-   * Processes the waiting rows in batches. Stops at the highest id that existed at the first batch, so that the pass
-   * ends however fast rows are added.
+   * Processes the waiting rows in batches. Stops at the highest id that existed when the first batch was read, so that
+   * the loop ends even if rows keep being added.
    */
   async #drainOutbox(): Promise<void> {
     let lastId: bigint | undefined

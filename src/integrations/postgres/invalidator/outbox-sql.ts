@@ -55,8 +55,8 @@ export function dollarQuoted(body: string): string {
 }
 
 /**
- * Wraps the statements in one `DO` block, which is atomic even outside a transaction. The block runs them with
- * `OWN_PATH`, and then restores the `search_path`.
+ * Wraps the statements in one `DO` block, which is atomic even outside a transaction. The block sets `search_path` to
+ * `OWN_PATH` for the statements, and restores it afterwards.
  * @param first variable declarations and statements that run beforehand, with the session's `search_path`
  */
 export function block(statements: string, first = { variables: '', statements: '' }): string {
@@ -73,8 +73,8 @@ export function block(statements: string, first = { variables: '', statements: '
 }
 
 /**
- * Returns the SQL fragment, without the schema, with which a trigger function clears its region. The text must never
- * change, because installed functions are recognized by it.
+ * Returns the SQL fragment that a trigger function uses to clear its region. The fragment begins after the schema name.
+ * Its text must never change, because installed trigger functions are recognized by this text.
  */
 export function clearing(region: string | undefined): string {
   const start = '.ringcache_invalidations (region, clear) values ('
@@ -106,8 +106,10 @@ export function schemaSql(schema: string): string {
 
 /**
  * Returns SQL that creates the outbox table and the function `ringcache_invalidate`. Any role can rerun the SQL,
- * because it changes no existing object except an older version of the function that the role owns. The function
- * accepts any argument values, so bad arguments never fail a transaction.
+ * because existing objects are left unchanged. The only exception is an older version of the function, which is
+ * replaced if the role owns it.
+ *
+ * The function accepts any argument values, so bad arguments never fail a transaction.
  */
 export function outboxSql(schema: string): string {
   const table = outboxName(schema)
