@@ -91,7 +91,7 @@ describe.each([
   ['medium', MEDIUM],
   ['large', LARGE],
 ])('a %s value', (_, value) => {
-  it('is not overtaken by a later write or read', async () => {
+  it('is stored before a later read or delete of its key runs, even if the write is not awaited', async () => {
     const { cache, all } = await start()
     const [, has, deleted, found] = await all(
       cache.set('k', value),
@@ -201,12 +201,12 @@ describe('a retry', () => {
 })
 
 describe('a write that has timed out or was aborted', () => {
-  it.each(['timeout', 'abort', 'invalidation'])('does not return after a later removal: %s', async (how) => {
+  it.each(['timeout', 'abort', 'invalidation'])('does not bring its entry back after the entry was removed (case: %s)', async (how) => {
     const { cluster, cache, all, stallBulk, read } = await start()
     await all(cache.set('opens the stream', LARGE))
     cluster.time.after(200, stallBulk())
-    // These writes fill the operations stream, so that the next value must use the stalled bulk stream. While they are
-    // pending, the node also cannot reject that write's operation id as stale.
+    // Fill the operations stream with other writes, so that the write of `k` must use the stalled bulk stream. These
+    // pending writes also keep the node from rejecting the delayed write of `k` for having an outdated operation id.
     const others = keysOf(22).map((key) => cache.set(key, MEDIUM))
     const controller = new AbortController()
     if (how === 'abort') cluster.time.after(50, () => controller.abort())
@@ -218,7 +218,7 @@ describe('a write that has timed out or was aborted', () => {
     expect(await read()).toBeUndefined()
   })
 
-  it('never delays a read, and stops delaying writes after a failover', async () => {
+  it('never delays a later read of its key, and stops delaying later writes once the primary changes', async () => {
     const { cluster, cache, all, stallBulk, read } = await start()
     await all(cache.set('k', LARGE), cache.set('k', 'old'))
     const release = stallBulk()
@@ -234,7 +234,7 @@ describe('a write that has timed out or was aborted', () => {
 })
 
 describe('a call that follows a pending call on the same key', () => {
-  it('honours its timeout and its signal, counts towards maxPending, and fails when the client closes', async () => {
+  it('still obeys its timeout, its abort signal, maxPending and close() while it is queued', async () => {
     const { cache, all, stallBulk } = await start({ maxPending: 6 })
     stallBulk()
     const first = codeOf(cache.set('k', LARGE))
@@ -257,7 +257,7 @@ describe('a call that follows a pending call on the same key', () => {
     expect((await all(cache.set('j', 1), cache.get('j')))[1]).toBe(1)
   })
 
-  it('does not wait for a loader, and supersedes its load', async () => {
+  it('does not wait for a running loader, and is not overwritten by the loaded value', async () => {
     const { cluster, cache, all, read } = await start()
     let finish = (_: string): void => {}
     const load = () => new Promise<string>((resolve) => (finish = resolve))
@@ -268,7 +268,7 @@ describe('a call that follows a pending call on the same key', () => {
     expect([await all(...loads), await read()]).toEqual([['loaded', 'written'], 'written'])
   })
 
-  it.each([false, true])('supersedes a load that has not begun, with fresh: %s', async (fresh) => {
+  it.each([false, true])('is not undone by an earlier getOrSet whose loader has not started yet (fresh: %s)', async (fresh) => {
     const { cache, all, read } = await start()
     let loads = 0
     const calls = keysOf(5).map(() => cache.getOrSet('k', () => `load ${++loads}`, { fresh }))
@@ -277,7 +277,7 @@ describe('a call that follows a pending call on the same key', () => {
     expect(loads).toBeLessThan(3)
   })
 
-  it('is not answered from the near cache with the value that the earlier write replaces', async () => {
+  it('sees the pending write, and not the old value in the near cache', async () => {
     const { cache, all } = await start({ nearCache: true })
     const keys = keysOf(3000)
     const last = keys.at(-1) as string
@@ -369,7 +369,7 @@ describe('a write-through', () => {
     },
   )
 
-  it('leaves no cached copy after a later invalidation', async () => {
+  it('leaves no cached copy if its tag is invalidated while the write is still pending', async () => {
     const { cache, all } = await start()
     const rows = cache.region('through', { store: memoryStore() })
     await all(rows.set('k', 1, { tags: 't' }), rows.invalidateTags('t'))
@@ -391,7 +391,7 @@ describe('on a healthy cluster', () => {
     expect(requests.count).toBeLessThan(5)
   })
 
-  it('writes that the node returns unexecuted are resent only a few times', async () => {
+  it('a burst of sets and deletes on one key resends each write at most a few times', async () => {
     const { cache, all, requests } = await start()
     await all(...keysOf(600).map((_, i) => (i % 3 === 0 ? cache.set('k', i) : cache.delete('k'))))
     expect(requests.bytes).toBeLessThan(600 * 4 * 20)
@@ -399,7 +399,7 @@ describe('on a healthy cluster', () => {
 })
 
 describe('the values of pending writes', () => {
-  it('are limited in total bytes, and release their bytes however the write ends', async () => {
+  it('count towards a limit on total bytes until the write succeeds or fails', async () => {
     const { cluster, cache, all, stallBulk } = await start()
     const { pending } = (cache as unknown as { core: { pending: { bytes: number } } }).core
     stallBulk()

@@ -45,7 +45,7 @@ describe('calls on the last key of a long multi-key call', () => {
     ['mdelete', (cache) => cache.mdelete(KEYS), undefined],
     ['batch', (cache) => batch(cache, (steps, key) => steps.set(key, 'new')), 'new'],
     ['mget', (cache) => cache.mget(KEYS).then((values) => expect(values.at(-1)).toBe('old')), 'old'],
-  ])('are ordered after the long call, but do not wait for its other keys: %s', async (_, long, expected) => {
+  ])('run after the long call has handled that key, without waiting for its other keys (%s)', async (_, long, expected) => {
     const { cache, timed, run } = await start()
     await run(cache.set(LAST, 'old'))
     const [whole, read, write] = await run(
@@ -76,7 +76,7 @@ describe('calls on the last key of a long multi-key call', () => {
     expect(whole.ms).toBeGreaterThan(5 * ROUND_TRIP_MS)
   })
 
-  it.each(['behind', 'through'])('do not wait for its other keys in a write-%s region', async (write) => {
+  it.each(['behind', 'through'])('do not wait for the remaining keys of an mset in a write-%s region', async (write) => {
     const { cache, timed, run } = await start([{ name: 'rows', write }])
     const store = memoryStore()
     const rows = cache.region('rows', { store })
@@ -88,7 +88,7 @@ describe('calls on the last key of a long multi-key call', () => {
     expect(read.ms).toBeLessThan(whole.ms / 2)
   })
 
-  it('are ordered after the long call even if an earlier read has filled the near cache meanwhile', async () => {
+  it("see the long mset's new value, even if an earlier read has put the old value in the near cache", async () => {
     const { cluster, cache } = await timedCluster({}, { nearCache: true })
     await cluster.run(cache.set(LAST, 'old').then(() => cache.get('other')))
     await cluster.time.advance(500)
@@ -107,7 +107,7 @@ describe('calls on the last key of a long multi-key call', () => {
     expect((await run(Promise.all([cache.mdelete(KEYS), cache.has(LAST)])))[0]).toBe(KEYS.length)
   })
 
-  it('do not cause any part of the long call to be sent if its list has an invalid key', async () => {
+  it('do not make the client send part of a long call that contains an invalid key', async () => {
     const { cache, run, timed } = await start()
     await run(cache.set(LAST, 'old'))
     const [{ error }, found] = await run(Promise.all([timed(cache.mdelete([...KEYS, ''])), cache.get(LAST)]))
@@ -119,7 +119,7 @@ describe('an invalidation that matches no entry of a long mset', () => {
   it.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['invalidateTags', (cache) => cache.invalidateTags('ada')],
     ['a pattern', (cache) => cache.invalidate('pattern', 'cart:*')],
-  ])('does not wait for the mset, and takes effect once: %s', async (_, invalidate) => {
+  ])('does not wait for the mset, and is not repeated when the mset ends (%s)', async (_, invalidate) => {
     const { cache, other, timed, run } = await start()
     await run(other.set('cart:ada', 'old', { tags: 'ada' }))
     const writing = timed(mset(cache, 1, { tags: 'products' }))
@@ -130,7 +130,7 @@ describe('an invalidation that matches no entry of a long mset', () => {
     expect(await run(other.mget(['cart:ada', LAST]))).toEqual(['new', 1])
   })
 
-  it("hides the mset's entries from reads that pass its tag, but not from reads with a tag invalidated earlier", async () => {
+  it("still hides the mset's entries from reads that pass the invalidated tag in their options", async () => {
     const { cache, other, run } = await start()
     await run(other.invalidateTags('older'))
     const writing = mset(cache, 1)
@@ -148,7 +148,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   ['invalidate with a key pattern', (cache) => cache.invalidate('pattern', 'key:*')],
   ['clear', (cache) => cache.clear()],
 ])('%s', (_, invalidate) => {
-  it('drops the unsent entries of a matching mset, and keeps entries that other clients write afterwards', async () => {
+  it('discards the unsent entries of an earlier mset, but keeps later writes from other clients', async () => {
     const { cache, other, run } = await start()
     const keys = keysOf(30_000)
     const [replaced, rewritten] = keys.slice(-2) as [string, string]
@@ -163,7 +163,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
     expect((await run(other.keys())).sort()).toEqual([rewritten, 'key:other'])
   })
 
-  it('has removed the conditional entries of an mset when it resolves', async () => {
+  it('also removes the conditional entries of an earlier mset that is still running', async () => {
     const { cache, other, run } = await start()
     const conditional = [LAST, 1, { when: 'absent', tags: 't' }] as const
     const writing = cache.mset([...keysOf(12_000, 'other').map((key) => [key, 1] as const), conditional])
@@ -173,7 +173,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
     expect(await run(other.get(LAST))).toBeUndefined()
   })
 
-  it('removes an earlier large value whose upload it overtook, but no entry written later', async () => {
+  it('removes a large value whose earlier upload arrives late, but keeps entries that were written later', async () => {
     const { cluster, cache, other, run } = await start()
     await run(cache.set('opens the stream', LARGE))
     const release = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
@@ -186,7 +186,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   })
 })
 
-it('clear removes the counters of a long batch', async () => {
+it('clear removes the counters that an earlier, still running batch creates', async () => {
   const { cache, run } = await start()
   const [results] = await run(
     Promise.all([batch(cache, (steps, key) => steps.increment(key)), cache.clear()]),

@@ -1,6 +1,6 @@
 /**
- * Tests writes that are overtaken by a later invalidation from the same client (R158), in combination with other
- * clients and with access rules.
+ * Tests writes that reach the node only after an invalidation that the same client made later (R158). These tests add
+ * other clients and access rules to that situation.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -27,8 +27,8 @@ async function start(client: object = {}, options: object = {}) {
   return { ...started, other: await connect('other'), run: <T>(call: Promise<T>) => cluster.run(call) }
 }
 
-describe("a write that is overtaken by its client's later invalidation", () => {
-  it('does not remove later writes of other clients, even if the nodes stamp the invalidation differently', async () => {
+describe('a write that reaches the node after a later invalidation from the same client', () => {
+  it('does not remove later writes of other clients, even if nodes give the invalidation different timestamps', async () => {
     const { cluster, cache, other, run } = await start()
     const keys = keysOf(20_000)
     const tagged = keys.slice(-40)
@@ -54,7 +54,7 @@ describe("a write that is overtaken by its client's later invalidation", () => {
     ['invalidateTags', (cache) => cache.invalidateTags('t')],
     ['clear', (cache) => cache.clear()],
   ])(
-    'still replaces an earlier write of its client that reaches the node only after %s',
+    "still supersedes the client's previous write of the key, if that write also arrives after %s",
     async (_, invalidate) => {
       const { cluster, cache, run } = await start()
       await run(cache.set('k', LARGE))
@@ -114,7 +114,7 @@ describe("a write that is overtaken by its client's later invalidation", () => {
   it.each([
     ['alone', 0],
     ['during a long mset', 3000],
-  ])('does not track every unrelated invalidation of a burst (%s)', async (_, listed) => {
+  ])('is not checked against every invalidation in a burst of unrelated invalidations (%s)', async (_, listed) => {
     const { cache, run } = await start()
     const observe = vi.spyOn(PendingWrite.prototype, 'observe')
     onTestFinished(() => observe.mockRestore())
@@ -124,7 +124,7 @@ describe("a write that is overtaken by its client's later invalidation", () => {
     expect(observe.mock.calls.length).toBeLessThanOrEqual(2 * (100 + listed))
   })
 
-  it('is removed if it is conditional and comes from an iterator', async () => {
+  it('is removed even if it is a conditional entry of an mset that reads from an iterator', async () => {
     const { cluster, cache, other, run } = await start({ maxPending: 12_000 })
     const entries = KEYS.map((key) => [key, 1, { when: 'absent', tags: 't' }] as const)
     await run(Promise.all([cache.mset(entries.values()), cache.invalidateTags('t')]))
@@ -140,13 +140,13 @@ describe.each<
   ['an increment', (cache) => cache.increment('k')],
 ])('%s, whose result has no version,', (_, count) => {
   it.each(['alone', 'in a long batch'])(
-    'does not cause an overtaking clear to take effect twice: %s',
+    'does not make the client repeat a later clear that reached the node first (%s)',
     async (how) => {
       const { cluster, cache, other, run } = await start({}, { node: { partitionCount: 1 } })
       const batch = cache.batch()
       for (const key of KEYS) batch.has(key)
       count(batch)
-      // The write has to wait for the preceding read, which lets the clear overtake it.
+      // The write has to wait for the preceding read, so the clear reaches the node before the write.
       const counting = how === 'alone' ? [cache.has('k'), count(cache)] : [batch.execute()]
       const clearing = cache.clear()
       let isStored = false
@@ -173,7 +173,7 @@ describe.each<
 describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   ['invalidateTags', (cache) => cache.invalidateTags('t')],
   ['clear', (cache) => cache.clear()],
-])('%s, after overtaking an upload,', (_, invalidate) => {
+])('%s, if it reaches the node before an earlier upload of a large value,', (_, invalidate) => {
   /**
    * Lets the invalidation overtake an upload, and returns once the node has stored the uploaded value. The client
    * receives the upload's response only after `release` is called.
@@ -198,7 +198,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   const timesOut = (cache: Cache) => cache.set('k', LARGE, { tags: 't', timeout: 400 })
 
   it.each([undefined, 'later'])(
-    'removes only the uploaded value if its write timed out, and leaves the key as %s',
+    'removes the uploaded value even if the upload timed out, but no later write (final value: %s)',
     async (later) => {
       const { other, run, release, codes } = await overtake(timesOut)
       if (later !== undefined) await run(other.set('k', later, { tags: 't' }))
@@ -223,7 +223,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['set', ['k']],
     ['entry of a long mset', [...KEYS, 'k']],
   ])(
-    'keeps a later write of another client when it drops the %s queued behind the upload',
+    "discards the %s that is queued behind the upload, but keeps another client's later write",
     async (_, keys) => {
       const { other, run, release, codes } = await overtake((cache) =>
         Promise.all([cache.set('k', LARGE), cache.mset(ones(keys), { tags: 't' })]),
@@ -262,7 +262,7 @@ describe('an mset from an iterator', () => {
     expect([(await run(writing)).error?.code, await run(cache.has('k'))]).toEqual([code, code === undefined])
   })
 
-  it('warns if an entry that it yields after an invalidation cannot be removed', async () => {
+  it('emits a warning if the client cannot apply an invalidation to an entry that the iterator yields later', async () => {
     const { cluster, cache, run, proceed, writing } = await waiting()
     const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
     onTestFinished(() => warn.mockRestore())
@@ -299,7 +299,7 @@ describe('with access rules', () => {
   it.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['invalidateTags', (cache) => cache.invalidateTags('t')],
     ['clear', (cache) => cache.clear()],
-  ])('%s removes an overtaken upload without needing the read permission', async (_, invalidate) => {
+  ])('%s needs no read permission to remove an earlier upload that arrives late', async (_, invalidate) => {
     const { cache, reader, run } = await guarded({ pattern: '*', permissions: ['write', 'delete'] })
     await run(cache.set('first', 1))
     await run(Promise.all([cache.set('large', randomBytes(200_000), { tags: 't' }), invalidate(cache)]))
@@ -333,7 +333,7 @@ describe('with access rules', () => {
     expect(await run(reader.has('k'))).toBe(later !== undefined)
   })
 
-  it('a set that is dropped by an overtaking invalidation needs no delete permission for its key', async () => {
+  it('a client needs no delete permission to discard its own pending set when it invalidates the tag', async () => {
     const { cache, run } = await guarded(
       { pattern: '*', permissions: ['read', 'write'] },
       { pattern: 'own:*', permissions: ['delete'] },
@@ -353,8 +353,8 @@ it('the client does not match each entry of a long mset against every invalidate
   const invalidating = Array.from({ length: 50 }, (_, i) => cache.invalidate('pattern', `user:${i}:*`))
   const { matches } = Glob.prototype
   let clientMatchCount = 0
-  // Count only the client's matches, recognized by a key that starts at offset 0 of its buffer. A spy would record the
-  // node's matches too.
+  // Count only the client's calls of `matches`, which pass a key that starts at offset 0 of its buffer. A spy would
+  // count the node's calls too.
   Glob.prototype.matches = function (key, start, end) {
     if (start === 0) clientMatchCount++
     return matches.call(this, key, start, end)

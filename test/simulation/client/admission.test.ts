@@ -32,8 +32,8 @@ async function countPresent(cache: Cache, keys: readonly string[] = HOT): Promis
   return (await cluster.run(cache.mget(keys))).filter((value) => value !== undefined).length
 }
 
-describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with %s', (policy) => {
-  it('switches policy at run time without losing entries, and keeps hot entries through a scan and a takeover', async () => {
+describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with the eviction policy %s', (policy) => {
+  it('keeps hot entries through a change of policy, a flood of new keys and a failover', async () => {
     cluster = await createTestCluster({ node: NODE, regions: [{ maxEntries: 300 }] })
     const [cache, admin] = [await cluster.connect({ timeout: '10s' }), adminOf(cluster)]
     await warmHotKeys(cache)
@@ -55,7 +55,7 @@ describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with %s', (policy) =>
     expect(await countPresent(cache)).toBe(0)
   })
 
-  it('keeps hot entries through a scan when only memory.limit bounds the region', async () => {
+  it('keeps hot entries through a flood of new keys when only memory.limit bounds the region', async () => {
     const node = { ...NODE, memoryLimitBytes: 16 * MIB, backlogBytes: MIB }
     cluster = await createTestCluster({ node, regions: [{ policy }] })
     const cache = await cluster.connect({ compression: false, timeout: '10s' })
@@ -84,7 +84,7 @@ describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with %s', (policy) =>
     expect(await countPresent(cache, idle)).toBeLessThan(30)
   })
 
-  it('is shown to clients as an LRU region, which all releases can read', async () => {
+  it('is described to clients as an LRU region, so that older clients can decode the topology', async () => {
     cluster = await createTestCluster({ nodes: 1, node: NODE, regions: [{ policy, maxEntryBytes: 5000 }] })
     const topology = cluster.nodes[0]?.core?.dataPlane?.topology as Topology
     const { maxEntryBytes: _, ...region } = topology.regions[0] ?? expect.fail()
@@ -107,7 +107,7 @@ it('a cluster below feature level 7 refuses the newer eviction policies and maxE
   await cluster.run(regions.alter('default', { policy: 'fifo' }))
 })
 
-describe('an entry above maxEntryBytes', () => {
+describe('an entry larger than maxEntryBytes', () => {
   const start = async (): Promise<Cache> => {
     const regions = [{ sizeBytes: 300_000, maxEntryBytes: 5000 }]
     cluster = await createTestCluster({ node: NODE, regions })
@@ -115,7 +115,7 @@ describe('an entry above maxEntryBytes', () => {
   }
 
   it.each([5000, 200_000])(
-    'of %i bytes removes the old value from all copies, and no other entry',
+    "removes its key's old value from all replicas and near caches, but evicts nothing else (%i bytes)",
     async (bytes) => {
       const cache = await start()
       const other = await cluster.connect({ nearCache: true })
@@ -140,7 +140,7 @@ describe('an entry above maxEntryBytes', () => {
   )
 
   it.each([5000, 200_000])(
-    'of %i bytes is returned to all waiting getOrSet callers, and is loaded again by later calls',
+    'is returned to all waiting getOrSet callers, but is not cached (%i bytes)',
     async (bytes) => {
       const caches = [await start(), await cluster.connect({ compression: false })]
       let loads = 0
@@ -155,7 +155,7 @@ describe('an entry above maxEntryBytes', () => {
     },
   )
 
-  it('meets the condition `absent` each time, and removes the old value only if its condition holds', async () => {
+  it('can be written repeatedly with `when: absent`, and leaves an existing value alone', async () => {
     const cache = await start()
     const claim = () => cluster.run(cache.set('k', new Uint8Array(5000), { when: 'absent' }))
     const [first, second] = [await claim(), await claim()]
@@ -165,7 +165,7 @@ describe('an entry above maxEntryBytes', () => {
     expect(await cluster.run(cache.get('k'))).toBe('old')
   })
 
-  it('stays once the limit is raised or removed, while an entry exactly at the limit always stays', async () => {
+  it('can be stored once the limit is raised or removed', async () => {
     const cache = await start()
     const { regions } = adminOf(cluster)
     const stays = async (bytes: number): Promise<boolean> => {

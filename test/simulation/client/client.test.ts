@@ -174,7 +174,7 @@ describe('the real client on a simulated cluster', () => {
     },
   )
 
-  it('reads everything from a node that was killed and started again', async () => {
+  it('reads all entries in every read mode after a node was killed and restarted', async () => {
     const cache = await connected(9)
     await cluster.run(cache.mset(keys.map((key) => [key, 1] as const)))
     const node = cluster.nodes[0] as TestNode
@@ -199,7 +199,7 @@ describe('the real client on a simulated cluster', () => {
     }
   })
 
-  it('keeps working with the same, now empty, cluster after all nodes were killed at once', async () => {
+  it('keeps working after all nodes are killed at once and restart without their entries', async () => {
     const cache = await connected(6)
     await cluster.run(cache.set('a', 1))
     for (const node of cluster.nodes) cluster.killNode(node)

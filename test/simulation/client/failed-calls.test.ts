@@ -21,8 +21,8 @@ const KIB = 1024
 const MIB = 1024 * KIB
 const SEEDS = Array.from({ length: sized(1, 10) }, (_, i) => i + 1)
 /**
- * Sizes for each way of handling a value: stored in a record, uploaded in chunks and then stored in a record, medium
- * (over 64 KiB), and large (over 1 MiB).
+ * One value size for each code path: a small value, a value that is uploaded in chunks but stored like a small value, a
+ * medium value (over 64 KiB), and a large value (over 1 MiB).
  */
 const SIZES = [10, 40 * KIB, 64 * KIB - 16, 200 * KIB, MIB + 1, 2 * MIB]
 const KEYS = ['a', 'b', 'c']
@@ -59,8 +59,8 @@ type Call = (context: Context) => Promise<unknown>
 const store = memoryStore<unknown>()
 
 /**
- * Makes two callers wait for a load that is then invalidated by a delete. One caller loads next, and the node forwards
- * the loaded value to the other caller.
+ * Makes a node forward a loaded value between clients. Two callers wait for a load, which a delete then invalidates.
+ * One of the two loads the value again, and the node forwards that value to the other caller.
  */
 async function passValue({ cache, others, value, limits, pause }: Context): Promise<unknown> {
   const key = `passed:${value.length}`
@@ -98,12 +98,13 @@ const CALLS: readonly Call[] = [
   (c) => c.cache.mget(KEYS, c.limits),
   (c) => c.cache.getAndTouch(c.key, { ...c.limits, ttl: '1h' }),
   (c) => c.cache.getAndDelete(c.key, c.limits),
-  // A read that is directly followed by a write of its key, which makes the node record the result of the read.
+  // A read that is directly followed by a write of the same key. This makes the node keep the read's result, in case
+  // the read is retried.
   (c) => Promise.all([c.cache.get(c.key, c.limits), c.cache.set(c.key, c.value, c.limits)]),
   async (c) => c.cache.atomic().set(c.key, c.value).increment(`{${c.key}}:count`).execute(c.limits),
   passValue,
-  // This call uses a medium-sized value, because only such values are held in the engine's blocks while they are
-  // forwarded.
+  // Repeat the previous call with a medium-sized value, because only such values occupy the storage engine's memory
+  // blocks while a node forwards them.
   (c) => passValue({ ...c, value: new Uint8Array(200 * KIB) }),
   (c) => c.cache.getOrSet('loaded', c.load, { ...c.limits, tags: 'tag' }),
   (c) => Promise.all([c.cache.delete('loaded'), c.cache.getOrSet('loaded', c.load, c.limits)]),
@@ -271,8 +272,8 @@ async function provoke(failure: Failure, seed: number): Promise<{ codes: string[
   return { codes: [...codes], problems }
 }
 
-describe.each(Object.entries(FAILURES))('after %s', (_, failure) => {
-  it.each(SEEDS)('a node holds memory only for its stored data (seed %i)', async (seed) => {
+describe.each(Object.entries(FAILURES))('after calls have failed because of %s', (_, failure) => {
+  it.each(SEEDS)('no node leaks memory (seed %i)', async (seed) => {
     const { codes, problems } = await provoke(failure, seed)
     expect(problems).toEqual([])
     expect(codes).toEqual(expect.arrayContaining([...failure.codes]))

@@ -1,6 +1,6 @@
 /**
- * Tests that each integration and feature behaves in every kind of outage as it does when all nodes are dead, and
- * recovers afterwards.
+ * Tests each integration and client feature in every kind of outage. The behaviour must always be the same as when all
+ * nodes are dead, and must return to normal after the outage.
  */
 
 import { createHmac } from 'node:crypto'

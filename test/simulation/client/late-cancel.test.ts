@@ -1,6 +1,6 @@
 /**
- * Tests that `cluster cancel` can distinguish the partition moves of the last membership change from other moves. The
- * command needs this because it undoes that last change.
+ * Tests that `cluster cancel`, which undoes the last membership change, can distinguish the partition moves of that
+ * change from unrelated moves.
  */
 
 import { expect, it, onTestFinished } from 'vitest'
@@ -11,7 +11,7 @@ import { AdminService } from '../../../src/node/admin/admin-service.ts'
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import { createTestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 
-it("moves caused by a node's stop and return are not mistaken for the rebalance of an earlier join", async () => {
+it("partition moves caused by a node's restart are not attributed to the node's earlier join", async () => {
   const snapshots = { intervalMs: 600_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
   const cluster = await createTestCluster({ nodes: 3, node: { snapshots, replicationFactor: 1 } })
   onTestFinished(() => cluster.close())

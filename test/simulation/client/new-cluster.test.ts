@@ -64,7 +64,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     )
   })
 
-  it('refuses the new cluster if newCluster is refuse, or if the cluster has a different name', async () => {
+  it('refuses the new cluster if the option newCluster is "refuse", or if the cluster\'s name differs', async () => {
     const changed: Record<string, Partial<NodeOptions>> = {}
     const { cluster, cache, failure, connect, time } = await openReconfigurableCluster(changed)
     const refusing = await connect({ newCluster: 'refuse' })
@@ -81,7 +81,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
   })
 
   it.runIf(isFull)(
-    'stays with the old cluster while it is alive, even if a foreign node answers first after an outage',
+    'does not switch while the old cluster still runs, even if a node of another cluster answers first',
     async () => {
       const changed: Record<string, Partial<NodeOptions>> = {}
       const { cluster, cache, run, time } = await openReconfigurableCluster(changed)
@@ -182,7 +182,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     },
   )
 
-  it('fails a condition on a version from the old cluster, even if the version numbers match', async () => {
+  it('fails a conditional write that uses a version from the old cluster, even if the numbers match', async () => {
     const { cluster, cache, run } = await openOwnCluster({}, { nodes: 1 })
     const written = await run(cache.set('k', 'old'))
     const read = (await run(cache.getEntry('k')))?.version ?? written
@@ -247,7 +247,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     await run(after.extend())
   })
 
-  it('reports a gap to its subscriptions and watches, which then continue', async () => {
+  it('notifies its subscriptions and watches of missed events, and keeps them running', async () => {
     const changed: Record<string, Partial<NodeOptions>> = {}
     const { cluster, cache, run, time, connect } = await openReconfigurableCluster(changed)
     const received: Record<string, unknown[]> = { channel: [], pattern: [], key: [], keys: [] }
@@ -286,7 +286,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
       ).toEqual(['before', ...counts.flatMap((count) => ['missed', `with ${count}`])])
   })
 
-  it('reports lost write-behind writes, and its later writes still overwrite the rows stored earlier', async () => {
+  it('reports DATA_LOSS for unflushed write-behind writes, and can still update their database rows', async () => {
     const { cluster, cache, run } = await openOwnCluster(
       {},
       { regions: [{}, { name: 'carts', write: 'behind' }] },
@@ -307,7 +307,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
   })
 })
 
-it('a cluster with a founding node of an earlier release numbers fencing tokens as that release does', async () => {
+it('a cluster uses the old numbering of fencing tokens if one of its initial nodes runs an older release', async () => {
   const { cluster, cache, run } = await openOwnCluster(
     {},
     { eachNode: (nodeId) => (nodeId === 'node-2' ? { featureLevels: { min: 1, max: 6 } } : {}) },
