@@ -119,7 +119,7 @@ it('commands report problems through their message and their exit code', async (
   expect(await ringcache('status')).toMatchObject({ code: 2, stdout: '' })
 })
 
-it('status --watch shows the versions and each change, and keeps running while no node answers', async () => {
+it('`status --watch` shows node versions and state changes, and keeps running while no node answers', async () => {
   await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8 } })
   const { child, ended } = startCommand(ASKED, 'status', '--watch')
   try {
@@ -139,7 +139,7 @@ it('status --watch shows the versions and each change, and keeps running while n
   }
 })
 
-it('cluster verify names the node that reads a value differently, and exits with 4', async () => {
+it('`cluster verify` names the node whose copy of a value differs, and exits with code 4', async () => {
   await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8 } })
   await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   expect((await ringcache('cluster', 'safe', '--wait')).code).toBe(0)

@@ -77,7 +77,7 @@ describe('with the configuration of another cluster', () => {
   })
 })
 
-it('a configuration without a name matches any cluster, but an explicit default name is checked', async () => {
+it('a configuration without a cluster name fits any cluster, but a name is checked even if it equals the default', async () => {
   expect((await ringcache('status', {})).code).toBe(0)
   expect((await ringcache('status', { name: 'ringcache' })).code).toBe(1)
 })

@@ -33,7 +33,7 @@ const startCluster = (): Promise<NodeCluster> =>
 const badBackup = (place: string): Promise<Printed> =>
   ringcache('snapshot', 'create', 'monday', '--to', place)
 
-it('shows the events and metrics of all nodes', async () => {
+it('the commands `events tail` and `metrics show` cover all nodes', async () => {
   await using cluster = await startCluster()
   await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   for (let i = 0; i < 100; i++) await cache.set(`key-${i}`, i)
@@ -60,8 +60,8 @@ it('shows the events and metrics of all nodes', async () => {
     [...text.matchAll(new RegExp(`^${name}\\{node="node\\d",region="default"\\} (\\d+)$`, 'gm'))]
       .map(([, value]) => Number(value))
       .reduce((a, b) => a + b, 0)
-  // Poll the total, because entries are counted at their primaries, and primaries keep moving for a while after a
-  // stall.
+  // Poll the total, because it can be wrong while primaries move, as they do for a while after a node has stalled. Each
+  // node counts only the entries for which it is the primary.
   const entries = async (): Promise<number> => {
     text = outputOf(await ringcache('metrics', 'show'))
     return sum('ringcache_region_entries')
@@ -76,7 +76,7 @@ it('shows the events and metrics of all nodes', async () => {
   expect(text).toMatch(/^ringcache_backup_runs_total\{node="node\d",action="create",result="failed"\} 2$/m)
 })
 
-it('filters events and metrics, and names a node that does not answer', async () => {
+it('`events tail` and `metrics show` apply their filters, and name a node that does not answer', async () => {
   await using cluster = await startCluster()
   for (let i = 0; i < 2; i++) await badBackup(FILE)
   const tail = await ringcache('cluster', 'events', '--kind', 'backup', '--since', '10m')
@@ -109,7 +109,7 @@ it('filters events and metrics, and names a node that does not answer', async ()
   expect(figures.stdout).toContain('ringcache_node_serving{node="node1"} 1')
 })
 
-it('follows events as they occur, and reports a stopped node only once', async () => {
+it('`events tail --follow` prints events as they occur, and reports a stopped node only once', async () => {
   await using cluster = await startCluster()
   const { child: tail, ended } = startCommand(ASKED, 'events', 'tail', '--follow', '-o', 'json')
   try {

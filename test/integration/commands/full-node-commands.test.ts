@@ -114,7 +114,8 @@ function whileItRuns(check: (output: () => string) => Promise<unknown>): (line: 
     onTestFinished(async () => void (await command.end('SIGKILL')))
     await check(() => command.output)
     await command.end('SIGTERM')
-    // Accept a missing exit code, because a command that needs no cleanup does not handle the signal.
+    // Also accept death by the signal, which leaves no exit code. A command that needs no cleanup does not handle
+    // SIGTERM.
     expect((await command.finished).code ?? 0, command.output).toBe(0)
   }
 }
@@ -341,7 +342,7 @@ it('STEPS covers every command that needs a cluster', async () => {
   expect(namesOf(await createProgram()).filter((name) => !hasStep(name))).toEqual(OFFLINE)
 })
 
-it.each(STEPS)('%s works on full nodes', async (line, check) => {
+it.each(STEPS)('%s works on nodes whose memory is full', async (line, check) => {
   await refill()
   if (check instanceof RegExp) expect(await run(line)).toMatch(check)
   else await check(line)

@@ -49,7 +49,7 @@ async function json<T>(...args: string[]): Promise<T> {
   return JSON.parse(stdout) as T
 }
 
-it('key set and key get use JSON, and exchange values with other clients', async () => {
+it('`key set` and `key get` use JSON, and exchange values with other clients', async () => {
   expect(await ringcache(['key', 'set', 'user:1', '{"name":"Ada","tags":[1,null]}'])).toEqual({
     code: 0,
     stdout: 'user:1 was stored\n',
@@ -78,7 +78,7 @@ it('keys are listed, given a time to live and deleted', async () => {
   expect((await ringcache(['key', 'list'])).stdout).toBe('a\n')
 })
 
-it('key set accepts plain text, a value from stdin, and a condition', async () => {
+it('`key set` accepts plain text, a value from stdin, and a condition', async () => {
   await ringcache(['key', 'set', 'text', '12', '--text'])
   expect(await cache.get('text')).toBe('12')
   await ringcache(['key', 'set', 'piped', '-'], '[1,\n2]\n')
@@ -94,7 +94,7 @@ it('key set accepts plain text, a value from stdin, and a condition', async () =
   })
 })
 
-it('a counter stays a counter when key set overwrites it', async () => {
+it('a counter stays a counter when `key set` overwrites it', async () => {
   await cache.increment('visits', 5)
   await ringcache(['key', 'set', 'visits', '20'])
   expect(await cache.increment('visits')).toBe(21)
@@ -102,7 +102,7 @@ it('a counter stays a counter when key set overwrites it', async () => {
   expect(await cache.increment('new')).toBe(2)
 })
 
-it('key set refuses ambiguous input: unquoted text, an imprecise integer, or a time without a unit', async () => {
+it('`key set` refuses ambiguous input: unquoted text, an imprecise integer, or a time without a unit', async () => {
   const words = await ringcache(['key', 'set', 'a', 'hello'])
   expect(words.code).toBe(1)
   expect(words.stderr).toContain('to pass a string, use --text')
@@ -115,7 +115,7 @@ it('key set refuses ambiguous input: unquoted text, an imprecise integer, or a t
   expect(await cache.has('a')).toBe(false)
 })
 
-it('ttl shows when an entry expires, and changes it', async () => {
+it('`key ttl` shows and changes the expiry time of an entry', async () => {
   await cache.set('a', 1)
   expect((await ringcache(['key', 'ttl', 'a'])).stdout).toBe('does not expire\n')
   await cache.expire('a', '2d')
@@ -165,9 +165,9 @@ it('keys that match a pattern are deleted only with --yes', async () => {
   expect(await cache.has('b')).toBe(true)
 })
 
-it("key explain shows a key's partition, and the version on each of its replicas", async () => {
+it("`key explain` shows a key's partition, and the entry's version on each replica", async () => {
   await cache.set('cart:{ada}', [1], { ttl: '1h', durability: 'all' })
-  // Wait until the cluster is safe, because on a busy machine a slow follower may be out of sync for a while.
+  // Wait until all replicas are in sync, because on a busy machine a slow follower may be out of sync for a while.
   using observed = new ObservedNode(cluster.addresses[0] as string)
   await expect.poll(() => observed.admin.clusterSafe({})).toMatchObject({ safe: true })
   interface Explained {
@@ -215,7 +215,7 @@ it('a command prints only the address and the reason when a node does not answer
   })
 })
 
-it('tag invalidate removes the tagged entries, or marks them stale with --stale', async () => {
+it('`tag invalidate` removes the tagged entries, or marks them stale with --stale', async () => {
   await cache.mset(['a', 'b', 'c'].map((key) => [key, key, { ttl: '1h', grace: '1h', tags: key }] as const))
   expect(await json('tag', 'invalidate', 'a')).toEqual({ region: 'default', tags: ['a'], mode: 'delete' })
   const stale = await ringcache(['tag', 'invalidate', 'b', 'none', '--stale', '--expire-after', '10m'])

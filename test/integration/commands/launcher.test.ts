@@ -60,7 +60,7 @@ describe('launcher', () => {
     await ended(pids)
   })
 
-  it('derives a configuration for another number of nodes', async () => {
+  it('starts as many nodes as --nodes says, even if the configuration lists fewer', async () => {
     const up = await cluster('up', '--nodes', '5')
     expect(up).toMatchObject({ code: 0, output: expect.stringMatching(/node5 +127\.0\.0\.1:7605 +serving/) })
     expect((await cluster('down', '--nodes', '5')).output).toContain('5 nodes stopped')
@@ -123,7 +123,7 @@ describe('launcher', () => {
     })
   })
 
-  it('npm start prints a ready line, survives a killed node, and stops all nodes on Ctrl-C', async () => {
+  it('runs under `npm start`, survives a killed node, and stops all nodes on Ctrl-C', async () => {
     const start = launchScript(['scripts/start.mjs', '--config', config])
     await start.printed(/^ready {2}3 nodes of test serve/m)
     expect(start.output).toContain("connect({ nodes: ['127.0.0.1:7601'] })")
@@ -142,7 +142,7 @@ describe('launcher', () => {
     await ended(pids)
   })
 
-  it('the nodes of npm start exit when npm start is killed', async () => {
+  it('leaves no node running when `npm start` is killed', async () => {
     const start = launchScript(['scripts/start.mjs', '--config', config])
     await start.printed(/^ready/m)
     const pids = ['node1', 'node2', 'node3'].map(pidOf)

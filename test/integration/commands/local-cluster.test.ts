@@ -158,12 +158,12 @@ it('`health` distinguishes a node that waits for its cluster from a node that is
     stdout: expect.stringContaining('alive'),
   })
 
-  // `up` must refuse the port. The running node answers like a node of this cluster, but the launcher did not start it.
+  // `up` must report the port as in use. The node on that port belongs to this cluster, but `up` did not start it.
   expect(await ringcache('up', '--detach')).toMatchObject({
     code: 1,
     stderr: expect.stringContaining(`Port ${PORT} for node1 is already in use`),
   })
-  // The repository's script `cluster.mjs` reports such a node as foreign, and does not manage it.
+  // The repository's script `cluster.mjs` did not start the running node either, and therefore lists it as foreign.
   const script = [resolve(import.meta.dirname, '../../../scripts/cluster.mjs'), '--config', config, 'status']
   await expect.poll(() => spawnSync(process.execPath, script).stdout.toString()).toMatch(/node1 .* foreign/)
 })
@@ -226,7 +226,7 @@ it('`down` names the node that it waits for, and fails if that node dies while s
   await expect.poll(() => said).toContain('node1 died while it stopped')
 })
 
-it('a node that is slow to stop is killed only once its snapshot makes no progress, and the kill is reported', async () => {
+it('a node that is slow to stop is killed only once its snapshot stops making progress', async () => {
   const node = await startFakeNode('')
   let looks = 0
   const failure = await node.stop({ limitMs: 0, stillMs: 10, saved: () => `${Math.min(++looks, 10)}` })
@@ -249,8 +249,8 @@ it('`down` does not stop an unrelated process that has the pid of a former node'
   expect(await stopsProcess(main, 'start', '--config', config)).toBe(0)
   expect(await stopsProcess(flag, main, 'start', '--config', join(folder, 'other.yaml'))).toBe(0)
   expect(await stopsProcess(flag, main, 'start', '--config', join(folder, 'inner/cluster.yaml'))).toBe(0)
-  // These command lines match the launcher's own, including its derived configuration for another number of nodes, so
-  // the process is stopped.
+  // The launcher starts nodes with exactly these command lines, so these processes must be stopped. The second file is
+  // the configuration that the launcher generates for `--nodes 5`.
   for (const file of [config, join(folder, '.ringcache/5-nodes.yaml')])
     expect(await stopsProcess(flag, main, 'start', '--config', file)).toBe(1)
 })
@@ -268,7 +268,7 @@ const MANAGERS = {
 }
 
 it.for(Object.entries(MANAGERS))(
-  'a node whose port is in use names the port and exits when it runs under %s',
+  'a node that runs under %s exits with a clear message if its port is in use',
   async ([, start]) => {
     writeFileSync(config, `nodes: [{ id: node1, address: '127.0.0.1:${PORT}', dataDir: none }]`)
     const manager = join(folder, 'manager.cjs')

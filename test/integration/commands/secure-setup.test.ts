@@ -15,7 +15,7 @@ import { PATIENT, PATIENT_COMMAND } from '../../support/runner/patience.ts'
 
 const PORT = 17_960
 
-it('cert init and token create lead to a client that works, and a restore brings back rules and revocations', async () => {
+it('a cluster secured with `cert init` and `token create` gets its access rules back from a backup', async () => {
   using setup = configure(PORT, 1, { backup: { storage: { type: 'directory', path: 'backups' } } })
   const config = join(setup.folder, 'cluster.yaml')
   const command = async (...args: string[]) => {

@@ -37,7 +37,10 @@ function containerProblem(): string | undefined {
   }
 }
 
-/** Signals the process that `unshare` started from outside its namespace, as a container engine does. */
+/**
+ * Sends a signal to the process that `unshare` started. The signal comes from outside the PID namespace, like a signal
+ * from a container engine.
+ */
 function signalInside({ child }: Launched, signal: NodeJS.Signals): void {
   const pid = readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8').trim()
   process.kill(Number(pid), signal)
@@ -72,14 +75,14 @@ describe('a node', () => {
   })
 
   it.for(MOMENTS_MS)(
-    'as PID 1 installs its SIGTERM handler before loading modules, and exits on a SIGTERM %i ms later',
+    'handles SIGTERM as PID 1 even before loading its modules (signal sent after %i ms)',
     async (delayMs, { skip }) => {
       const problem = containerProblem()
       if (problem !== undefined) skip(problem)
       using cluster = configure(PORT + 1, 1)
       const witness = join(cluster.folder, 'witness.cjs')
-      // This preloaded script prints the number of loaded modules, including itself, when the SIGTERM handler is
-      // installed.
+      // At the moment when the node installs its SIGTERM handler, this preloaded script prints the number of loaded
+      // modules. The number includes the script itself.
       writeFileSync(
         witness,
         `process.on('newListener', (name) => {
@@ -99,7 +102,7 @@ describe('a node', () => {
     },
   )
 
-  it.each(SIGNALS)('that waits for its peers is ended by %s', async (signal) => {
+  it.each(SIGNALS)('exits on %s while it is still waiting for its peers', async (signal) => {
     using cluster = configure(PORT + 2, 3)
     const node = launchForTest(cluster.start(1), ['ignore', 'pipe', 'inherit'])
     await waitForOutput(node.child.stdout, 'listening')

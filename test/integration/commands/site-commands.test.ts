@@ -1,5 +1,5 @@
 /**
- * Runs the `ringcache site` commands as processes against two sites, each with its own tokens. The tests follow the
+ * Runs the `ringcache site` commands as processes against two sites. Each site has its own tokens. The tests follow the
  * steps in the guide.
  */
 
@@ -62,7 +62,7 @@ function launch(args: readonly string[], env: NodeJS.ProcessEnv) {
 const startSync = (name: Name) =>
   launch([MAIN, ...argsIn(name, 'sync'), ...PATIENT_COMMAND], variablesIn(name))
 
-it('site add asks before it empties the new site, and site sync sends changes until a signal ends it', async () => {
+it('`site add` asks before emptying the new site, and `site sync` sends changes until it is stopped', async () => {
   const [eu, us] = await Promise.all([startSite('eu'), startSite('us')])
   await Promise.all([eu.cache.set('kept', 1), us.cache.set('old', 1)])
   const foreign = await runCommand([...argsIn('eu', `add us ${US} --as eu`), ...PATIENT_COMMAND], {
@@ -126,7 +126,7 @@ it('the examples of the guide warm a new site and merge a conflict', async () =>
   expect(await us.cache.get('cart:old')).toEqual(['rice'])
 })
 
-it('the commands reach each site with its own certificates', async () => {
+it('the `site` commands use separate TLS certificates for each site', async () => {
   const secured = async (name: Name) => {
     const authority = await TestAuthority.create(name)
     const folder = new CertificateFolder()
@@ -179,7 +179,7 @@ it('two sites recover from a cut link, and from the loss and rebuild of a site',
   expect(await rebuilt.cache.get('greeting')).toBe('again')
 })
 
-it('examples/sites starts two sites, merges a conflict, and stops them', async () => {
+it('the program in examples/sites starts two sites, merges a conflict, and stops the sites', async () => {
   const ports = { EU_PORT: '23120', EU_HTTP_PORT: '23121', US_PORT: '23122', US_HTTP_PORT: '23123' }
   const example = launch(
     ['--import', 'tsx', join(import.meta.dirname, '../../../examples/sites/main.ts')],

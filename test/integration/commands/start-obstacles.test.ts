@@ -43,7 +43,7 @@ beforeEach(() => {
 })
 afterEach(() => stopCluster(config))
 
-it('`up` fails if a decommissioned node is still running, and rejoins that node once it has been stopped', async () => {
+it('`up` fails while a decommissioned node is still running, and succeeds once that node has been stopped', async () => {
   await start(4)
   expect(await ringcache('node', 'decommission', 'node4', '--wait', ...PATIENT_COMMAND)).toMatchObject({
     code: 0,
