@@ -131,7 +131,7 @@ describe('on a cluster', () => {
     expect(rowsOf(store)).toEqual({ [ODD]: 1 })
   })
 
-  it('the commands say what is wrong, and drop nothing without a confirmation', async () => {
+  it('the `store` commands explain usage errors, and drop no write without a confirmation', async () => {
     await using cache = await clientOf('admin')
     const store = database()
     const region = open(cache, 'refused', store)
@@ -152,7 +152,7 @@ describe('on a cluster', () => {
     expect(await json('store failed --region refused')).toMatchObject({ count: 0, writes: [] })
   })
 
-  it('a region is created with --write, and is dropped with unflushed writes only by force', async () => {
+  it('a write-behind region with unflushed writes can be dropped only with --force', async () => {
     const created = await ringcache('region create orders --write behind')
     expect(created.stdout).toMatch(/behind +64mb/)
     expect(await json('region alter orders --max-pending-bytes 1mb')).toMatchObject({
@@ -249,7 +249,7 @@ describe('in an embedded cache', () => {
     { name: 'behind', write: 'behind' },
   ] as const
 
-  it('reads load rows, write-through stores them at once, and write-behind stores them by close at the latest', async () => {
+  it('read-through, write-through and write-behind regions each use their data store at the expected time', async () => {
     const cache = await connect({ ...PATIENT, embedded: { regions } })
     const [read, through, behind] = [database({ a: 1 }), database({ a: 1 }), database({ a: 1 })]
     expect(await cache.region('read', { store: read }).mget(['a', 'b'])).toEqual([1, undefined])
@@ -266,7 +266,7 @@ describe('in an embedded cache', () => {
   })
 
   it.each([new Error('the database is down'), new StoreRefusal('too small')])(
-    'close rejects if a write is lost: %s',
+    'close() rejects if a pending write cannot be stored in the database (%s)',
     async (failure) => {
       const cache = await connect({ ...PATIENT, embedded: { regions } })
       const store = database()

@@ -59,7 +59,7 @@ describe('Dockerfile', () => {
     for (const name of ['typescript', 'vitest', 'tsx', 'knip']) expect(packages).not.toContain(name)
   })
 
-  it('gives the node of its example a data directory in the volume', async () => {
+  it("has a usage example that puts the node's data directory in the volume", async () => {
     const example = /-v (\S+):(\S+):ro ringcache$/m.exec(readFileSync(path.join(ROOT, 'Dockerfile'), 'utf8'))
     const [, file = '', mounted = ''] = example ?? []
     expect(image.cmd).toContain(mounted)
@@ -138,7 +138,7 @@ describe('compose.yaml', () => {
 })
 
 describe('the systemd unit', () => {
-  it('allows enough time for the final snapshot, and a file descriptor for each stream of the largest node', () => {
+  it('allows enough time for the final snapshot, and enough file descriptors for the highest default stream limit', () => {
     const unit = readFileSync(path.join(ROOT, 'deploy/ringcache@.service'), 'utf8')
     const setting = (name: string): number => Number(new RegExp(`^${name}=(.*)`, 'm').exec(unit)?.[1])
     const text = "{ nodes: [{ id: a, address: '127.0.0.1:1' }], snapshots: {}, memory: { limit: 1024gb } }"

@@ -31,8 +31,8 @@ it('a backup of three nodes is restored into a cluster with different numbers of
   await using three = await startNodeProcesses(PORT, 3, { ...FAST, regions: REGIONS })
   await using from = await connect({ ...PATIENT, nodes: three.addresses })
   const known = await writeVaried(from, sized(100, 1000))
-  // Wait until the primaries are spread over all nodes. Only primaries write parts of the backup, so a node that stalls
-  // later may still write no part.
+  // Wait until the primaries are spread over all nodes, because only primaries write parts of the backup. A node that
+  // stalls later can still lose its primaries, so the test does not expect a part from every node.
   await untilBalanced(three.addresses)
   // Keep writing while the backup is created.
   let isStopped = false
@@ -43,8 +43,8 @@ it('a backup of three nodes is restored into a cluster with different numbers of
     }
   })()
   /**
-   * Creates the backup with an entry that expires shortly afterwards. Retries with a longer time to live if the entry
-   * expires too early.
+   * Creates a backup that contains an entry with a short time to live. If the entry expires before the backup is
+   * finished, starts over with a longer time to live.
    */
   const create = async (ttl: number): Promise<BackupManifest> => {
     await from.set('gone', 'soon', { ttl })
@@ -158,7 +158,7 @@ it.runIf(isFull)('a restore writes only the entries that its options select', as
 })
 
 it.runIf(isFull)(
-  'a backup is listed as incomplete and then finishes intact when its node and another node are killed',
+  'a backup finishes intact although the coordinating node and then a second node are killed',
   async () => {
     const to = ['--to', join(folder, 'third')]
     await using nodes = await startNodeProcesses(PORT + 30, 3, { ...FAST, regions: REGIONS })
@@ -166,8 +166,8 @@ it.runIf(isFull)(
     await using cache = await connect({ ...PATIENT, nodes: addresses })
     const known = await writeVaried(cache, 600)
     const [first = '', second = '', third = ''] = addresses
-    // Throttle the backup, so that it is still running when its node is killed. The command then turns to the next
-    // node.
+    // Throttle the backup, so that it is still running when the coordinating node is killed. The command then asks the
+    // next node to continue.
     const create = startCommand([first, second, third], 'backup', 'create', 'x', '--rate', '800kb', ...to)
     await until(() => existsSync(join(folder, 'third', 'x', 'parts')))
     await nodes.kill('node1')

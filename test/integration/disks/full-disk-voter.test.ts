@@ -1,6 +1,6 @@
 /**
- * Tests a Paxos voter whose real disk is full for a while, and which is killed later. The voter must still have every
- * round that it reported as written.
+ * Tests a Paxos voter that is killed some time after its real disk was full. The voter must still have every round that
+ * it reported as written.
  */
 
 import { type ChildProcess, execFileSync, fork } from 'node:child_process'
@@ -19,7 +19,7 @@ const PROGRAM = fileURLToPath(new URL('./voter-process.ts', import.meta.url))
 /** The command from util-linux that sets the resource limits of a running process. */
 const PRLIMIT = 'prlimit'
 const ROUNDS_MAX = 5000
-/** A file size limit that admits a few rounds, and is then reached in the middle of a write. */
+/** The file size limit. A few Paxos rounds fit within the limit, and the next write is then cut off in the middle. */
 const FILE_BYTES_MAX = 20_500
 
 let folder: string
@@ -47,8 +47,8 @@ async function roundAfterKill(dataDir: string): Promise<number | undefined> {
   const ended = once(voter, 'exit')
   voter.kill('SIGKILL')
   await ended
-  // Open the database with plain LevelDB first, which discards the log records after a hole. `LevelStore` would recover
-  // those records.
+  // Open the database with plain LevelDB first, so that a hole in its log makes the test fail. LevelDB discards the log
+  // records after a hole, whereas `LevelStore` would recover them.
   const level = new Level(dataDir)
   await level.open()
   await level.close()

@@ -172,7 +172,7 @@ describe('a node with a faulty snapshot folder', () => {
     ['damaged records', /\.ldb$/, 'snapshot.unusable', 'ringcache_snapshot_partitions_unusable_total'],
     ['a damaged end', /\.log$/, 'snapshot.unfinished', 'ringcache_snapshots_unfinished_total'],
   ])(
-    'restarts without a snapshot that has %s, reports the damage, and writes new snapshots',
+    'ignores a snapshot with %s when it restarts, and reports the damage',
     async (_, files, kind, metric) => {
       await using first = await startNode()
       await first.whenServing(WAIT_MS_MAX)

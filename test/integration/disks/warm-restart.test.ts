@@ -40,7 +40,7 @@ it('a stopping node hands over the partitions of which it has the only copy', as
   expect(await cache.mget(keys)).toEqual(keys)
 })
 
-it('a node exits with 3 if it cannot hand over its only copies in time', async () => {
+it('a stopping node exits with code 3 if it runs out of time to hand over partitions that have no other copy', async () => {
   const options = { replication: { partitions: 8, factor: 1 }, snapshots: { stopTimeout: '1s' } }
   await using processes = await startNodeProcesses(7810, 3, options)
   for (const { child } of processes.nodes.slice(0, 2)) child.kill('SIGSTOP')

@@ -5,7 +5,7 @@ import { connect } from '../../../src/index.ts'
 import { Drill } from '../../support/processes/drill.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
 
-it('a group moves to other nodes, and loses no acknowledged write', async () => {
+it('a placement group moves to other nodes, and loses no acknowledged write', async () => {
   await using drill = await Drill.start(22_610, {
     nodes: 4,
     // Use the tolerant `wan` timeouts, so that a busy test machine does not cause live nodes to be declared dead.

@@ -12,16 +12,17 @@ import { until } from '../../support/runner/patience.ts'
 const PORT = 22_000
 const SECTION = 'operation: Recovering from a lost majority'
 
-it('the surviving node reports the lost majority, is recovered with its entries, and rejects a former member', async () => {
+it('a cluster that has lost its majority is recovered from the surviving node, and then rejects a former member', async () => {
   await using drill = await Drill.start(PORT, { nodes: 3 })
   const carts = [...drill.customers.carts]
-  // Wait until the cluster is safe, which also gives these carts time to reach node1.
+  // Wait until all replicas are in sync, which also gives the customers' carts time to reach node1.
   expect((await drill.run('ringcache cluster safe --wait')).code).toBe(0)
   await Promise.all([drill.loseDisk('node2'), drill.kill('node3')])
   const data = join(drill.folder, 'data')
   renameSync(join(data, 'node3'), join(data, 'former'))
 
-  // Wait for both the log and the status, because the same log message can also come from a slow start.
+  // Wait until both the log and `ringcache status` report the lost majority. The log alone is not enough, because a
+  // slow start can cause the same message.
   await until(() => drill.log('node1').includes('no majority of the voters answers'), 50)
   await until(async () => /1 of 3 up.*no majority/.test((await drill.run('ringcache status')).stdout), 100)
   const [status, check, refused] = await Promise.all([

@@ -16,7 +16,8 @@ it('the shop survives the loss of all disks, and gets its carts back from the ba
   await drill.succeed('ringcache backup create before-upgrade --to ./backups --timeout 30s')
   const backedUp = customers.carts.length
   await customers.served(20)
-  // Skip ten carts, because carts that were being written when the backup ended may be in the backup.
+  // Select carts that cannot be in the backup. Skip the first ten after the backup, because their writes may have begun
+  // before the backup ended.
   const unsaved = customers.carts.slice(backedUp + 10, backedUp + 20)
 
   await Promise.all(['node1', 'node2', 'node3'].map((nodeId) => drill.loseDisk(nodeId)))

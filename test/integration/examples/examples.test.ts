@@ -107,7 +107,7 @@ describe('unary-call.mjs', () => {
   })
   afterAll(() => cluster.close())
 
-  it('sets through one node and gets through another', async () => {
+  it('writes a value through one node and reads it through another node', async () => {
     const value = { data: Buffer.from('hello').toString('base64'), encoding: 'TEXT' }
     const [a = '', b = ''] = cluster.addresses
     const written = await run('examples/unary-call.mjs', a, 'Set', JSON.stringify({ key: 'greeting', value }))

@@ -52,7 +52,7 @@ async function secured(site: SiteName): Promise<SiteSetup> {
   }
 }
 
-it('encrypted values travel over TLS, through synchronizers that have tokens but not the key', async () => {
+it('encrypted values reach the other site over TLS, although the synchronizers lack the encryption key', async () => {
   const setups = { eu: await secured('eu'), us: await secured('us') }
   await using sites = await TwoSites.start({ ...SMALL_SITES, firstPort: PORT, setup: (site) => setups[site] })
   await sites.synchronize()
@@ -66,7 +66,7 @@ it('encrypted values travel over TLS, through synchronizers that have tokens but
 })
 
 describe('two sites under faults', () => {
-  it('keep no outdated value after a cut link that overflows the queues, or after a synchronizer is killed', async () => {
+  it('keep no outdated value after a long link outage or the crash of a synchronizer', async () => {
     await using sites = await TwoSites.start({ ...SMALL_SITES, firstPort: PORT + 20, queueBytes: 65_536 })
     await sites.synchronize()
 
@@ -94,7 +94,7 @@ describe('two sites under faults', () => {
     await expectValuesToTravel(sites)
   })
 
-  it('let their shops show a new price as soon as the link allows, and sell from one shared stock', async () => {
+  it('show a new price in both example shops once the link is restored, and sell from one shared stock', async () => {
     await using shops = await startTwoShops({ firstPort: PORT + 40, nodes: 1, delayMs: 10 })
     for (const [product, writer] of SITE_NAMES.map((site, at) => [at + 1, site] as const)) {
       // Cache the page only at the other site, so that the writer's site has no entry with the invalidated tag.
