@@ -69,8 +69,8 @@ describe('xxh32', () => {
 
 describe('halfSipHash', () => {
   /**
-   * A reference implementation of HalfSipHash with `c` and `d` rounds and a 32-bit result. It follows the authors'
-   * description, using BigInt.
+   * A reference implementation of HalfSipHash with a 32-bit result, written with BigInt from the authors' description.
+   * It runs `c` rounds per message word and `d` finalization rounds.
    */
   function reference(key: bigint, message: readonly number[], c: number, d: number): number {
     const low = key & MASK
@@ -116,7 +116,7 @@ describe('halfSipHash', () => {
     }
   })
 
-  it('equals the reference HalfSipHash-1-3 with the prefix as the first word of the message', () => {
+  it('equals the reference HalfSipHash-1-3 of the prefix followed by the bytes', () => {
     const word = fc.nat(2 ** 32 - 1)
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), word, word, word, (bytes, low, high, prefix) => {

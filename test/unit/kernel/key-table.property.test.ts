@@ -5,7 +5,7 @@ import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 it.each([
   ['differ', ''],
   ['all share a slot', 'x'.repeat(40)],
-])('a table of keys behaves like a Map when the ends of its keys %s', (_, end) => {
+])('KeyTable behaves like a Map when the last characters of its keys %s', (_, end) => {
   const random = new SeededRandom(1)
   const table = new KeyTable<Keyed>()
   const model = new Map<string, Keyed>()

@@ -23,14 +23,14 @@ describe('MemoryAccount', () => {
     expect(levels).toEqual(['normal', 'normal', 'high', 'high', 'full'])
   })
 
-  it('reserves room above the watermark for garbage, and in a real process also for jobs and the kernel', () => {
+  it('leaves headroom above the high watermark for garbage, background jobs and the operating system', () => {
     expect(new MemoryAccount(1000 * MIB, 0.99).highBytes).toBe(936 * MIB)
     const { highBytes, fullBytes } = new MemoryAccount(256 * MIB, 0.9, HEAP_ALLOCATOR)
     expect([Math.floor(highBytes / MIB), fullBytes / MIB]).toEqual([166, 226])
     expect(new MemoryAccount(1000 * MIB, 0.85, HEAP_ALLOCATOR).highBytes).toBe(850 * MIB)
   })
 
-  it('counts sampled process memory at once, but evicts only for overhead beyond the allowance', () => {
+  it('counts all measured process memory in its total, but ignores a fixed allowance when deciding on eviction', () => {
     const account = new MemoryAccount(2048 * MIB, 0.9, HEAP_ALLOCATOR)
     account.add('engine', 400 * MIB)
     const figures = [430, 520, 550, 450].map((mebibytes) => {
@@ -57,7 +57,7 @@ describe('MemoryAccount', () => {
     expect(account.makeRoom(6 * MIB)).toBe(true)
   })
 
-  it('has room for some entries however large the rest of the process is', () => {
+  it('always leaves room for some entries, however much other memory the process uses', () => {
     const account = new MemoryAccount(256 * MIB, 0.9, HEAP_ALLOCATOR)
     account.observe(1000 * MIB)
     expect(account.makeRoom(50 * MIB)).toBe(true)

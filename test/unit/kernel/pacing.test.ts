@@ -13,7 +13,7 @@ describe('a backoff', () => {
     expect([0, 1, 2, 3, 5000].map((retries) => backoffMs(backoff, retries))).toEqual([10, 20, 40, 50, 50])
   })
 
-  it('with jitter lies between half the delay and the full delay', () => {
+  it('lies between half the delay and the full delay if jitter is enabled', () => {
     const random = new SeededRandom(1)
     const delays = Array.from({ length: 1000 }, () => backoffMs(backoff, 2, random))
     expect([Math.floor(Math.min(...delays)), Math.ceil(Math.max(...delays))]).toEqual([20, 40])
@@ -30,7 +30,7 @@ describe('sleep', () => {
     expect(getEventListeners(signal, 'abort')).toEqual([])
   })
 
-  it('ends at once when its signal fires, or has fired', async () => {
+  it('rejects at once if its signal aborts during the sleep or is already aborted', async () => {
     const time = new VirtualTime()
     const abort = new AbortController()
     const sleeping = sleep(time, 300, abort.signal)
@@ -61,7 +61,7 @@ describe('a throttle', () => {
     expect([throttle.waitMs(0), throttle.waitMs(400), throttle.waitMs(2000)]).toEqual([1000, 600, 0])
   })
 
-  it('saves up idle time only up to `creditMs`', () => {
+  it('accumulates at most `creditMs` of credit while it is idle', () => {
     for (const creditMs of [0, 1000]) {
       const throttle = new Throttle(100, creditMs)
       throttle.spend(1, 0)
@@ -70,7 +70,7 @@ describe('a throttle', () => {
     }
   })
 
-  it('without a rate never waits', () => {
+  it('never waits if its rate is 0', () => {
     const throttle = new Throttle(0)
     throttle.spend(1e12, 0)
     expect(throttle.waitMs(0)).toBe(0)

@@ -18,7 +18,7 @@ function open() {
   }
 }
 
-it('the first refusal is logged at once, and its repetitions once a minute', async () => {
+it('RefusalLog logs the first refused request at once, and a count of its repetitions once a minute', async () => {
   const { refuse, countsAfter } = open()
   for (let i = 0; i < 100; i++) refuse(`${i} streams are open`)
   expect(await countsAfter(59_000)).toEqual([1])
@@ -28,14 +28,14 @@ it('the first refusal is logged at once, and its repetitions once a minute', asy
   expect(await countsAfter(0)).toEqual([1, 99, 1])
 })
 
-it('invalid requests neither flood the log nor hide an overload', async () => {
+it('RefusalLog limits the lines for invalid requests, and still logs an overload during a flood of them', async () => {
   const { refuse, countsAfter } = open()
   for (let i = 0; i < 100; i++) refuse('x'.repeat(i + 1), 'INVALID_ARGUMENT')
   refuse('the node is full')
   expect(await countsAfter(60_000)).toEqual([...Array(18).fill(1), 83])
 })
 
-it('keys are redacted in the log, and errors caused by a failover are not logged', () => {
+it('RefusalLog redacts keys, and does not log refusals that a failover causes', () => {
   const { refuse, lines } = open()
   refuse('ask another node', 'NOT_PRIMARY')
   refuse('the key "session:\\"secret" is too long', 'KEY_TOO_LARGE')

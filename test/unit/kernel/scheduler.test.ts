@@ -32,8 +32,8 @@ class ManualScheduler implements Scheduler {
   }
 }
 
-describe('every', () => {
-  it('runs the task again and again, each delay counted from the end of a run', () => {
+describe('the `every` timer', () => {
+  it('repeats the task, and starts each delay only after the previous run has ended', () => {
     const scheduler = new ManualScheduler()
     let runs = 0
     every(scheduler, 100, () => {

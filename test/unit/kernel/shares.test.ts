@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { callerOf, Shares } from '../../../src/kernel/shares.ts'
 
 describe('a quota that callers share', () => {
-  it('can be used up by one caller, and still has a reserve for other callers', () => {
+  it('keeps a reserve for other callers when one caller has used up the regular quota', () => {
     const shares = new Shares(100)
     let taken = 0
     while (shares.take('greedy')) taken++

@@ -7,12 +7,12 @@ import { TransferBudget, type TransferKind } from '../../../src/kernel/transfer-
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 const MIB = 1024 * 1024
-/** Small transfers may use the margin below the limit while a large one is under way. */
+/** How far small transfers may push the memory beyond `fullBytes` while a large transfer is in progress. */
 const SHARED_BYTES = 12 * MIB
 
 /**
- * Creates a model of a node's memory. Each memory sample evicts up to 4 MiB, and a transfer uses three times the size
- * of its value until it ends.
+ * Creates a model of a node's memory. Each time the model measures its memory, it evicts up to 4 MiB of entries. A
+ * running transfer uses three times the size of its value.
  */
 function nodeWith(engineMib: number) {
   const time = new VirtualTime()
@@ -72,7 +72,7 @@ it('a small transfer does not wait for a stalled large one', async () => {
   await expect(time.until(transfer('request', MIB, 1), 100)).resolves.toBeLessThan(256 * MIB)
 })
 
-it('a full node refuses a call with too many values, which an empty node serves', async () => {
+it('a call that returns several large values is refused by a full node, but served by an empty node', async () => {
   const takeTwice = ({ time, budget }: ReturnType<typeof nodeWith>) => {
     const { signal } = new AbortController()
     return time.until(
@@ -83,7 +83,7 @@ it('a full node refuses a call with too many values, which an empty node serves'
   await expect(takeTwice(nodeWith(110))).rejects.toMatchObject({ code: 'VALUE_TOO_LARGE' })
 })
 
-it('transfers queued behind a stalled transfer end on abort or deadline, and hold limited memory', async () => {
+it('the queue behind a stalled transfer is bounded, and a queued transfer ends on abort or at its deadline', async () => {
   const { time, budget } = nodeWith(110)
   const take = ({ signal } = new AbortController()) =>
     budget.take('request', signal, 4 * MIB, 4 * MIB).catch(({ code }) => code)

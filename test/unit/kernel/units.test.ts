@@ -38,7 +38,7 @@ describe('a duration', () => {
     )
   })
 
-  it('that is invalid appears in the error message as it was given', () => {
+  it('is shown exactly as given in the error message if it is invalid', () => {
     expect(() => parseDurationMs(Number.NaN, 'ttl')).toThrow(/^ttl is NaN;/)
     expect(() => parseDurationMs('5', 'ttl')).toThrow(/^ttl is "5";/)
   })

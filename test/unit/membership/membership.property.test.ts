@@ -152,7 +152,7 @@ const eventArbitrary = fc.oneof(
 )
 
 describe('membership, for any messages in any order,', () => {
-  it('never revives a member that is gone for good, never lowers a counter, and respects its size limits', () => {
+  it("never revives a member that has left or is proven dead, and never lowers a member's counter", () => {
     const steps = fc.array(fc.tuple(eventArbitrary, fc.integer({ min: 0, max: 900 })), { maxLength: 60 })
     fc.assert(
       fc.property(steps, (events) => {

@@ -86,7 +86,7 @@ describe('membership', () => {
   const sentTo = (nodeId: string): GossipMessage[] =>
     effects.flatMap((effect) => (effect.type === 'send' && effect.to === nodeId ? [effect.message] : []))
 
-  it("suspects a member if one node's connection is refused, and proves it dead if two nodes report that", () => {
+  it("suspects a member that refuses one node's connection, and considers it proven dead if it refuses two nodes", () => {
     down('a')
     handle({ type: 'refused', nodeId: 'a' })
     expect(state('a')).toBe('suspect')
@@ -97,7 +97,7 @@ describe('membership', () => {
   })
 
   it.each(['suspect', 'dead'] as const)(
-    'repeats its refutation to a node that still considers it %s',
+    'refutes the accusation again if a peer still considers the local node %s',
     (status) => {
       const me = record('me', { incarnation: incarnationId(9) })
       const accusation = memberUpdate('a', { ...me, status })
@@ -136,7 +136,7 @@ describe('membership', () => {
     expect(state('a')).toBe('alive')
   })
 
-  it('pings a member instead of accepting proof of its death, until its own stream to the member breaks', () => {
+  it("accepts proof of a member's death only after the local stream to that member has broken", () => {
     tell('b', refusedAt('b', 'a'))
     effects = []
     tell('c', refusedAt('c', 'a'))
@@ -163,7 +163,7 @@ describe('membership', () => {
     expect(state('a')).toBe('suspect')
   })
 
-  it('declares the incarnations known before a dial dead when a new incarnation answers, but not later ones', () => {
+  it('treats the incarnations that it knew before dialing a node as dead if a new incarnation answers', () => {
     tell('b', memberUpdate('b', record('a', { incarnation: incarnationId(2) })))
     nowMs += 10
     const dialledMs = nowMs
@@ -179,7 +179,7 @@ describe('membership', () => {
     ])
   })
 
-  it('declares a member dead after the suspicion timeout, and alive again when the member refutes that', () => {
+  it('declares a member dead after the suspicion timeout, and alive again once the member refutes its death', () => {
     tell(
       'b',
       memberUpdate('b', record('a', { status: 'suspect' })),
@@ -225,7 +225,7 @@ describe('membership', () => {
     })
   })
 
-  it('emits `declared-dead` once for its own proven death, and not for an earlier incarnation', () => {
+  it('emits `declared-dead` once if gossip proves the local process dead, but not for an earlier incarnation', () => {
     tell(
       'b',
       memberUpdate('b', record('me', { incarnation: incarnationId(8), status: 'dead', proven: true })),
@@ -239,7 +239,7 @@ describe('membership', () => {
     expect(effects.filter(({ type }) => type === 'declared-dead')).toHaveLength(1)
   })
 
-  it('informs a suspected member of the suspicion in the ack to its ping', () => {
+  it('answers a ping from a suspected member with an ack that includes the suspicion', () => {
     tell('b', memberUpdate('b', record('a', { status: 'suspect' })))
     effects = []
     hear('a', { type: 'ping', sequence: 5, updates: [] })
@@ -292,7 +292,7 @@ describe('membership', () => {
     expect(core.awareness).toBe(1)
   })
 
-  it('does not raise its awareness score when the nodes asked for indirect probes answer with nacks', () => {
+  it('does not doubt its own health (awareness score) if the helpers of an indirect probe answer with nacks', () => {
     wait(750)
     const asked = ['a', 'b', 'c'].flatMap((peer) =>
       sentTo(peer).flatMap((message) => (message.type === 'ping-request' ? [{ peer, ...message }] : [])),
@@ -304,7 +304,7 @@ describe('membership', () => {
     expect(core.awareness).toBe(0)
   })
 
-  it('raises its awareness score when the nodes asked for indirect probes are silent too', () => {
+  it('doubts its own health (raises its awareness score) if the helpers of an indirect probe are silent too', () => {
     down('b', 'timeout')
     down('c', 'timeout')
     wait(5000)
@@ -343,7 +343,7 @@ describe('membership', () => {
       serving('a', 'b', 'c')
     })
 
-    it('suspects the member, and pings it with the suspicion at once', () => {
+    it('changes the member to "suspect", and at once sends it a ping that carries the suspicion', () => {
       expect(state('a')).toBe('suspect')
       const [ping] = sentTo('a')
       expect(ping?.type === 'ping' && ping.updates[0]).toEqual(
@@ -366,7 +366,7 @@ describe('membership', () => {
       expect(state('a')).toBe('suspect')
       wait(2200)
       expect(state('a')).toBe('dead')
-      // This is a new verdict, so gossip about the death counts again, and so does the next readmission.
+      // The member has now been declared dead a second time, so a second readmission must make it a suspect again.
       serving('b', 'c')
       serving('a', 'b', 'c')
       expect(state('a')).toBe('suspect')

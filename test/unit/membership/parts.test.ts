@@ -16,7 +16,7 @@ function news(number: number, counter = 1): GossipUpdate {
   return { kind: 'member', record, by: 'me' }
 }
 
-describe('the awareness score', () => {
+describe("the awareness score, which rates a node's own health,", () => {
   it('stays between 0 and its maximum, and scales timeouts', () => {
     const awareness = new Awareness(8)
     awareness.change(-1)
@@ -73,7 +73,7 @@ describe('the member table', () => {
   const add = (table: MemberTable, i: number, at: number) =>
     table.add({ nodeId: `n${i}`, incarnation: 'i', address: 'a' }, ALIVE, at)
 
-  it('when full, evicts members that are proven dead, then those declared dead, and never live members', () => {
+  it('makes room by evicting proven-dead members first and then presumed-dead members, but never live members', () => {
     const table = new MemberTable(3)
     const members = [1, 2, 3].map((i) => add(table, i, i))
     expect(add(table, 4, 4)).toBeUndefined()
@@ -111,7 +111,7 @@ describe('event-loop lag', () => {
   })
 })
 
-describe('options', () => {
+describe('the membership options', () => {
   it('have the defaults of the protocol', () => {
     expect(resolveMembershipOptions()).toMatchObject({
       probeIntervalMs: 500,
@@ -126,7 +126,7 @@ describe('options', () => {
     })
   })
 
-  it('are refused by name if they are out of range', () => {
+  it('cause an error that names the option if a value is out of range', () => {
     expect(() => resolveMembershipOptions({ gossipFanOut: 0 })).toThrow(/gossipFanOut is 0; choose.*1 to 16/)
     expect(() => resolveMembershipOptions({ probeIntervalMs: Number.NaN })).toThrow(/probeIntervalMs/)
     expect(() => resolveMembershipOptions({ probeTimeoutMs: 500 })).toThrow(/below probeIntervalMs/)

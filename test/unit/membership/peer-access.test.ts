@@ -70,7 +70,7 @@ function runHandshake(a: PeerAccess, b: PeerAccess): 'opening' | 'accepting' | u
   return undefined
 }
 
-describe('two nodes that prove that they know the secret of the cluster', () => {
+describe('two nodes that authenticate each other with the cluster secret', () => {
   it('accept each other if they share a secret, also during a rotation', () => {
     const [before, during, after] = [[OLD], [NEW, OLD], [NEW]].map((secrets) => new PeerAccess({ secrets }))
     const all = [before, during, after] as [PeerAccess, PeerAccess, PeerAccess]
@@ -133,7 +133,7 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
     expect(new PeerAccess().opening(random)).toBeUndefined()
   })
 
-  it('do not reveal the secret when they are serialized for a log', () => {
+  it('do not reveal the secret if their handshake state is serialized to JSON', () => {
     const access = new PeerAccess({ secrets: [OLD] })
     const { proof } = greet(access)
     expect(JSON.stringify([access, proof])).not.toContain('secret that')

@@ -143,7 +143,7 @@ describe('a stream to another node', () => {
     expect(await bench.refuse(1)).toEqual([100])
   })
 
-  it('skips its backoff once when a peer that refused connections connects to this node', async () => {
+  it('skips its backoff once if a peer that was down opens a connection to this node', async () => {
     const bench = new Bench()
     await bench.refuse(6)
     bench.last.handler?.closed(REFUSED)
@@ -180,7 +180,7 @@ describe('a stream to another node', () => {
     expect(bench.events).toHaveLength(1)
   })
 
-  it('waits longer for the welcome after an attempt timed out, but not after it hung up itself', async () => {
+  it('extends its handshake timeout after an attempt has timed out, but not after a deliberate hang-up', async () => {
     const bench = new Bench()
     bench.stream.hangUp('not wanted')
     await bench.time.advance(50 + 3000 + 100)
@@ -192,7 +192,7 @@ describe('a stream to another node', () => {
     expect(last.closed).toBe(true)
   })
 
-  it('restarts an overdue attempt once when the peer connects to this node', async () => {
+  it('restarts a slow connection attempt, but only once, if the peer opens a connection to this node', async () => {
     const bench = new Bench()
     bench.welcome()
     await bench.refuse(1)
@@ -206,7 +206,7 @@ describe('a stream to another node', () => {
     expect(bench.dialled.map(({ stream }) => stream.closed).slice(2)).toEqual([true, false])
   })
 
-  it("closes if the wrong node answers, the handler's check fails, or a frame precedes the welcome", async () => {
+  it('closes if the handshake fails because of a wrong node id, a failed check or an unexpected frame', async () => {
     const bench = new Bench()
     bench.welcome('c')
     expect(bench.stream.lastError?.message).toBe(
@@ -223,7 +223,7 @@ describe('a stream to another node', () => {
     expect(bench.dialled.map(({ stream }) => stream.closed)).toEqual([true, true, true])
   })
 
-  it('logs one warning for repeated refusals, and none for a peer that is down', async () => {
+  it('logs one warning if the peer keeps rejecting the handshake, and no warning if the peer is down', async () => {
     const bench = new Bench()
     const refusal = encodeError('WRONG_CLUSTER', 'not yours').slice(FRAME_HEADROOM)
     for (let i = 0; i < 3; i++) {

@@ -32,7 +32,7 @@ describe('the suspicion timeout', () => {
 })
 
 describe('a suspicion', () => {
-  it('counts each accuser once, up to the number of confirmations that shorten the timeout', () => {
+  it('counts each accusing node once, and ignores confirmations beyond the expected number', () => {
     const suspicion = new Suspicion('a', 1000)
     expect(suspicion.confirm('a', 2)).toBe(false)
     expect(suspicion.deadlineMs(4, 500, 7)).toBe(5000)

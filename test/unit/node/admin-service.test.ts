@@ -63,12 +63,12 @@ const leave = (nodeId: string, more: { undo?: boolean; force?: boolean } = {}) =
   return { nodeId, undo: false, force: false, ...more }
 }
 
-it('a call that no module has registered fails as unsupported', async () => {
+it('an admin call fails with UNSUPPORTED if no module has registered a handler for it', async () => {
   await expect(new AdminFixture(1).service.listJobs({})).rejects.toMatchObject({ code: 'UNSUPPORTED' })
 })
 
 describe('a cluster', () => {
-  it('is safe when it is stable, but not while a node is down or is catching up', async () => {
+  it('is reported as safe when it is stable, but not while a node is down or catching up', async () => {
     const desk = new AdminFixture(4)
     expect(await desk.service.clusterSafe({})).toEqual({ safe: true, reasons: [] })
     const { safe, findings } = await desk.service.clusterCheck({})
@@ -88,7 +88,7 @@ describe('a cluster', () => {
     expect(await desk.reasons()).toEqual([])
   })
 
-  it('is not safe until a change of primary has settled', async () => {
+  it('is not reported as safe until a new primary has confirmed its takeover', async () => {
     const desk = new AdminFixture(3)
     const [first] = desk.cluster.topology.partitions
     const to = first?.inSync[1] as number
@@ -102,7 +102,7 @@ describe('a cluster', () => {
   it.each([
     [1, 'a cluster of one node cannot fail over'],
     [2, 'two nodes cannot fail over'],
-  ])('of %i nodes is never safe', async (nodes, said) => {
+  ])('is never reported as safe if it has only %i nodes', async (nodes, said) => {
     expect((await new AdminFixture(nodes).reasons()).join()).toContain(said)
   })
 
@@ -156,7 +156,8 @@ describe('a node', () => {
     await expect(desk.service.decommissionNode(leave('n1'))).rejects.toThrow('2 nodes for 3 copies')
     await desk.service.decommissionNode(leave('n1', { force: true }))
     desk.cluster.run()
-    // The node holds no partitions but is still a voter, because the voters do not depend on the hash ring.
+    // The decommissioned node holds no partitions. It is still a consensus voter, because the set of voters does not
+    // depend on the hash ring.
     expect(desk.cluster.held('n1')).toBe(0)
   })
 
@@ -227,7 +228,7 @@ describe('a region', () => {
     ],
     ['an unknown one', (s) => s.alterRegion({ name: 'a', settings: null }), 'no region a'],
     ['default', (s) => s.dropRegion({ name: 'default' }), 'cannot be dropped'],
-  ])('request with an invalid argument is refused: %s', async (_, call, said) => {
+  ])('cannot be created, altered or dropped with an invalid argument: %s', async (_, call, said) => {
     await expect(call(new AdminFixture(3).service)).rejects.toThrow(said)
   })
 })

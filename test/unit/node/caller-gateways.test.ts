@@ -36,8 +36,8 @@ function has(gateways: CallerGateways, identity: Identity, region = ''): Promise
   return gateways.call('has', { region, key: 'k', read: 'READ_DEFAULT' }, CONTEXT, identity)
 }
 
-describe('callers', () => {
-  it('share a client only if they have the same name, roles and kind of authentication', async () => {
+describe('the callers of unary gRPC methods', () => {
+  it('share an internal client only if they have the same name, roles and kind of authentication', async () => {
     const { gateways, opened } = bench()
     const anybody: Identity = { name: 'a', roles: ['x', 'y'], proof: 'open' }
     for (const one of [
@@ -51,7 +51,7 @@ describe('callers', () => {
     expect(opened.length).toBe(4)
   })
 
-  it('keep at most 64 clients open, and a client in use is never closed', async () => {
+  it('use at most 64 internal clients, and only idle clients are closed to stay within that limit', async () => {
     const { gateways, closed, answer } = bench()
     const slow = has(gateways, caller('slow'), 'slow')
     for (let i = 0; i < 500; i++) await has(gateways, caller(`c${i}`))

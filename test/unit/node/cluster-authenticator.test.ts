@@ -63,7 +63,7 @@ describe('a node that delegates authentication to other nodes', () => {
     expect(authenticator.requiresAuthentication).toBe(true)
   })
 
-  it('requires credentials if one node does, even if other nodes are open or silent', async () => {
+  it('requires credentials if any other node does, even if the remaining nodes need none or do not answer', async () => {
     const { codeOf } = authenticatorAmong({ others: [undefined, 'silent', guarded] })
     expect(await codeOf('')).toBe('UNAUTHENTICATED')
     expect(await codeOf('right')).toBe('ada')
@@ -86,7 +86,7 @@ describe('a node that delegates authentication to other nodes', () => {
     expect(authenticator.requiresAuthentication).toBe(false)
   })
 
-  it('asks once for calls with the same token, and again after ten seconds', async () => {
+  it('caches the authentication result of a token for ten seconds', async () => {
     const { asked, codeOf, state } = authenticatorAmong({ others: [undefined, guarded] })
     expect(await Promise.all([codeOf('right'), codeOf('right')])).toEqual(['ada', 'ada'])
     expect(await codeOf('right')).toBe('ada')

@@ -1,6 +1,6 @@
 /**
- * Tests the scheduled backup job. A backup is named after its scheduled time, so that the next node to own the job can
- * resume it. Afterwards, the retention rules remove old backups.
+ * Tests the scheduled backup job. A backup is named after its scheduled time, so that a node that takes over the job
+ * can resume the same backup. After the backup, the retention rules remove old backups.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -55,7 +55,7 @@ describe('a scheduled backup', () => {
     ])
   })
 
-  it('prunes nothing without a retention rule, after a failure, or once another node owns the run', async () => {
+  it('removes no old backups if there is no retention rule, the backup failed, or another node took over the run', async () => {
     const backups = new Recorded()
     await run(backups, {})
     expect(backups.calls).toHaveLength(1)
