@@ -85,7 +85,7 @@ describe('the modules of a node', () => {
       expect(taken()).toBe('start a, drain a, close a')
     })
 
-    it('a failed drain or close is logged and skips no other module', async () => {
+    it('a failed drain or close is logged, and the other modules are still drained and closed', async () => {
       const { modules, warnings, taken } = threeModules(() => ({ drain: fail, close: hook }))
       await modules.start()
       await modules.close()

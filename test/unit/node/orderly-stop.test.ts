@@ -3,7 +3,10 @@ import { sleep } from '../../../src/kernel/sleep.ts'
 import { stopGracefully } from '../../../src/node/orderly-stop.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
-/** @returns the time at which the node left the cluster, in milliseconds after the stop began */
+/**
+ * Gracefully stops a fake node whose pending requests finish after `settledMs`.
+ * @returns the time at which the node left the cluster, in milliseconds after the stop began
+ */
 async function leftAfter(settledMs: number, limitMs?: number, comparedMs = 0): Promise<number> {
   const time = new VirtualTime()
   const begunMs = time.monotonicMs()

@@ -14,7 +14,7 @@ function filled(shared: WaitingBytes): { outbox: Outbox; taken: number } {
   return { outbox, taken }
 }
 
-it('slow readers hold 1 MiB each and 16 MiB in total, leave a reserve for others, and free it all on close', async () => {
+it('queued replies are limited to 1 MiB per slow reader and about 16 MiB in total, and are freed on close', async () => {
   const shared = { bytes: 0 }
   const readers = Array.from({ length: 40 }, () => filled(shared))
   expect(readers.map(({ taken }) => taken)).toEqual([...Array(16).fill(64), ...Array(24).fill(2)])

@@ -34,7 +34,7 @@ function watched() {
   return { watch: new SiteWatch({ log: silentLog, observer }), kinds, messages }
 }
 
-it('merging the metrics of all nodes gives the highest lag and the sums of the counts', () => {
+it('merging the site-link metrics of all nodes takes the highest lag and sums the counters', () => {
   const nodes = [
     { ...QUIET, lagMs: 2500, imported: 5, gaps: 1 },
     { ...QUIET, imported: 2, conflicts: 3, dropped: 4 },
@@ -48,7 +48,7 @@ it('merging the metrics of all nodes gives the highest lag and the sums of the c
   ])
 })
 
-it('an event is raised when a lag begins or ends, and when the gap, conflict or drop count rises', () => {
+it('a site link raises an event when it starts or stops lagging, and when it has new gaps, conflicts or drops', () => {
   const { watch, kinds } = watched()
   const counted = { ...QUIET, gaps: 1, conflicts: 1, dropped: 1 }
   for (const link of [QUIET, { ...QUIET, lagMs: 11_000 }, { ...QUIET, lagMs: 13_000 }, counted, counted])
@@ -56,7 +56,7 @@ it('an event is raised when a lag begins or ends, and when the gap, conflict or 
   expect(kinds).toEqual(['site.lagging', 'site.recovered', 'site.gap', 'site.conflict', 'site.dropped'])
 })
 
-it('a site that stops receiving is reported once, and each emptying of a region is reported with its cause', () => {
+it('an event is raised once when another site stops accepting changes, and each time a region is emptied', () => {
   const { watch, messages } = watched()
   for (const [waitedMs, partitions] of [
     [0, 2],
@@ -77,7 +77,7 @@ it('a site that stops receiving is reported once, and each emptying of a region 
   ])
 })
 
-it('alerts see the present lag, and the counts of the last minute', () => {
+it('alerts on site links use the current lag, and the gaps, conflicts and drops of the last minute', () => {
   const { watch } = watched()
   const figure = (metric: AlertMetric, region = '') => {
     const rule = { name: metric, metric, threshold: 0, forMs: 0, region, isEnabled: true }

@@ -5,8 +5,8 @@ import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { FEEDS, type FeedPorts } from '../../../src/node/gateway/stream-feeds.ts'
 
 /**
- * Runs a watch feed on a fake client. Each successive watch fails with the next code in `outcomes`, or ends at once for
- * `pause`.
+ * Runs a watch feed on a fake client. Each call of `watch` takes the next item of `outcomes`. An error code makes the
+ * call fail, and `pause` returns a watch that ends at once.
  */
 async function feed(outcomes: (ErrorCode | 'pause')[]): Promise<{ code: unknown; cursors: unknown[] }> {
   const cursors: unknown[] = []
@@ -36,6 +36,6 @@ it('a paused watch retries from its cursor after transient errors, and ends on a
   })
 })
 
-it('a watch that cannot begin fails at once', async () => {
+it('a watch fails without a retry if its first attempt fails', async () => {
   expect(await feed(['TIMEOUT'])).toEqual({ code: 'TIMEOUT', cursors: [undefined] })
 })

@@ -20,7 +20,7 @@ function reply(
 
 const names = (events: readonly EventMessage[]) => events.map(({ nodeId, id }) => `${nodeId}/${id}`)
 
-it('sorts the events of all nodes by time, and then requests only newer events', () => {
+it('EventFeed sorts the events of all nodes by time, and then requests only newer events', () => {
   const feed = new EventFeed({ withinMs: 600_000, kinds: ['job'] })
   expect(feed.requestFor('a')).toEqual({ afterId: 0, withinMs: 600_000, kinds: ['job'] })
   const first = feed.take([reply('b', 'x', [1, 50], [2, 20]), reply('a', 'x', [7, 30], [9, 50])])
@@ -31,16 +31,17 @@ it('sorts the events of all nodes by time, and then requests only newer events',
   expect(feed.requestFor('c').withinMs).toBe(600_000)
 })
 
-it('requests all events again from a node that has restarted', () => {
+it('EventFeed requests all events again from a node that has restarted', () => {
   const feed = new EventFeed({ withinMs: 0, kinds: [] })
   feed.take([reply('a', 'old', [40, 1])])
-  // This reply lacks the new process's events up to id 40, so it is discarded.
+  // The feed asked only for events after id 40, so this reply lacks the restarted node's earlier events. The feed
+  // therefore discards the reply.
   expect(feed.take([reply('a', 'new', [41, 9])])).toEqual([])
   expect(feed.requestFor('a').afterId).toBe(0)
   expect(names(feed.take([reply('a', 'new', [1, 5], [41, 9])]))).toEqual(['a/1', 'a/41'])
 })
 
-it('returns each event once, even from an address whose node id is unknown', () => {
+it('EventFeed returns each event once, even if it does not know the node id when it sends the request', () => {
   const feed = new EventFeed({ withinMs: 0, kinds: [] })
   expect(feed.requestFor('').afterId).toBe(0)
   expect(names(feed.take([reply('a', 'x', [1, 5])]))).toEqual(['a/1'])
@@ -49,7 +50,7 @@ it('returns each event once, even from an address whose node id is unknown', () 
   expect(feed.take([reply('a', 'x', [1, 5], [2, 6])])).toEqual([])
 })
 
-it('merges metrics by family, and labels each sample with its node', () => {
+it('`mergedMetrics` groups the samples of all nodes by metric, and labels each sample with its node', () => {
   const family = (value: number) => [
     { name: 'f', type: 'gauge', help: 'F.', samples: [{ labels: { r: 'x' }, value }] },
   ]

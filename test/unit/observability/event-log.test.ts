@@ -32,7 +32,7 @@ describe('an event', () => {
     ])
   })
 
-  it('that repeats with only different numbers is merged, with a count and the latest time', async () => {
+  it('is merged with an earlier event whose message differs only in its numbers', async () => {
     const time = new VirtualTime()
     const log = logOn(time)
     for (let i = 0; i < 5; i++) {
@@ -45,7 +45,7 @@ describe('an event', () => {
     expect((event?.lastMs ?? 0) - (event?.timeMs ?? 0)).toBe(4000)
   })
 
-  it('with a different reason, subject or kind is a separate event', () => {
+  it('is not merged with an earlier event that has a different reason, subject or kind', () => {
     const log = logOn()
     log.raise('snapshot.failed', full(1))
     log.raise('snapshot.failed', { message: 'the disk hangs' })
@@ -54,7 +54,7 @@ describe('an event', () => {
     // The digit in `node2` is part of a name, so this message counts as a different reason.
     log.raise('job.failed', { message: 'failed on node2: no room', subject: 'b' })
     log.raise('backup.failed', full(1))
-    // Two reasons that alternate are still merged into their earlier events.
+    // Each repetition is merged into its earlier event, even if other events came in between.
     log.raise('snapshot.failed', full(1))
     log.raise('snapshot.failed', { message: 'the disk hangs' })
     expect(log.list().map(({ kind, count }) => `${kind} ${count}`)).toEqual([
@@ -67,7 +67,7 @@ describe('an event', () => {
     ])
   })
 
-  it('is recorded as new once the earlier problem of the same subject was resolved', () => {
+  it('is not merged with an earlier event whose problem has been resolved', () => {
     const log = logOn()
     const fail = (subject: string) => log.raise('job.failed', { message: 'no room', subject })
     fail('a')
@@ -82,7 +82,7 @@ describe('an event', () => {
     ])
   })
 
-  it('that does not indicate a problem is recorded each time', () => {
+  it('is never merged if it does not indicate a problem', () => {
     const log = logOn()
     log.raise('snapshot.recovered', { message: 'again' })
     log.raise('snapshot.recovered', { message: 'again' })
@@ -94,7 +94,7 @@ describe('an event', () => {
 })
 
 describe('the ring buffer of events', () => {
-  it('keeps the newest events, and records a problem as new once its earlier event was dropped', () => {
+  it('drops the oldest event when it is full, and records a repetition of the dropped event as a new event', () => {
     const log = logOn()
     log.raise('snapshot.failed', full(1))
     for (let i = 0; i < EVENTS_MAX; i++) log.raise('job.failed', { message: 'no room', subject: `job ${i}` })

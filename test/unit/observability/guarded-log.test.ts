@@ -19,7 +19,7 @@ class Broken implements Log {
   }
 }
 
-it('forwards log lines unchanged', () => {
+it("GuardedLog forwards log lines unchanged to the application's logger", () => {
   const own = new Broken()
   const log = new GuardedLog(own, () => {})
   log.info('one')
@@ -27,7 +27,7 @@ it('forwards log lines unchanged', () => {
   expect(own.said).toEqual([['one'], ['two', { why: 'x' }]])
 })
 
-it("counts the lines for which the application's logger throws or rejects", async () => {
+it("GuardedLog counts the lines for which the application's logger throws or rejects", async () => {
   const own = new Broken()
   const counted: number[] = []
   const log = new GuardedLog(own, (lines) => counted.push(lines))

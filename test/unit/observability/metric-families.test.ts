@@ -26,7 +26,7 @@ describe('counters', () => {
 })
 
 describe('metric families', () => {
-  it('are listed in the order of the catalogue, and only if they have samples', () => {
+  it('are listed in the order of their definitions, and are omitted if they have no samples', () => {
     const builder = new FamilyBuilder()
     builder.set('ringcache_client_streams', 2)
     builder.set('ringcache_entries', 7)
@@ -36,7 +36,7 @@ describe('metric families', () => {
     ])
   })
 
-  it('of counters start at 0 if their label values are known in advance', () => {
+  it('report 0 for an unused counter whose label values are known in advance', () => {
     const builder = new FamilyBuilder()
     const counters = new Counters()
     counters.add('ringcache_snapshots_total', { result: 'failed' })

@@ -9,7 +9,7 @@ const family = (name: string, counts: Readonly<Record<string, number>>): MetricF
   samples: Object.entries(counts).map(([region, value]) => ({ labels: { region }, value })),
 })
 
-it('the entries and bytes of a region are summed over the nodes, which count only their primary entries', () => {
+it("`regionContents` sums each region's entries and bytes over all nodes", () => {
   const contents = regionContents([
     {
       nodeId: 'node1',

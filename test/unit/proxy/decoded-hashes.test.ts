@@ -6,7 +6,7 @@ import { DECODED_HASHES_BYTES_MAX } from '../../../src/proxy/limits.ts'
 const value = 'x'.repeat(1000)
 const hash = new Hash().with(new Map(Array.from({ length: 1000 }, (_, i) => [String(i), value])), {})
 
-it('a decoded hash is found only by the bytes from which it was decoded', () => {
+it('the cache of decoded Redis hashes finds a hash only by the exact bytes from which it was decoded', () => {
   const hashes = new DecodedHashes()
   const stored = Buffer.of(1, 2)
   hashes.keep(HASH_CODEC, stored, hash)
@@ -14,7 +14,7 @@ it('a decoded hash is found only by the bytes from which it was decoded', () => 
   expect(hashes.find(HASH_CODEC, Buffer.of(1, 2))).toBe(hash)
 })
 
-it('the oldest decoded hashes are evicted at the byte limit', () => {
+it('the cache of decoded Redis hashes evicts its oldest hashes at the byte limit', () => {
   const hashes = new DecodedHashes()
   const all = Array.from({ length: 100 }, (_, i) => Buffer.alloc(i))
   for (const stored of all.flatMap((one) => [one, one])) hashes.keep(HASH_CODEC, stored, hash)

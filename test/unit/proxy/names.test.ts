@@ -8,7 +8,7 @@ const piece = fc
   .constantFrom('*', '€', '😀', '\ufeff', '\u{10fe2a}', '\u{10feff}', '\u{10ff00}')
   .map(binaryOf)
 
-it('any bytes convert to a valid key or channel name and back', () => {
+it('the proxy converts any byte string to a valid key or channel name and back without loss', () => {
   fc.assert(
     fc.property(fc.string({ unit: fc.oneof(byte, piece, fc.constant('\xed\xa0\x80')) }), (name) => {
       for (const text of [keyOf(name), channelOf(name)])
@@ -19,6 +19,6 @@ it('any bytes convert to a valid key or channel name and back', () => {
   )
 })
 
-it('valid UTF-8 text is used as the key unchanged', () => {
+it('the proxy does not change a key that is valid UTF-8', () => {
   expect(keyOf(binaryOf('é:€*😀'))).toBe('é:€*😀')
 })

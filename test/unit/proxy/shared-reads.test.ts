@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { SharedReads } from '../../../src/proxy/data/shared-reads.ts'
 
-it('a read gets the result or error of a fetch that was sent after the read began', async () => {
+it('concurrent reads share fetches, but a read never uses a fetch that was sent before the read began', async () => {
   let nowTick = 0
   let fetchCount = 0
   const reads = new SharedReads(async () => {

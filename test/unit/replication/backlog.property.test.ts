@@ -94,8 +94,8 @@ class BacklogWithModel {
     for (let record = records.length - 1; record >= backlog.first; record--) {
       const model = records[record] as Model
       bytes += model.effect.length + model.pinnedBytes
-      // Each record must link to the next record of its partition. The kept records are then the end of each
-      // partition's log, without gaps.
+      // Each record must link to the next record of the same partition. This shows that the backlog holds the tail of
+      // each partition's log without gaps.
       if (backlog.next(record) !== (chains.get(model.partition) ?? NO_RECORD)) astray++
       chains.set(model.partition, record)
     }
@@ -149,7 +149,7 @@ describe('a backlog', () => {
     },
   )
 
-  it('accepts a record above its byte limit as its only record', () => {
+  it('accepts a record that exceeds its byte limit by dropping all other records', () => {
     const pair = new BacklogWithModel(1000, 100)
     pair.append(0, new Uint8Array(10), 0)
     pair.append(1, new Uint8Array(5000), 0)

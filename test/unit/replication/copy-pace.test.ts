@@ -48,7 +48,7 @@ class Copying {
   }
 }
 
-it('starts with a small share of the time, and raises it up to a limit while no timer is late', async () => {
+it('partition copying starts with a small share of event-loop time, which grows while timers fire on time', async () => {
   const copying = new Copying()
   expect(await copying.run(500)).toBeLessThan(0.1)
   await copying.run(10_000)
@@ -57,7 +57,7 @@ it('starts with a small share of the time, and raises it up to a limit while no 
   expect(share).toBeLessThan(0.45)
 })
 
-it('halves its share at once when its timer fires late, and keeps it low while timers stay late', async () => {
+it('partition copying halves its share of event-loop time when a timer fires late, and stays slow if that continues', async () => {
   const copying = new Copying()
   await copying.run(20_000)
   const { share } = copying.pace
@@ -72,7 +72,7 @@ it('halves its share at once when its timer fires late, and keeps it low while t
   expect(await copying.run(100)).toBeLessThan(0.05)
 })
 
-it('lowers its share when requests had to wait for another event-loop turn', async () => {
+it('partition copying lowers its share of event-loop time if client requests had to wait', async () => {
   const copying = new Copying()
   await copying.run(20_000)
   const { share } = copying.pace
@@ -81,7 +81,7 @@ it('lowers its share when requests had to wait for another event-loop turn', asy
   expect(copying.pace.share).toBeLessThan(0.6 * share)
 })
 
-it('lets a new partition copy begin every 50 ms, or every 200 ms on a busy event loop', async () => {
+it('a new partition copy may begin every 50 ms, or every 200 ms on a busy event loop', async () => {
   const copying = new Copying()
   copying.pace.onCopyBegun()
   await copying.run(195)
@@ -96,7 +96,7 @@ it('lets a new partition copy begin every 50 ms, or every 200 ms on a busy event
   expect(copying.pace.mayBegin).toBe(true)
 })
 
-it('schedules no more copying once it is closed', async () => {
+it('CopyPace schedules no more copying once it is closed', async () => {
   const copying = new Copying()
   copying.stop()
   expect(copying.pace.isResting).toBe(true)

@@ -40,7 +40,7 @@ function expectId(
 }
 
 describe('an effect (the logged result of a write)', () => {
-  it('of a set is read back unchanged from the middle of a buffer', () => {
+  it('round-trips for a `set`, even from the middle of a larger buffer', () => {
     fc.assert(
       fc.property(
         id,
@@ -61,7 +61,8 @@ describe('an effect (the logged result of a write)', () => {
             createdAtMs,
             expiresAtMs,
             graceMs: 0,
-            // Odd codecs simulate a copied entry whose value is older than the entry's version.
+            // If the codec number is odd, the test simulates a copied entry whose value is older than the entry's
+            // version.
             valueEpoch: codec & 1 ? codec : 0,
             valueSequence: codec & 1 ? createdAtMs : 0,
             tagCount: tags.length,
@@ -103,7 +104,7 @@ describe('an effect (the logged result of a write)', () => {
     )
   })
 
-  it('of a removal, an expiry change or a clear is read back unchanged', () => {
+  it('round-trips for a removal, an expiry change or a clear', () => {
     fc.assert(
       fc.property(
         fc.constantFrom(2, 3, 4, 5, 6),
@@ -154,7 +155,7 @@ describe('an effect (the logged result of a write)', () => {
     }
   })
 
-  it('with corrupted bytes is either refused or read without any offset beyond the bytes', () => {
+  it('never yields an offset outside its buffer, even if its bytes are corrupted', () => {
     const random = new SeededRandom(3)
     const w = new ByteWriter(64)
     const fields = {

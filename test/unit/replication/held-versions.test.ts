@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { HELD_VERSIONS_MAX, HeldVersions } from '../../../src/replication/catch-up/held-versions.ts'
 
-describe('the list of versions that a learner holds', () => {
+describe('the list of entry versions that a catching-up replica already holds', () => {
   it('finds an entry only by its exact hash, epoch and sequence', () => {
     const held = new HeldVersions()
     for (let i = 0; i < 1000; i++) held.add(i * 4_000_000, 1 + (i % 3), 2 ** 40 + i)
@@ -17,7 +17,7 @@ describe('the list of versions that a learner holds', () => {
     expect([held.size, held.has(0, 1, 2 ** 40)]).toEqual([0, false])
   })
 
-  it('is refused if the hashes are not ascending or there are too many', () => {
+  it('refuses an entry if its hash is out of order or the list is full', () => {
     const held = new HeldVersions()
     held.add(0, 1, 1)
     expect(() => held.add(0, 1, 2)).toThrow(CacheError)

@@ -88,7 +88,7 @@ class SampledNode {
   }
 }
 
-describe('the key sample for the hit curve of a region', () => {
+describe("the key sample that predicts a region's hit ratio at other sizes", () => {
   it('stays below 1 MB, and predicts the hit ratios from only some of the keys', () => {
     const node = new SampledNode(5000)
     node.readUniformly(25_000, 150_000, 20)
@@ -97,7 +97,7 @@ describe('the key sample for the hit curve of a region', () => {
     node.expectCurve(0.1, 0.2, 0.4, 0.8)
   })
 
-  it('is not misled by a hot key that does not exist, whether it is sampled or not', () => {
+  it('stays accurate if a nonexistent key is read very often, whether or not that key is sampled', () => {
     for (const hot of sized([-1], [-1, -2, -3, -4])) {
       const node = new SampledNode(4000)
       for (let left = 80_000; left > 0; left--) {
@@ -125,7 +125,7 @@ describe('the key sample for the hit curve of a region', () => {
     node.expectCurve(0.1, 0.2, 0.4, 0.8)
   })
 
-  it('shrinks under high load, reports when it has too few keys, and grows again afterwards', () => {
+  it('lowers its sampling rate under high load, and raises the rate again afterwards', () => {
     const node = new SampledNode(100)
     node.readUniformly(1000, 70_000, 0.004)
     const before = node.curves.curve(0)?.sampledReads ?? 0
@@ -136,7 +136,7 @@ describe('the key sample for the hit curve of a region', () => {
     expect(node.curves.curve(0)?.rate).toBe(1)
   })
 
-  it('keeps enough keys of a small region if the load is only somewhat too high', () => {
+  it('still predicts the hit ratios of a small region if the load lowers the sampling rate only moderately', () => {
     const node = new SampledNode(200)
     node.readUniformly(1000, 250_000, 0.022)
     expect(node.curves.curve(0)?.rate).toBeLessThan(0.4)
@@ -156,7 +156,7 @@ describe('the key sample for the hit curve of a region', () => {
     expect(node.curves.curve(0)?.gains.map(Math.sign)).toEqual([0, 0, 1, 1])
   })
 
-  it('counts reads of entries that it has not seen before as hits, and adds a note about takeovers', () => {
+  it('counts a read of an existing but not yet sampled entry as a hit, as happens after a takeover', () => {
     const node = new SampledNode(2000)
     for (let id = 0; id < 1500; id++) node.read(id, 0, false)
     node.readUniformly(1500, 3000)
@@ -169,7 +169,7 @@ describe('the key sample for the hit curve of a region', () => {
     expect(node.advice()?.notes).toEqual([expect.stringContaining('takeover')])
   })
 
-  it("adds a note that it assumes lru if it cannot simulate the region's policy", () => {
+  it("notes in its advice that the prediction assumes LRU if the region's policy cannot be simulated", () => {
     const node = new SampledNode(100)
     node.readUniformly(200, 5000)
     expect(node.advice()?.notes).toEqual([])

@@ -28,7 +28,7 @@ describe('a replica', () => {
     expect(() => primary().enter(6, PRIMARY, 1, NODES)).toThrow('although node 1 is the primary')
   })
 
-  it('serves only once its takeover is over', () => {
+  it('cannot serve as the primary until its takeover is complete', () => {
     const replica = follower()
     const takeover = new Takeover({
       members: [],
@@ -44,7 +44,7 @@ describe('a replica', () => {
     expect(replica.role).toBe('primary')
   })
 
-  it('gets learners only as a primary', () => {
+  it('accepts learners only if it is the primary', () => {
     expect(() => follower().setLearners([{ node: 3, session: 9 }])).toThrow('got learners')
   })
 
@@ -64,7 +64,7 @@ describe('the log', () => {
     expect(() => log.append(follower(), undefined, 0, undefined)).toThrow('ordered a record')
   })
 
-  it('of another node cannot be applied to a primary, or to a retained replica outside the in-sync set', () => {
+  it("refuses another node's records on a primary, or on a replica that has left the in-sync set", () => {
     const log = new LogFollower({} as LogFollowerParts)
     const kept = follower()
     kept.become(KEPT)
@@ -84,7 +84,7 @@ describe('the backlog', () => {
     expect(backlog.next(first)).toBe(second)
   })
 
-  it('throws if it still counts bytes when it is empty', () => {
+  it('throws on close if its byte count is not zero after all records were dropped', () => {
     const backlog = new Backlog(1000, ignore, ignore)
     const pinned = { byteLength: 100, release: ignore }
     backlog.append(7, 5, 1, EFFECT, EFFECT.length, NO_RECORD, pinned)

@@ -18,7 +18,7 @@ function hexOf(limits: KeyLimits, hasSeveral: boolean): string {
 }
 
 it.each([SINGLE_LIMIT_HEX, MULTI_LIMIT_HEX])(
-  'the stored state %s keeps its count, and can be written in both formats',
+  'the stored rate-limit state %s is read correctly, and can be written in the old and the new format',
   (hex) => {
     const limits = KeyLimits.read(Buffer.from(hex, 'hex'), HOURLY.windowMs)
     expect(limits.decide({ ...HOURLY, cost: 0 }, NOW_MS).remaining).toBe(3)
@@ -26,7 +26,7 @@ it.each([SINGLE_LIMIT_HEX, MULTI_LIMIT_HEX])(
   },
 )
 
-it('a truncated state is refused with WRONG_TYPE', () => {
+it('a truncated rate-limit state is refused with WRONG_TYPE', () => {
   const cut = Buffer.from(MULTI_LIMIT_HEX.slice(0, -2), 'hex')
   expect(() => KeyLimits.read(cut, 1)).toThrow(expect.objectContaining({ code: 'WRONG_TYPE' }))
 })

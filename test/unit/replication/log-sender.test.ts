@@ -230,7 +230,7 @@ describe('LogSender', () => {
     ['far', 2, [[2], [3]]],
     ['near', 0.2, []],
   ])(
-    'holds records back while many are unacknowledged, but only if the peer is near (%s peer)',
+    'delays new records while many are unacknowledged, but only if the round trip is short (%s peer)',
     (_, roundTripMs, sent) => {
       bench.start()
       bench.append(0)
@@ -269,7 +269,7 @@ describe('LogSender', () => {
     expect(bench.frames()).toEqual([])
   })
 
-  it('sends session watermarks with records or a heartbeat, never alone after an acknowledgement', () => {
+  it('sends the progress of client sessions with the next records or heartbeat, not in an extra frame', () => {
     bench.start()
     bench.append(0)
     bench.log.flushUnlessBusy()
@@ -368,7 +368,7 @@ describe('LogSender', () => {
     bench.reject(number, 0, Rejection.epoch, 5, 5)
     bench.position(0, 5)
     expect([bench.member(0).state, bench.member(0).acked, replica.commitSequence]).toEqual(['probing', 0, 0])
-    // An older answer is also ignored if an answer with a later epoch has overtaken it.
+    // The sender also ignores an answer for the current epoch if an answer with a later epoch arrived first.
     const other = new Bench()
     other.start()
     other.append(0, 5)
@@ -378,7 +378,7 @@ describe('LogSender', () => {
     expect([other.member(0).state, other.member(0).acked]).toEqual(['probing', 0])
   })
 
-  it("discards a peer's answer to a takeover when the stream is replaced or the peer is in a later epoch", () => {
+  it('discards the log position that a peer reported for a takeover if the peer reconnects or enters a later epoch', () => {
     const replica = bench.replicas[0] as Replica
     const takeover = new Takeover({
       members: [1],
@@ -413,7 +413,7 @@ describe('LogSender', () => {
     expect(awaitedAfter(() => bench.log.onPositions([later]))).toEqual([1])
   })
 
-  it('reports when the memory of a peer is full', () => {
+  it('notifies the fault handler when a peer rejects records because its memory is full', () => {
     bench.start()
     bench.append(0, 5)
     bench.log.flush()
@@ -435,12 +435,13 @@ describe('LogSender', () => {
     bench.frames()
     bench.position(0, 3)
     expect([bench.member(0).acked, bench.sent(0)]).toEqual([3, [4, 5]])
-    // The rejection of the older epoch's frame arrives after the peer's position, and the records are sent again.
+    // The peer's rejection of the old epoch's frame arrives only after the peer has reported its position. The sender
+    // then resends the records after that position.
     bench.reject(number, 0, Rejection.epoch, 3)
     expect(bench.sent(0)).toEqual([4, 5])
   })
 
-  it('reports a peer that is ahead of the primary, and asks a peer with another epoch or no copy for its position', () => {
+  it('reports a fault if a peer is ahead of the primary, and asks for the log position of a peer in another epoch', () => {
     bench.append(0, 5)
     bench.start([6, 0])
     expect(bench.laggards).toEqual(['it holds more than its primary'])
@@ -464,7 +465,7 @@ describe('LogSender', () => {
     expect(near.sent(0).length).toBe(near.backlog.end - near.backlog.first)
   })
 
-  it('reports a peer as lagging if the backlog drops its missing records while it catches up', () => {
+  it('reports a peer as lagging if the backlog drops the needed records while the peer is catching up', () => {
     bench = new Bench(20_000, 1000)
     bench.append(0, 15, 1000)
     bench.start([0, 0])
@@ -525,7 +526,7 @@ describe('LogSender', () => {
     expect(bench.sent(0)).toEqual([4, 5, 6, 7])
   })
 
-  it('sends all session watermarks to a peer that reconnects', () => {
+  it('sends the progress of all client sessions to a peer that reconnects', () => {
     for (let i = 1; i <= 7000; i++) bench.operations.session(i, 0).advance(i)
     bench.start()
     const frames = bench.frames()
@@ -534,7 +535,7 @@ describe('LogSender', () => {
     for (const body of frames) expect(body.sessions.length).toBeLessThanOrEqual(2000)
   })
 
-  it('sends no record ahead of a watermark, even if the watermarks need several frames', () => {
+  it('sends the pending progress of client sessions before any record, even if that takes several frames', () => {
     bench.start()
     for (let i = 1; i <= 7000; i++) bench.log.pendingWatermarks.add(bench.operations.session(i, 0))
     bench.append(0)
@@ -557,7 +558,7 @@ describe('LogSender', () => {
   })
 
   it.each(sized([1, 2], [1, 2, 3, 4, 5, 6, 7, 8]))(
-    'commits only records that a randomly rejecting peer holds, and finally delivers all records (seed %i)',
+    'commits only records that the peer holds, and delivers all records despite random rejections (seed %i)',
     (seed) => {
       const random = new SeededRandom(seed)
       bench = new Bench(10_000_000, 5000)
@@ -621,7 +622,7 @@ describe('LogSender', () => {
   )
 })
 
-it('the sender throws instead of sending a record beyond the end of the log', () => {
+it('LogSender throws instead of sending a record beyond the end of the log', () => {
   const bench = new Bench()
   bench.start()
   bench.append(0)
@@ -631,7 +632,7 @@ it('the sender throws instead of sending a record beyond the end of the log', ()
 })
 
 it.each(Object.entries(Rejection))(
-  'a rejection (%s) that reports a position beyond the end of the log commits nothing',
+  "LogSender commits nothing if a peer's rejection (%s) claims a position beyond the end of the log",
   (_, reason) => {
     const bench = new Bench()
     bench.start()

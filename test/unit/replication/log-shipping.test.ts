@@ -78,7 +78,7 @@ beforeEach(() => {
   replica = new Replica(0, 4, 0, 0, [0, 1, 2])
 })
 
-it('sends to a quorum at the end of the event-loop turn, and to the other followers within 4 ms', async () => {
+it('a primary sends a write to a quorum at the end of the event-loop turn, and to other followers within 4 ms', async () => {
   shipping.flushLater()
   shipping.flushFor(replica, 'quorum')
   await time.advance(1)
@@ -87,7 +87,7 @@ it('sends to a quorum at the end of the event-loop turn, and to the other follow
   expect(calls()).toEqual([[], ['flush']])
 })
 
-it('sends no extra frames while frequent writes already reach each follower in time', async () => {
+it('a primary sends no timer-driven frames while frequent writes already reach each follower within 4 ms', async () => {
   for (let write = 0; write < 20; write++) {
     shipping.flushLater()
     shipping.flushFor(replica, 'quorum')
@@ -96,7 +96,7 @@ it('sends no extra frames while frequent writes already reach each follower in t
   expect(calls().flat()).toEqual(new Array(20).fill('urgent'))
 })
 
-it('sends each record to every follower within 4 ms, whenever the writes arrive', async () => {
+it('a primary sends each log record to every follower within 4 ms, for any timing of the writes', async () => {
   const write = fc.tuple(fc.constantFrom('one', 'quorum', 'all'), fc.integer({ min: 1, max: 20 }))
   await fc.assert(
     fc.asyncProperty(fc.array(write), async (writes) => {
@@ -116,13 +116,13 @@ it('sends each record to every follower within 4 ms, whenever the writes arrive'
   )
 })
 
-it('sends to all followers at once if the durability is "all"', async () => {
+it('a primary sends a write to all followers at once if the durability is "all"', async () => {
   shipping.flushFor(replica, 'all')
   await time.advance(1)
   expect(calls()).toEqual([['urgent'], ['urgent']])
 })
 
-it('skips an unavailable follower, and sends to the next follower instead', async () => {
+it('a primary skips an unavailable follower, and sends a quorum write to the next follower instead', async () => {
   const [, first] = peers
   if (first !== undefined) first.available = false
   shipping.flushFor(replica, 'quorum')
@@ -131,20 +131,20 @@ it('skips an unavailable follower, and sends to the next follower instead', asyn
   expect(shipping.availableReplicaCount(replica)).toBe(2)
 })
 
-it('also sends at once to a follower that was sent nothing for 4 ms', async () => {
+it('a primary sends a write at once to any follower that has been sent nothing for 4 ms', async () => {
   await time.advance(5)
   shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(calls()).toEqual([['urgent'], ['urgent']])
 })
 
-it('sends one frame per event-loop turn, however many writes wait', async () => {
+it('a primary sends all writes of one event-loop turn in a single frame', async () => {
   for (let i = 0; i < 10; i++) shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(calls()).toEqual([['urgent'], []])
 })
 
-it('sends concurrent writes of all partitions to the same follower, and alternates between followers', async () => {
+it('a primary sends concurrent quorum writes to the same follower, and picks the other follower next time', async () => {
   for (const expected of [
     [['urgent'], []],
     [[], ['urgent']],
@@ -158,14 +158,14 @@ it('sends concurrent writes of all partitions to the same follower, and alternat
   }
 })
 
-it('does not make a write wait for a follower that is slow to answer', async () => {
+it('a primary sends a quorum write to a responsive follower rather than to a slow follower', async () => {
   Object.assign(peers[1] ?? {}, { unansweredSinceMs: time.monotonicMs() - 5 })
   shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(calls()).toEqual([[], ['urgent']])
 })
 
-it('sends a frame to every follower for a probe', async () => {
+it('a primary sends a probe to every follower', async () => {
   shipping.probe(replica)
   await time.advance(1)
   expect(calls()).toEqual([
@@ -174,7 +174,7 @@ it('sends a frame to every follower for a probe', async () => {
   ])
 })
 
-it('creates a new sender when a peer restarts with a new incarnation', () => {
+it('LogShipping creates a new sender when a peer restarts with a new incarnation', () => {
   const [, former, other] = peers
   shipping.adopt(topologyOf('a', 'b', 'c'), topologyOf('a', 'b2', 'c'), 0)
   expect(former?.calls).toEqual(['stop'])
@@ -182,14 +182,14 @@ it('creates a new sender when a peer restarts with a new incarnation', () => {
   expect(peers[2]).toBe(other)
 })
 
-it('stops all senders when this node is no longer in the topology', () => {
+it('LogShipping stops all senders when this node is no longer in the topology', () => {
   const before = topologyOf('a', 'b', 'c')
   shipping.adopt(before, before, -1)
   expect(calls()).toEqual([['stop'], ['stop']])
   expect(shipping.peer(1)).toBeUndefined()
 })
 
-it('sends no scheduled frames once it is closed', async () => {
+it('LogShipping sends no scheduled frames once it is closed', async () => {
   shipping.flushLater()
   shipping.flushFor(replica, 'all')
   shipping.close()

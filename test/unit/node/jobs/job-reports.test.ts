@@ -65,7 +65,7 @@ describe('the result of a job run', () => {
   }
   const reported = (): string[][] => nodes.map((node) => node.reported)
 
-  it('is reported by the node that ran it, once', () => {
+  it('is reported in one event, by the node that ran the job', () => {
     learn([ended()])
     learn([ended(), ended({ atMs: 5000, outcome: 'done', nodeId: 'c' })])
     expect(reported()).toEqual([['job.failed 1'], [], []])
@@ -92,7 +92,7 @@ describe('the result of a job run', () => {
     expect(nodes[0]?.runs('failed')).toBe(4)
   })
 
-  it('is only counted if the run was cancelled, and ignored for a dry run', () => {
+  it('raises no event if the run was cancelled or was a dry run', () => {
     learn([ended({ outcome: 'cancelled' }), ended({ atMs: 7, isDryRun: true })])
     expect(reported()).toEqual([[], [], []])
     expect(nodes[0]?.runs('cancelled')).toBe(1)

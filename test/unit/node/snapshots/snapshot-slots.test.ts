@@ -10,7 +10,7 @@ const turn = fc.record({
   nodeCount: fc.integer({ min: 1, max: 64 }),
 })
 
-it('gives each node one time slot per interval, evenly spaced from the slots of the other nodes', () => {
+it('each node gets one snapshot time per interval, and the times of all nodes are evenly spaced', () => {
   fc.assert(
     fc.property(turn, ({ intervalMs, wallMs, nodeCount }) => {
       const moments = Array.from({ length: nodeCount }, (_, nodeIndex) => {
@@ -27,7 +27,7 @@ it('gives each node one time slot per interval, evenly spaced from the slots of 
   )
 })
 
-it('schedules one snapshot per interval, even if the timer fires a little early or late', () => {
+it('a node schedules one snapshot per interval, even if its timer fires a little early or late', () => {
   fc.assert(
     fc.property(turn, fc.integer({ min: -400, max: 400 }), (at, offMs) => {
       const { intervalMs, wallMs } = at
@@ -39,6 +39,6 @@ it('schedules one snapshot per interval, even if the timer fires a little early 
   )
 })
 
-it('gives a time slot to a node that is not in the topology yet', () => {
+it('a node gets a snapshot time even if it is not in the topology yet', () => {
   expect(untilSlotMs({ intervalMs: 10_000, wallMs: 1000, nodeIndex: -1, nodeCount: 0 })).toBe(9000)
 })
