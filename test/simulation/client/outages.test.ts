@@ -33,8 +33,8 @@ describe.each(Object.entries(OUTAGES))('when %s', (_, outage) => {
     async (kind) => {
       const { cluster, cache, events, keys } = await start()
       outage.begin(cluster)
-      // Make one call anyway. The simulated network has no pings, so only a call lets the client notice that every node
-      // hangs.
+      // Even the idle client must make one call. The simulated network has no pings, so only a call lets the client
+      // notice that every node hangs.
       if (kind === 'idle' && outage === OUTAGES['all nodes hang']) void cache.get('k').catch(() => {})
       for (let ms = 0; ms < 20_000; ms += 500) {
         if (kind === 'busy') for (const key of keys) void cache.set(key, ms).catch(() => {})
@@ -63,7 +63,7 @@ describe.each(Object.entries(OUTAGES))('when %s', (_, outage) => {
   )
 })
 
-describe('without a majority', () => {
+describe('when the cluster has lost its majority', () => {
   const { begin, end } = LOST_MAJORITY
 
   it('the node that is left still answers reads that accept stale values', async () => {
@@ -127,7 +127,7 @@ describe('without a majority', () => {
 })
 
 describe('while the cluster has a majority', () => {
-  it('a client is disconnected when every partition is blocked', async () => {
+  it('a client has the status disconnected if every partition is waiting for manual recovery', async () => {
     const { cluster, cache, keys } = await start({ node: { onMajorityLoss: 'block' } })
     for (const node of cluster.nodes) cluster.killNode(node)
     for (const node of cluster.nodes) cluster.startNode(node)
@@ -153,7 +153,7 @@ describe('while the cluster has a majority', () => {
     await cluster.waitFor(() => cache.status === 'connected')
   })
 
-  it('a client that reaches one primary keeps using it', async () => {
+  it("a client that can reach only one node keeps using that node's partitions", async () => {
     const { cluster, cache, events, keys } = await start()
     cutOff(cluster, ['app'], ['node-2', 'node-3'])
     for (let i = 0; i < 10; i++) {

@@ -47,7 +47,7 @@ function mapped(otherwise: string): (address: string) => string {
 }
 
 it.for(['refusing', 'silent'])(
-  'a client uses its configured addresses from the first call if the advertised addresses are %s',
+  "a client keeps using the mapped ports if the nodes' advertised addresses are unreachable (%s)",
   async (kind) => {
     const { cluster, cache, dialled, failures } = await connectThroughMapping(mapped(kind))
     expect((await cluster.run(cache.stats())).missing).toEqual([])
@@ -93,7 +93,7 @@ it.runIf(isFull)('a client finds a node that was down when the client connected'
 })
 
 it.for(['refusing', 'silent'])(
-  "a client's errors name a %s advertised address that has no port mapping",
+  "a client's error names the advertised address of a node that has no port mapping (%s)",
   async (kind) => {
     const { failures } = await connectThroughMapping(mapped(kind), PORTS.slice(0, 2))
     const errors = await failures()

@@ -20,8 +20,8 @@ const keysOf = (count: number, prefix = 'k'): string[] =>
   Array.from({ length: count }, (_, i) => `${prefix}${i}`)
 
 /**
- * Starts a cluster with a fixed round-trip time. The network buffers are large, as on a link with high bandwidth for
- * its latency.
+ * Starts a cluster with a fixed round-trip time. The network buffers are large, so that bandwidth never adds to the
+ * duration of a call.
  */
 async function open(roundTripMs = ROUND_TRIP_MS, more: TestClusterOptions = {}, client: ConnectOptions = {}) {
   const [latencyMs, room] = [roundTripMs / 2, 4 * MIB]
@@ -101,7 +101,7 @@ describe('a call without concurrent traffic', () => {
     expect(await alone(async () => expect(await cache.mget(keys)).toEqual(values))).toBe(1)
   })
 
-  it('gets a stale medium-sized value and the lease to reload it in one round trip', async () => {
+  it('gets a stale 300 KB value and the permission to reload it in a single round trip', async () => {
     const { cache, alone, run, time } = await open()
     const options = { ttl: 100, grace: '1m', softTimeout: 1 }
     await run(cache.getOrSet('page', () => bytes(300_000), options))
@@ -144,7 +144,7 @@ describe('calls during other traffic', () => {
 })
 
 describe('the streams for small operations', () => {
-  /** Returns a function that gives the bytes sent on the `operations` streams since this call. */
+  /** Starts counting the bytes sent on the `operations` streams, and returns a function that reads the count. */
   function metered({ cluster }: Awaited<ReturnType<typeof open>>): () => number {
     let sum = 0
     cluster.network.hold(({ lane, body }) => {
@@ -173,7 +173,7 @@ describe('the streams for small operations', () => {
     await time.advance(100)
     await run(Promise.all(writers.map((writer, i) => writer.set(keys[i] as string, values[i]))))
     await time.advance(100)
-    // Six of the eight values use the bulk streams, and each is staged on two followers.
+    // Six of the eight values use the bulk streams, and two followers confirm each of them with a `staged` frame.
     expect(staged()).toBe(12)
     const carried = metered(opened)
     expect(await run(cache.mget(keys))).toEqual(values)
@@ -182,7 +182,7 @@ describe('the streams for small operations', () => {
   })
 })
 
-describe('a node on the same machine', () => {
+describe('a node on the same machine as its client', () => {
   it('receives a single frame with all calls that were made while it was busy', async () => {
     const { cache, arriving, counting, run } = await open(0.2)
     const frames = counting(FrameType.request)
@@ -210,7 +210,7 @@ it('writes that a node reads from several clients in one event-loop turn share o
   await run(Promise.all(clients.map((client) => client.close())))
 })
 
-it('a write is not sent to a node whose answer is overdue, so that its outcome is known', async () => {
+it("a client holds back writes while a node's response is overdue, so they time out without taking effect", async () => {
   const { cache, cluster, time, failure } = await open()
   cluster.network.hold(({ to, type }) => to === 'app' && type === FrameType.response)
   const first = cache.set('{a}1', 1, { timeout: 300 }).catch((error: CacheError) => error)
@@ -237,7 +237,7 @@ describe('a medium-sized value that is replicated together with its log record',
     expect(planes.map((plane) => plane?.engine.stats.largeBytes)).toEqual([MIB, MIB, MIB])
   })
 
-  it('survives a crash of its primary as soon as it is acknowledged', async () => {
+  it('survives if the primary crashes right after acknowledging the write', async () => {
     const { cache, cluster, run } = await open()
     let primary = ''
     cluster.network.hold(({ from, to, type }) => {

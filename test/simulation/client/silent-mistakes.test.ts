@@ -22,7 +22,7 @@ class User {
   greet() {}
 }
 
-it('warns once for each reason why a loaded value cannot be stored', async () => {
+it('getOrSet warns once for each distinct reason why a loaded value cannot be stored', async () => {
   const { cluster, cache, warnings, load } = await start()
   for (const id of ['a', 'b c', 'def']) {
     const tags = Array.from({ length: 70 + id.length }, (_, i) => `${id}${i}`)
@@ -34,7 +34,7 @@ it('warns once for each reason why a loaded value cannot be stored', async () =>
 })
 
 it.each(['msgpack', 'json'] as const)(
-  'warns once for each class whose instances lose their methods when serialized with %s',
+  'the client warns once for each class whose instances lose their methods when serialized with %s',
   async (serializer) => {
     const { warnings, load } = await start({ serializer })
     class Admin extends User {}
@@ -47,7 +47,7 @@ it.each(['msgpack', 'json'] as const)(
   },
 )
 
-it('does not warn about a class whose instances a custom serializer restores', async () => {
+it('the client does not warn about a class whose instances a custom serializer restores', async () => {
   const { warnings, load } = await start({
     serializer: { encode: () => new Uint8Array(1), decode: () => new User() },
   })
@@ -56,7 +56,7 @@ it('does not warn about a class whose instances a custom serializer restores', a
 })
 
 it.each<ConnectOptions>([{}, { nearCache: true }])(
-  'refuses getOrSet on the key of a rate limit, and leaves the limit intact, with %j',
+  'getOrSet refuses a key that holds a rate limit, and leaves the limit intact (options: %j)',
   async (options) => {
     const { cluster, cache, load } = await start(options)
     const limit = (window: number) => cluster.run(cache.rateLimit('k', { limit: 5, window }))
@@ -71,7 +71,7 @@ it.each<ConnectOptions>([{}, { nearCache: true }])(
   },
 )
 
-it('suggests cluster.run in a warning if the process is about to exit while a call is pending', async () => {
+it('a test cluster warns about a missing cluster.run if the process would exit with a call pending', async () => {
   const { cluster, cache, warnings } = await start()
   const [runOutOfWork] = process.listeners('beforeExit')
   await cluster.run(cache.get('k'))
@@ -82,7 +82,7 @@ it('suggests cluster.run in a warning if the process is about to exit while a ca
   expect(warnings).toEqual([expect.stringContaining('cluster.run')])
 })
 
-it('advances virtual time by a duration with a unit, and refuses other text', async () => {
+it('time.advance accepts a duration such as "1h", and rejects text that is not a duration', async () => {
   const { time } = (await start()).cluster
   const startMs = time.monotonicMs()
   await time.advance('1h')

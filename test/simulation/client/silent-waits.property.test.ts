@@ -43,8 +43,8 @@ const SILENT_SECONDS = 10
 /** How long a fault lasts. This is longer than the cluster waits for a failed node. */
 const FAULT_SECONDS = 50
 /**
- * The time allowed for healing. It covers the delay before an often unresponsive node may be primary again (R69), and
- * the reconnect backoff of streams.
+ * The time that the cluster gets to recover after a fault ends. It allows for the streams' reconnect backoff, and for
+ * the waiting period before a node that has often hung may become primary again (R69).
  */
 const HEALED_MS = 40_000
 const CAUSE_CODES = /^(moves|links|disks|node)-|unwritable/
@@ -170,7 +170,8 @@ async function checkWait(scene: Scene, work: string, faultName: string, leadMs: 
   const error = wait.end?.error
   if (error !== undefined) expect(error, 'the error').toMatch(fault.cause)
   if (error?.includes('cannot finish by itself')) expect(isDone(cluster), error).toBe(false)
-  // Restarts are exempt from failing at once, because the purpose of `checkSafe` is to wait for nodes to return.
+  // Expect the wait to fail at once if the fault needs an operator. The `restart` operation is exempt, because its
+  // `checkSafe` call is meant to wait for nodes to return.
   if (fault.isLasting && early !== undefined && work !== 'restart' && !isDone(cluster))
     expect(wait, 'a wait that cannot end').toEqual({ end: { error: expect.any(String) } })
 
@@ -204,7 +205,8 @@ it.each(RUNS)(
   'a $work that is blocked by $fault reports the cause (seed $seed)',
   async ({ work, fault, seed }) => {
     const random = new SeededRandom(seed)
-    // A restart gets at least two copies, because `checkSafe` never finishes waiting with a single copy.
+    // Use a replication factor of at least 2 for the `restart` operation, because `checkSafe` would wait forever with a
+    // factor of 1.
     const factor = integerBetween(random, work === 'restart' ? 2 : 1, 3)
     const scene = await sceneOf(random, integerBetween(random, 3, 6), factor)
     await checkWait(scene, work, fault, 12_000 * integerBetween(random, 0, 1))

@@ -122,8 +122,8 @@ describe('nodes', () => {
     const cluster = new SlowCluster(3)
     cluster.openingMs = openingMs
     await cluster.form()
-    // The replication links are opened last, and start with the longer timeout that the earlier connections turned out
-    // to need.
+    // The replication connections are opened last. Their first attempts must already use the longer connect timeout
+    // that the node learned from its earlier connections.
     const late = cluster.attempts.filter(({ lane }) => lane === 'operations' || lane === 'bulk')
     expect(Math.min(...late.map(({ limitMs }) => limitMs))).toBeGreaterThan(openingMs)
     expect(late.length).toBeGreaterThanOrEqual(6)
@@ -164,7 +164,7 @@ describe('nodes', () => {
 })
 
 describe('a client', () => {
-  it('connects even if opening a connection takes 1.3 s, and later reconnects at the first attempt', async () => {
+  it('connects even if opening a connection takes 1.3 s, and remembers the longer timeout for reconnects', async () => {
     const cluster = await formed(1)
     cluster.openingMs = 1300
     const cache = await cluster.connect({ timeout: 5000 }, 'app')
@@ -208,7 +208,7 @@ describe('a client', () => {
     expect(cluster.limitsOf('app')).toEqual([1000, 2000, 4000])
   })
 
-  it('tries its last successful connect timeout twice, doubles it up to 8 s, and then starts over', async () => {
+  it('doubles its connect timeout after repeated failures, up to 8 s, and then returns to the initial timeout', async () => {
     const cluster = await formed(1)
     await cluster.connect({}, 'app')
     cluster.attempts = []

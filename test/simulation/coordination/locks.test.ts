@@ -34,7 +34,7 @@ it('one client at a time holds a lock, and each holder gets a higher fencing tok
   await expect(cluster.run(first.extend())).rejects.toMatchObject({ code: 'LOCK_LOST' })
 })
 
-it('a lock is independent of entries, of clearing its region, and of the locks on other keys', async () => {
+it('a lock is unaffected by writes to its key, by clear(), and by locks on other keys', async () => {
   const [one, other] = clients()
   await cluster.run(one.lock('k'))
   await cluster.run(other.set('k', 1))
@@ -64,7 +64,7 @@ it('waiting clients get the lock in the order of their requests', async () => {
   expect(order).toEqual(Array.from({ length: 20 }, (_, i) => i))
 })
 
-it('a lock request that is overtaken in the network queues behind the request that arrived first', async () => {
+it('lock requests are queued in order of arrival at the node, not in the order in which they were sent', async () => {
   const [one, other] = clients()
   const third = await cluster.connect({}, 'c')
   const first = await cluster.run(third.lock('k'))
@@ -98,7 +98,7 @@ it('a release whose response arrives after the timeout still passes the lock to 
   await cluster.run(second.extend())
 })
 
-it('an unanswered release can be retried, and its error says how long the lock may still be held', async () => {
+it('a lock release that times out can be retried, and its error says how long the lock may stay held', async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k', { ttl: '30s' }))
   const { nodeId } = primary()
@@ -110,7 +110,7 @@ it('an unanswered release can be retried, and its error says how long the lock m
   expect(await cluster.run(other.tryLock('k'))).toBeDefined()
 })
 
-it('an unanswered extend fails with OUTCOME_UNKNOWN, and the holder keeps the lock', async () => {
+it('a lock extension that times out fails with OUTCOME_UNKNOWN, and the holder keeps the lock', async () => {
   const [one] = clients()
   const lock = await cluster.run(one.lock('k', { ttl: 3000 }))
   cluster.network.delay(primary().nodeId, 'a', 600)
@@ -159,7 +159,7 @@ it('a hundred clients that wait a minute for a lock send only one frame each', a
   expect(count).toBe(100)
 })
 
-it('a client that waits on a node of an earlier release repeats its request and keeps its queue position', async () => {
+it("a client keeps its place in a lock's queue on an older node that ends each wait after 30 s", async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k', { ttl: 30_000 }))
   const { locks } = primary().core?.dataPlane ?? {}
@@ -298,7 +298,7 @@ it('the lock inspector lists locks and releases them by force', async () => {
 })
 
 it.each([7000, 12_000])(
-  'a request for a 1 s lock that has waited %i ms keeps its queue position and gets the full ttl',
+  'a client that has waited %i ms for a lock keeps its place in the queue, and gets the full ttl of 1 s',
   async (waitMs) => {
     const [one, other] = clients()
     const first = await cluster.run(one.lock('k', { ttl: '30s' }))

@@ -129,7 +129,7 @@ async function publishToAll(publisher: Pick<Cache, 'publish'>, message: string):
   return counts.reduce((sum, count) => sum + count)
 }
 
-it('a handler gets messages that arrived before subscribe resolved only after it has resolved', async () => {
+it('messages that arrive before subscribe() resolves are buffered and delivered afterwards', async () => {
   const [publisher, subscriber] = await open(5)
   const events: string[] = []
   const { goLive } = await subscribeSlowly(subscriber, events)
@@ -144,7 +144,7 @@ it('a handler gets messages that arrived before subscribe resolved only after it
 it.each([
   ['a connection broke', () => cluster.network.reset('subscriber', firstNode().nodeId)],
   ['a node died', () => cluster.killNode(firstNode())],
-])('a pending subscription delivers its buffered messages and then reports a gap if %s', async (_, fault) => {
+])('a subscription delivers its buffered messages and reports a gap if %s during its setup', async (_, fault) => {
   const [publisher, subscriber] = await open(6)
   const events: string[] = []
   const { goLive } = await subscribeSlowly(subscriber, events)
@@ -158,7 +158,7 @@ it.each([
   expect(gaps).toBe(1)
 })
 
-it('a pending subscription with buffered messages reports a gap if its region was dropped and recreated', async () => {
+it('a subscription reports a gap after its buffered messages if the region is recreated during its setup', async () => {
   cluster = await createTestCluster({ nodes: 3, seed: 8, regions: [{}, { name: 'short' }] })
   const publisher = (await cluster.connect()).region('short')
   const subscriber = (await cluster.connect({}, 'subscriber')).region('short')
@@ -179,7 +179,7 @@ it('a pending subscription with buffered messages reports a gap if its region wa
   expect(gaps).toBe(1)
 })
 
-it('a pending subscription without buffered messages reports no gap if a node dies', async () => {
+it('a subscription reports no gap if a node dies during its setup before any message has arrived', async () => {
   const [, subscriber] = await open(7)
   const events: string[] = []
   const { goLive } = await subscribeSlowly(subscriber, events)
@@ -189,7 +189,7 @@ it('a pending subscription without buffered messages reports no gap if a node di
   expect(events).toEqual(['live'])
 })
 
-it('a subscription that is closed while its client is cut off counts a gap', async () => {
+it('a subscription counts a gap in its messages if it is closed while the client is disconnected', async () => {
   const [publisher, subscriber] = await open(4)
   const [whole, broken] = await cluster.run(
     Promise.all(['channel-1', 'channel-1'].map((channel) => subscriber.subscribe(channel))),

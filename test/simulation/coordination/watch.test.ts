@@ -79,7 +79,7 @@ const SEEDS_AND_COPIES = [
 ] as const
 
 it.each(SEEDS_AND_COPIES.slice(0, sized(1, 6)))(
-  'a watch misses no change across takeovers and resumptions (seed %i, %i copies)',
+  'a watch misses no change when primaries fail or it resumes from a cursor (seed %i, %i replicas)',
   async (seed, replicationFactor) => {
     const random = new SeededRandom(seed)
     cluster = await createTestCluster({ nodes: 3, seed, node: { replicationFactor } })
@@ -105,8 +105,8 @@ it.each(SEEDS_AND_COPIES.slice(0, sized(1, 6)))(
       for (const key of KEYS) {
         const delivered = seen.values.get(key) ?? []
         const acknowledged = written.get(key) ?? []
-        // Compare only the acknowledged writes, because a write whose response was lost may also be delivered, in its
-        // proper order.
+        // Compare only the acknowledged writes. The watch may also deliver writes that took effect but whose responses
+        // were lost.
         expect(delivered.filter((n) => acknowledged.includes(n as number))).toEqual(acknowledged)
         seen.values.delete(key)
       }
@@ -134,7 +134,7 @@ it('a watch that resumes from a cursor taken before a takeover delivers every la
   expect(seen).toEqual({ missed: 0, values: new Map(KEYS.map((key) => [key, [0, 1, 2, 0, 1]])) })
 })
 
-it('an open watch reports missed changes after a partition loses its majority, but a later watch does not', async () => {
+it('a watch reports missed changes only if it was open when its partition lost a majority of replicas', async () => {
   cluster = await createTestCluster({ nodes: 5, seed: 2 })
   const cache = await cluster.connect({ timeout: 5000 })
   const early = new Map(KEYS.map((key): [string, Seen] => [key, { values: new Map(), missed: 0 }]))

@@ -1,4 +1,4 @@
-/** Tests that conditions which would endanger the next failover are reported in advance (R163). */
+/** Tests that the cluster check and the metrics reveal conditions that would endanger the next failover (R163). */
 
 import { expect, it, onTestFinished } from 'vitest'
 import type { Admin } from '../../../src/admin/admin.ts'
@@ -15,7 +15,10 @@ interface Bench {
   metric(at: number, name: string): number | undefined
 }
 
-/** @param cloneAddress the address advertised by a fourth machine that uses the node id of the third */
+/**
+ * Starts a cluster and returns helpers for inspecting it.
+ * @param cloneAddress if given, a fourth node that is added later advertises this address and reuses the id of node-3
+ */
 async function start(nodes = 3, cloneAddress?: string): Promise<Bench> {
   const eachNode = (nodeId: string): object =>
     cloneAddress !== undefined && nodeId === 'node-4' ? { nodeId: 'node-3', address: cloneAddress } : {}
@@ -49,7 +52,7 @@ async function supervise(cluster: TestCluster, seconds: number): Promise<void> {
   }
 }
 
-it('a full disk on an idle voter makes the cluster unsafe until space is freed', async () => {
+it('an idle cluster is reported as unsafe while the disk of one of its three voters is full', async () => {
   const { cluster, admin, node, check, metric } = await start()
   node(1).disk.full = true
   expect(await check()).toEqual({
@@ -66,7 +69,7 @@ it('a full disk on an idle voter makes the cluster unsafe until space is freed',
   expect(metric(1, 'ringcache_disk_writable')).toBe(1)
 })
 
-it('one full disk among five voters is reported, but any node may stop', async () => {
+it('the cluster check reports one full disk among five voters, but the cluster still counts as safe', async () => {
   const { cluster, admin, node, check } = await start(5)
   node(1).disk.full = true
   expect(await check()).toHaveProperty('disks-unwritable')
@@ -84,7 +87,7 @@ it('a topology change that is blocked by full disks fails with an error that nam
 })
 
 it.each(['10.0.0.4:7401', '10.0.0.3:7401'])(
-  'a second process with the same node id that advertises %s is reported while it runs',
+  'the cluster check reports a second process that uses the same node id (advertised address: %s)',
   async (address) => {
     const { cluster, check, metric } = await start(3, address)
     const clone = cluster.addNode()
@@ -111,7 +114,7 @@ it('a node that restarts repeatedly is not reported as a duplicate', async () =>
   }
 })
 
-it('a cut link between two other nodes is reported', async () => {
+it('the cluster check reports a cut link even if the queried node is not at either end', async () => {
   const { cluster, check, metric } = await start(4)
   cluster.network.cut('node-2', 'node-3')
   cluster.network.cut('node-3', 'node-2')
@@ -120,7 +123,7 @@ it('a cut link between two other nodes is reported', async () => {
   expect([0, 1].map((at) => metric(at, 'ringcache_links_cut'))).toEqual([0, 1])
 })
 
-it('the status counts the copies that are left', async () => {
+it('the cluster status shows how many replicas remain after a node dies', async () => {
   const { cluster, admin, node } = await start()
   expect(await cluster.run(admin.getStatus())).toMatchObject({ copies: 3, copiesWanted: 3 })
   cluster.killNode(node(1))

@@ -5,7 +5,7 @@ import { disaster } from '../harness/disaster.ts'
 const SEEDS = 4
 
 it.runIf(isFull)(
-  'a cluster whose nodes all go down repeatedly recovers exactly the data of its snapshots',
+  'a cluster recovers exactly the data in its snapshots each time all its nodes go down',
   async () => {
     let found = 0
     let rolledBack = 0

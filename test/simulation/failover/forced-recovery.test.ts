@@ -126,7 +126,7 @@ describe('a forced recovery', () => {
     expect(await values()).toEqual(KEYS.map(() => 'a'))
   })
 
-  it("keeps an acknowledged revocation that the survivor's disk holds only as a vote, not as committed", async () => {
+  it('keeps a credential revocation that the survivor had accepted but not yet stored as committed', async () => {
     await start()
     const revoked = { kind: 'CredentialRevoked', revocation: { id: 'old', untilMs: 0 }, nowMs: 0 } as const
     await cluster.run(core(1).admin.propose([revoked]))
@@ -139,7 +139,7 @@ describe('a forced recovery', () => {
     expect(core(1).control.topology?.security?.revoked).toHaveLength(1)
   })
 
-  it('keeps a region and a revocation on a non-voting survivor that has lost power', async () => {
+  it('keeps recent topology changes if the only survivor is a non-voter that has lost power', async () => {
     await start({ nodes: 4 })
     const voters = core(1).control.topology?.voters.map(({ nodeId }) => nodeId)
     expect(voters).not.toContain('node-4')
@@ -172,7 +172,7 @@ describe('a forced recovery', () => {
     expect(await values()).toContain('a')
   })
 
-  it('is missed by replacements of all founding nodes that list only each other, which form a new cluster', async () => {
+  it('does not stop empty replacement nodes from forming a separate cluster if they do not know the survivor', async () => {
     await start()
     cluster.startNode(cluster.addNode())
     await healed()
@@ -192,7 +192,7 @@ describe('a forced recovery', () => {
     expect(core(1).control.topology?.recovery).toBeUndefined()
   })
 
-  it('stops former members that return together, although they are a majority of the old voters', async () => {
+  it('shuts down former members that come back, even if they form a majority of the old voters', async () => {
     await start()
     await lose(2, 3)
     await force(1)
@@ -208,7 +208,7 @@ describe('a forced recovery', () => {
     expect(await values()).toEqual(KEYS.map(() => 'b'))
   })
 
-  it('gives higher fencing tokens than the majority did while the survivor was cut off', async () => {
+  it('leads to fencing tokens above those that the lost nodes issued while the survivor was cut off', async () => {
     await start()
     cut([1], [2, 3])
     await cluster.time.advance(8000)
@@ -260,7 +260,7 @@ describe('a forced recovery', () => {
   })
 
   it.each([1, 2])(
-    'is refused while the disk of survivor %i is full, and loses none of its entries',
+    'is refused without losing entries while the disk of survivor %i is full',
     async (full) => {
       await start({ nodes: 5, node: { replicationFactor: 5 } })
       await lose(3, 4, 5)
