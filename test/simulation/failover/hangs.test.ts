@@ -101,7 +101,7 @@ describe('a process that hung until it was declared dead', () => {
     expect(cluster.time.monotonicMs() - killedMs).toBeLessThan(300)
   })
 
-  it('is marked as failed only after a new suspicion if it rejoins and loses power before gossip resumes', async () => {
+  it('is marked as failed again only after a new suspicion timeout if it loses power right after rejoining', async () => {
     bench = new HangBench(3, 101)
     const { cluster } = bench
     await cluster.start()

@@ -1,6 +1,6 @@
 /**
- * Tests which snapshots a partition may be restored from when it loses all its copies a second time, after it has
- * already started over once.
+ * Tests which snapshots a partition may be restored from if it loses all its replicas, recovers, and then loses them
+ * all again.
  */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
@@ -44,7 +44,7 @@ async function startWithSnapshots(options: Partial<NodeOptions>) {
   return { cluster, cache, nodes, save, crash, read: () => cluster.run(cache.mget(KEYS)) }
 }
 
-describe('after a second loss of all copies', () => {
+describe('when a partition loses all its replicas for the second time', () => {
   it.each(['serve', 'block'] as const)(
     'no deleted entry reappears from a snapshot that was unavailable in the first recovery (%s)',
     async (onMajorityLoss) => {
@@ -62,7 +62,7 @@ describe('after a second loss of all copies', () => {
     },
   )
 
-  it('the snapshot used in the first recovery is preferred to a newer snapshot that was unavailable then', async () => {
+  it('the cluster restores the same snapshot as the first time, and ignores a newer one that was offline then', async () => {
     const { nodes, save, crash, read } = await startWithSnapshots({ replicationFactor: 3 })
     await save(2, [nodes[0]])
     await crash(nodes.slice(1))
@@ -71,7 +71,7 @@ describe('after a second loss of all copies', () => {
     expect(await read()).toEqual(all(1))
   })
 
-  it('a node whose newest snapshot missed the first recovery offers its previous snapshot', async () => {
+  it('a node falls back to its previous snapshot if its newest one was offline during the first recovery', async () => {
     const { nodes, save, crash, read } = await startWithSnapshots({ replicationFactor: 2 })
     await save(2, [nodes[0]])
     await crash(nodes.slice(1))

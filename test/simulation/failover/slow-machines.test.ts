@@ -122,7 +122,7 @@ describe('a machine without power', () => {
     await cluster.waitFor(() => !cluster.isUp(cluster.node(0)), 60_000)
   })
 
-  it("loses its partitions even if the followers' queries about it are answered more slowly than they repeat", async () => {
+  it("has its partitions taken over even if a round trip takes longer than the followers' retry interval", async () => {
     // Probe so rarely that gossip does not declare the node dead during the test.
     const cluster = await formed({ node: { membership: { probeIntervalMs: 60_000 } } })
     const cache = await cluster.connect({ timeout: 20_000 })
@@ -133,8 +133,8 @@ describe('a machine without power', () => {
   })
 })
 
-describe('a partition is handed over', () => {
-  it('under steady writes, even if a round trip takes longer than the initial pause of writes', async () => {
+describe('a partition is handed over to a new primary', () => {
+  it("under steady writes, even if a round trip outlasts the handover's initial limit for pausing writes", async () => {
     const cluster = await formed({ node: { partitionCount: 1 } })
     const cache = await cluster.connect({ timeout: 30_000, durability: 'one' })
     cluster.slowLinks(700)
@@ -182,7 +182,7 @@ describe('a single node', () => {
     await cluster.waitFor(() => cluster.topology.epoch > epoch, 60_000)
   })
 
-  it('serves the first call after a stall, even before any of its timers has run', async () => {
+  it('does not consider itself isolated right after a stall, even before its timers have run', async () => {
     const cluster = await formed({ nodes: 1 })
     const { selfFencing } = (cluster.core(0).dataPlane as DataPlane).replicator
     cluster.node(0).host.pause()
@@ -192,7 +192,7 @@ describe('a single node', () => {
   })
 })
 
-describe('over long round trips', () => {
+describe('on a network with long round trips', () => {
   it('a node can confirm that all primaries have received a topology change', async () => {
     const cluster = await formed()
     cluster.slowLinks(700)
@@ -226,7 +226,7 @@ describe('over long round trips', () => {
     expect(await cluster.run(read().catch(read))).toBeUndefined()
   })
 
-  it('a synchronizer reads the changes of its site', async () => {
+  it('a write is still replicated to another site', async () => {
     const { eu, us, run } = await linkedSites(['eu', 'us'], { client: { timeout: 30_000 } })
     eu.cluster.network.delay('eu-node-1', 'eu-app', 1700)
     await eu.cluster.time.advance(3000)

@@ -1,6 +1,6 @@
 /**
- * Tests that a new primary serves before it has linked its entries into the indexes for expiry, eviction and tags. In
- * these tests, the background indexing runs only when the test calls `link`.
+ * Tests that a new primary serves requests before it has built its indexes for expiry, eviction and tags. In these
+ * tests, the background indexing runs only when the test calls `link`.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -38,7 +38,7 @@ async function open(region: Partial<BootstrapRegion> = {}, options: TestClusterO
 }
 
 describe('a partition whose new primary has not yet built its indexes', () => {
-  it('serves reads and writes, hides expired entries, and removes them once the indexes are built', async () => {
+  it('hides expired entries from reads, and removes them once the indexes are built', async () => {
     const { cluster, cache, primary, takeOver, link, present } = await open()
     await cluster.fill(KEYS, 'old', { ttl: '20s' })
     await takeOver()
@@ -58,7 +58,7 @@ describe('a partition whose new primary has not yet built its indexes', () => {
     expect([primary().entries(0), primary().stats.scheduled]).toEqual([2, 2])
   })
 
-  it('hides the entries of an invalidated tag and removes them later, and logs nothing for an unused tag', async () => {
+  it('hides the entries of an invalidated tag, and removes them once the indexes are built', async () => {
     const { cluster, cache, primary, takeOver, link, present } = await open()
     await cluster.fill(KEYS, 'old', { tags: ['all'] })
     await cluster.fill(['one'], 'old', { tags: ['one'] })
@@ -143,7 +143,7 @@ describe('a partition whose new primary has not yet built its indexes', () => {
   })
 })
 
-it('a learner that sends no acknowledgements gets a limited number of entries, however small they are', async () => {
+it('a primary limits how many unacknowledged entries it sends to a new replica, even if they are tiny', async () => {
   const { cluster } = await open()
   await cluster.fill(keysOf(6000), 0)
   const [, , learner] = cluster.replicas()
@@ -157,7 +157,7 @@ it('a learner that sends no acknowledgements gets a limited number of entries, h
   expect(cluster.plane(learner).engine.entries(0)).toBeLessThan(4000)
 })
 
-it('a learner applies only a few copied ranges per event-loop turn', async () => {
+it('a new replica applies only a few batches of copied entries per event-loop turn', async () => {
   const { cluster } = await open()
   await cluster.fill(keysOf(2000), Buffer.alloc(200))
   const [, , learner] = cluster.replicas()

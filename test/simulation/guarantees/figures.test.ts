@@ -64,7 +64,7 @@ describe('the counters of a region', () => {
     expect(total(cluster, 'ringcache_region_entries', { region: 'small' })).toBe(kept)
   })
 
-  it('record one error and no set for a write whose retries are all refused', async () => {
+  it('count one error and no successful write if every retry of a write is refused', async () => {
     const { cluster, cache, run, time } = await openOwnCluster({}, { regions: [{ minInSync: 3 }] })
     cluster.killNode(cluster.nodes[2] as TestNode)
     await time.advance(5000)
@@ -103,7 +103,7 @@ describe('the counters of a region', () => {
     expect(countsOf(cluster)).toEqual({ errors: 1 })
   })
 
-  it("give the application's hit ratio, which counts an absence answered by the near cache as a miss", async () => {
+  it('count a "not found" answer from the near cache as a miss in applicationHitRate', async () => {
     const { cluster, cache, run } = await openOwnCluster({ nearCache: true })
     await run(cache.set('k', 1))
     for (const key of [...times(15, () => 'k'), ...times(5, () => 'absent')]) await run(cache.get(key))
@@ -116,7 +116,7 @@ describe('the counters of a region', () => {
     expect(total(cluster, 'ringcache_region_near_hits_total')).toBe(18)
   })
 
-  it("include the near cache hits of other clients, even on more keys than a client's report lists", async () => {
+  it('include the near cache hits of other clients, even if a client uses too many keys to report each one', async () => {
     const { cache, run, time, connect } = await openOwnCluster({ nearCache: true }, { nodes: 1 })
     const keys = times(1000, (i) => `k${i}`)
     for (let round = 0; round < 20; round++) {
@@ -136,7 +136,7 @@ describe('the counters of a region', () => {
     expect(countsOf(cluster)).toEqual({ misses: 100 })
   })
 
-  it('record one set for a write that is retried because its response was lost', async () => {
+  it('count a write once even if it is retried because its response was lost', async () => {
     const { cluster, cache, run, time } = await openOwnCluster({ timeout: '30s' }, { nodes: 1 })
     const { nodeId, core } = cluster.nodes[0] as TestNode
     cluster.network.cut(nodeId, 'app')
@@ -148,7 +148,7 @@ describe('the counters of a region', () => {
     expect(countsOf(cluster)).toEqual({ sets: 1 })
   })
 
-  it('record one set for a write-through that has to wait for another write-through', async () => {
+  it('count a write-through once even if it has to wait for another write-through', async () => {
     const regions = [{}, { name: 'users', write: 'through' as const }]
     const { cluster, cache, run, connect } = await openOwnCluster({}, { nodes: 1, regions })
     const store = new WatchedStore()
@@ -189,7 +189,7 @@ it('a busy node that has just started does not overestimate the access rate of a
   expect(Math.abs((hot?.perMinute ?? 0) / 5000 - 1)).toBeLessThan(0.2)
 })
 
-it('writes are refused once a few large unflushed writes reach the byte limit shown in the metrics', async () => {
+it('write-behind refuses new writes once the unflushed bytes reach the limit that the metrics show', async () => {
   const regions = [{}, { name: 'users', write: 'behind' as const, maxPendingBytes: 2 ** 20 }]
   const { cluster, cache, run, failure } = await openOwnCluster({}, { nodes: 1, regions })
   const store = new WatchedStore()

@@ -27,7 +27,7 @@ function adminOf(node: TestNode): AdminService {
 }
 
 describe('a write', () => {
-  it('with durability all waits until a hung follower has left the in-sync set, unlike a quorum write', async () => {
+  it('waits for a hung follower to leave the in-sync set with durability "all", but not with "quorum"', async () => {
     const cluster = await fiveNodes()
     const [, , hung] = cluster.replicas()
     hung.host.pause()
@@ -40,7 +40,7 @@ describe('a write', () => {
     expect(cluster.time.monotonicMs() - startMs).toBeLessThan(1500)
   })
 
-  it('is acknowledged by the last replica alone, unless minInSync asks for two', async () => {
+  it("succeeds with only one replica left, unless the region's minInSync is 2", async () => {
     const cluster = await fiveNodes()
     const [primary, ...followers] = cluster.replicas()
     for (const follower of followers) {
@@ -75,7 +75,7 @@ it.for([
   [3, 1000],
   [1, 3000],
 ] as const)(
-  'an isolated primary of a partition with %i copies refuses reads without allowStale after %i ms',
+  'an isolated primary (replication factor %i) serves only reads with allowStale after %i ms',
   async ([replicationFactor, boundMs]) => {
     const cluster = await ScriptedCluster.start({ node: { partitionCount: 1, replicationFactor } })
     const reader = await cluster.connect({ retry: () => false })
@@ -135,7 +135,7 @@ describe('a partition that loses its primary and a follower at once', () => {
     expect(await cluster.read(['key'])).toEqual([1])
   })
 
-  it('serves again once both nodes return with their data in memory, if onMajorityLoss is block', async () => {
+  it('serves again without an operator if both nodes had only hung, even if onMajorityLoss is block', async () => {
     const cluster = await fiveNodes('block')
     await cluster.fill(['key'], 1)
     const hung = cluster.replicas().slice(0, 2)

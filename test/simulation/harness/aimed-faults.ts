@@ -9,7 +9,10 @@ import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts
 import { FrameType } from '../../../src/wire/frames.ts'
 import type { Coverage } from './coverage.ts'
 
-/** The frame types that can trigger a fault, each with the maximum number of such frames that pass unharmed first. */
+/**
+ * The frame types that can trigger a fault. The number is the maximum count of frames of that type that are delivered
+ * normally before the fault strikes.
+ */
 const TARGETS: readonly (readonly [type: keyof typeof FrameType, passesMax: number])[] = [
   ['syncBegin', 6],
   ['syncHeld', 4],

@@ -46,7 +46,7 @@ export const EXPECTED_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
   'TIMEOUT',
   'OUTCOME_UNKNOWN',
 ])
-/** How long after its timeout a call may still end, in milliseconds. */
+/** The maximum time by which a call may overrun its timeout, in milliseconds. */
 const LATE_MS = 100
 
 /** Whether nodes support linearizable reads. If false, only reads of an idle cluster are recorded in the history. */

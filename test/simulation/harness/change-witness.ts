@@ -16,8 +16,8 @@ interface Changes {
 export class ChangeWitness {
   readonly #nowMs: () => number
   /**
-   * Maps each value to its key and the time at which it was current. That is when the value was read from the database,
-   * or when the call that stored it ended.
+   * Maps each value to its key and to the last time at which the value is known to have been up to date. For a loaded
+   * value, that is the time of the database read. For a stored value, it is the end of the storing call.
    */
   readonly #values = new Map<number, { readonly key: string; asOfMs: number }>()
   readonly #changes = new Map<string, Changes>()
@@ -75,15 +75,15 @@ export class ChangeWitness {
     }
   }
 
-  /** Returns the time of the oldest value that a read which begins now may return. */
+  /** Returns the freshness bound for a read that begins now. The read must not return a value from before this time. */
   oldestMs(key: string, acceptsStale: boolean): number {
     const { goneMs, staleMs } = this.#of(key)
     return acceptsStale ? goneMs : Math.max(goneMs, staleMs)
   }
 
   /**
-   * Returns the time of the oldest value that a read may return if it is allowed to miss the changes acknowledged since
-   * `sinceMs`.
+   * Returns the freshness bound for a read that may miss the changes acknowledged since `sinceMs`. The read must not
+   * return a value from before the returned time.
    */
   oldestSince(key: string, sinceMs: number): number {
     let oldestMs = Number.NEGATIVE_INFINITY
@@ -98,7 +98,10 @@ export class ChangeWitness {
     return false
   }
 
-  /** @returns a description of the violation if a read must not have returned `value`, or else undefined */
+  /**
+   * Checks the value that a read returned. Returns a description of the violation if the value is unknown or older than
+   * `oldestMs`, and undefined otherwise.
+   */
   complaint(key: string, value: unknown, oldestMs: number): string | undefined {
     if (value === undefined || value === null) return undefined
     const known = this.#values.get(value as number)

@@ -1,6 +1,7 @@
 /**
  * Writes to a region that is too small for the data, so that entries are evicted. Entries also expire or are cleared,
- * and some are large. These calls are not recorded in the history, but the digests of the replicas must still agree.
+ * and some are large. These calls are not checked for linearizability, but all replicas must still end up with the same
+ * data.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'

@@ -10,7 +10,7 @@ export interface Coverage {
   unknown: number
   errors: number
   faults: number
-  /** The number of faults that were triggered by the frame which they targeted. */
+  /** The number of injected faults that were triggered by a specific type of frame (see `AimedFaults`). */
   aimed: number
   kills: number
   restarts: number
@@ -29,7 +29,8 @@ export interface Coverage {
   blocked: number
   recovered: number
   /**
-   * The number of forced recoveries. `shutOut` counts the former members that stopped when they returned afterwards.
+   * The number of forced recoveries. `shutOut` counts the former members that came back after such a recovery and had
+   * to shut down.
    */
   forced: number
   shutOut: number

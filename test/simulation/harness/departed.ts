@@ -32,7 +32,7 @@ const REMEMBERING = [
   // These tables have a size limit. They remember ended processes on purpose, so that outdated messages are ignored.
   'MemberTable.#members',
   'RecordClaims.#refutedIncarnations',
-  // These tables drop their old entries with the next topology, handshake, stop or vote.
+  // These tables drop their old entries at the next topology change, handshake, node shutdown or vote.
   'GossipLiveness.#members',
   'DuplicateWatch.#greetings',
   'NodePhases.#stopping',
