@@ -4,8 +4,8 @@ import { callMethod } from '../../support/generators/wrong-arguments.ts'
 
 const open = shareCluster({ nodes: 1 })
 
-describe('arguments', () => {
-  it('with invalid values are rejected with INVALID_ARGUMENT or KEY_TOO_LARGE', async () => {
+describe('argument validation', () => {
+  it('rejects invalid keys and options with INVALID_ARGUMENT or KEY_TOO_LARGE', async () => {
     const { cache, failure } = await open({ keyPrefix: 'p:' })
     const calls: [() => Promise<unknown>, string][] = [
       [() => cache.get(''), 'INVALID_ARGUMENT'],
@@ -31,7 +31,7 @@ describe('arguments', () => {
     for (const [call, code] of calls) expect(await failure(call())).toMatchObject({ code })
   })
 
-  it('of the wrong type reject with a CacheError, and nothing is sent', async () => {
+  it('rejects arguments of the wrong type before sending a request', async () => {
     const { cache, failure, requests } = await open()
     const calls: (() => Promise<unknown>)[] = []
     for (const none of [null, undefined, 5, 'text', {}]) {
@@ -60,7 +60,7 @@ describe('arguments', () => {
     expect(requests).toEqual([])
   })
 
-  it('are refused if maxStaleness is invalid, or the read mode cannot guarantee it', async () => {
+  it('rejects a maxStaleness that is invalid or that the read mode cannot guarantee', async () => {
     const { cache } = await open()
     const wrong = { maxStaleness: 'soon' as never }
     await expect(cache.get('a', wrong)).rejects.toThrow(/maxStaleness is "soon"/)
@@ -69,7 +69,7 @@ describe('arguments', () => {
     await expect(cache.get('a', nearest)).rejects.toThrow(/read: 'nearest' may return older values/)
   })
 
-  it('whose getter or toJSON throws fail with SERIALIZATION, with the thrown error as the cause', async () => {
+  it('fails with SERIALIZATION if a getter or toJSON of the value throws, and keeps the thrown error as the cause', async () => {
     const { cache, failure } = await open()
     const cause = new Error('not today')
     const value = {
@@ -86,7 +86,7 @@ describe('arguments', () => {
     expect(await failure(cache.set('k', { own: new Own() }))).toMatchObject({ code: 'SERIALIZATION', cause })
   })
 
-  it('that are promises because of a missing await are refused, even with a near cache', async () => {
+  it('rejects promises that the caller forgot to await, even on a client with a near cache', async () => {
     const { cache, failure, requests } = await open({ nearCache: true })
     const calls: [string, ...unknown[]][] = [
       ['mset', Promise.resolve({ a: 1 })],
@@ -101,7 +101,7 @@ describe('arguments', () => {
     expect(requests).toEqual([])
   })
 
-  it('getOrSet accepts an empty list of roles, because the loader can set the roles', async () => {
+  it('accepts an empty list of roles in getOrSet, because the loader can still set the roles', async () => {
     const { cache, run } = await open()
     const loaded = cache.getOrSet(
       'k',
@@ -114,7 +114,7 @@ describe('arguments', () => {
     expect(await run(loaded)).toBe(1)
   })
 
-  it('an atomic deletion accepts its key twice, as the forEach of a set passes it', async () => {
+  it('accepts the extra arguments that Set.forEach passes to delete and getAndDelete of an atomic group', async () => {
     const { cache, run } = await open()
     await run(cache.mset({ '{t}a': 1, '{t}b': 2 }))
     const group = cache.atomic()
@@ -124,7 +124,7 @@ describe('arguments', () => {
     expect(await run(cache.keys('{t}*'))).toEqual([])
   })
 
-  it('with the maximum key length or the maximum time to live are accepted', async () => {
+  it('accepts a key of the maximum length, and the maximum time to live', async () => {
     const { cache, run } = await open({ keyPrefix: 'p:' })
     await run(cache.set('x'.repeat(1022), 1))
     expect(await run(cache.get('x'.repeat(1022)))).toBe(1)

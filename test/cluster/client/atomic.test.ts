@@ -26,7 +26,7 @@ describe('an atomic group', () => {
     expect(await run(cache.mget(['{g}a', '{g}n']))).toEqual([{ n: 1 }, undefined])
   })
 
-  it('checks versions and values', async () => {
+  it('can be made conditional on the version and the value of an entry', async () => {
     const { cache, run } = await open()
     const older = await run(cache.set('k', { n: 1 }))
     const newer = await run(cache.set('k', { n: 1 }))
@@ -41,7 +41,7 @@ describe('an atomic group', () => {
     expect(await run(group(newer))).toEqual({ ok: true, results: [true] })
   })
 
-  it('rejects the when option on set, because conditions belong in check', async () => {
+  it('rejects set() with the "when" option, because the conditions of a group belong in check()', async () => {
     const { cache } = await open()
     const set = (): unknown => cache.atomic().set('a', 1, { when: 'absent' } as never)
     expect(set).toThrow(CacheError)

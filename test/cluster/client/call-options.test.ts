@@ -120,7 +120,7 @@ describe('writes other than set also reject unsupported arguments', () => {
   })
 })
 
-describe('harmless extra arguments', () => {
+describe('harmless extra arguments of a call', () => {
   it('cause no warning if they are null, undefined, an empty object or undefined properties', async () => {
     const { untyped, run, cluster } = await open()
     const none = [
@@ -143,7 +143,7 @@ describe('harmless extra arguments', () => {
     expect(warnings()).toEqual([])
   })
 
-  it('of a write cause one warning for each method and unknown property', async () => {
+  it('cause one warning per unknown option, however often the write is repeated', async () => {
     const { untyped, run, cluster } = await open()
     const job = { id: 7, next: 'mail', ttl: 5000 }
     for (let i = 0; i < 3; i++) await run(untyped['set']?.('k', 1, job) as Promise<unknown>)
@@ -155,7 +155,7 @@ describe('harmless extra arguments', () => {
     expect(warn.mock.calls[0]?.[1]).toEqual({ type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
   })
 
-  it('of a read are ignored with one warning that suggests the correct usage', async () => {
+  it('are ignored by read methods, which warn once and suggest the correct usage', async () => {
     const { cache, untyped, run } = await open()
     await run(cache.mset({ a: 1, b: 2 }))
     for (let i = 0; i < 2; i++)
@@ -183,7 +183,7 @@ describe('harmless extra arguments', () => {
 describe('a time to live', () => {
   const connect = shareCluster()
 
-  it('accepts any value that ttl() has returned, including Infinity', async () => {
+  it('can be set to any value that ttl() has returned, including Infinity', async () => {
     const { cache, run } = await connect({ ttl: '1h' })
     await run(cache.set('for ever', 1, { ttl: Number.POSITIVE_INFINITY }))
     await run(cache.set('for a minute', 1, { ttl: '1m' }))
@@ -207,7 +207,7 @@ describe('a time to live', () => {
     }
   })
 
-  it('passed to connect can be Infinity, while a timeout cannot', async () => {
+  it('of Infinity is accepted by connect(), whereas an infinite call timeout is rejected', async () => {
     const { cache, run, failure } = await connect({ ttl: Number.POSITIVE_INFINITY })
     await run(cache.set('k', 1))
     expect(await run(cache.ttl('k'))).toBe(Number.POSITIVE_INFINITY)
@@ -218,7 +218,7 @@ describe('a time to live', () => {
 })
 
 describe('tags', () => {
-  it('that are neither a string nor an array are refused, not dropped', async () => {
+  it('cause an error if they are neither a string nor an array', async () => {
     const { untyped, failure } = await open()
     for (const tags of [5, new Set(['a']), null, { 0: 'a' }]) {
       expect(await failure(untyped['set']?.('k', 1, { tags }) as Promise<unknown>)).toMatchObject({

@@ -48,7 +48,7 @@ describe('the type of a value', () => {
   })
 })
 
-describe('the type of a value with a fallback', () => {
+describe('the result type of get() with a fallback', () => {
   it('does not include undefined', async () => {
     const { cache, run } = await open()
     const users = cache.region<User>('sessions')

@@ -16,7 +16,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster.close())
 
-it('counts near-cache hits, loads and stale answers by region, and errors by code', async () => {
+it('client metrics count near-cache hits, loads and stale answers per region, and errors per error code', async () => {
   const cache = await openObserved(cluster, { nearCache: true })
   cache.on('loaderError', () => {})
   const options = { ttl: 100, grace: '1h' } as const
@@ -44,7 +44,7 @@ it('counts near-cache hits, loads and stale answers by region, and errors by cod
   expect(errors).toEqual({ WRONG_TYPE: 1, INVALID_ARGUMENT: 1 })
 })
 
-it('counts a timeout as an error even though getOrSet hides it by running the loader', async () => {
+it('client metrics count a cluster timeout as an error, even if getOrSet recovers by running the loader', async () => {
   const cache = await openObserved(cluster)
   for (const { nodeId } of cluster.nodes) cluster.network.cut('app', nodeId)
   expect(await cluster.run(cache.getOrSet('outage', () => 1))).toBe(1)
@@ -52,7 +52,7 @@ it('counts a timeout as an error even though getOrSet hides it by running the lo
   expect(clientMetrics(cache).errors).toEqual({ TIMEOUT: 1 })
 })
 
-it('counts every call under load, and samples the latency of both methods when two methods alternate', async () => {
+it('client metrics count every call under load, and sample latencies evenly when get and has calls alternate', async () => {
   const cache = await openObserved(cluster, { nearCache: true })
   await cluster.run(cache.get('k'))
   const ROUNDS = sized(30_000, 100_000)
@@ -66,7 +66,7 @@ it('counts every call under load, and samples the latency of both methods when t
   for (const method of ['get', 'has']) expect((latency?.[method]?.count ?? 0) / ROUNDS).toBeCloseTo(1, 0)
 })
 
-it('writes the Prometheus text format, and escapes special characters in region names', async () => {
+it('prometheusText formats the client metrics for Prometheus, and escapes special characters in region names', async () => {
   const cache = await openObserved(cluster)
   await cluster.run(cache.get('k'))
   await cluster.run(Promise.allSettled([cache.region('a"b\\\n').get('k')]))

@@ -4,7 +4,7 @@ import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 const open = shareCluster()
 
 describe('a conditional write', () => {
-  it("with 'absent' stores the first value, and returns that value to later writers", async () => {
+  it("with when: 'absent' succeeds for the first writer, and returns the existing value to later writers", async () => {
     const { cache, run } = await open()
     expect(await run(cache.set('k', 1, { when: 'absent' }))).toMatchObject({ ok: true })
     expect(await run(cache.set('k', 2, { when: 'absent' }))).toMatchObject({
@@ -14,7 +14,7 @@ describe('a conditional write', () => {
     expect(await run(cache.get('k'))).toBe(1)
   })
 
-  it("with 'present' replaces an existing entry, but does not create a missing entry", async () => {
+  it("with when: 'present' replaces an existing entry, but does not create a missing entry", async () => {
     const { cache, run } = await open()
     expect(await run(cache.set('k', 1, { when: 'present' }))).toEqual({ ok: false, current: undefined })
     expect(await run(cache.has('k'))).toBe(false)
@@ -79,7 +79,7 @@ describe('a write whose condition fails on a large existing entry', () => {
     }
   })
 
-  it('keeps the entry when the write is a delete of a different version', async () => {
+  it('leaves the entry in place if the write is a delete that expects an older version', async () => {
     const { cache, run } = await open(uncompressed)
     const version = await run(cache.set('k', 1))
     await run(cache.set('k', large))

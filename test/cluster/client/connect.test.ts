@@ -99,7 +99,7 @@ describe('connect fails', () => {
 })
 
 describe('an embedded node', () => {
-  it('returns values of every type unchanged, applies its region limits, and rejects calls after disposal', async () => {
+  it('supports all value types and region limits, and rejects calls once it is disposed', async () => {
     const cache = await connect({
       ...PATIENT,
       embedded: { regions: [{ name: 'few', maxEntries: 200, ttl: '1h', policy: 'fifo' }], memory: '32mb' },
@@ -128,7 +128,7 @@ describe('an embedded node', () => {
     expect(await cacheErrorOf(few.get('k999'))).toMatchObject({ code: 'CLOSED' })
   })
 
-  it('keeps a near cache of a coherent region up to date', async () => {
+  it('keeps the near cache of its client up to date in a region with coherent: true', async () => {
     const regions = [{ name: 'prices', coherent: true }]
     await using cache = await connect({
       ...PATIENT,
@@ -142,7 +142,7 @@ describe('an embedded node', () => {
     expect(await cache.get('tea')).toBe(2)
   })
 
-  it('is separate for each connect call, and closes at the end of its await using block', async () => {
+  it('is not shared between connect() calls, and closes at the end of an "await using" block', async () => {
     let kept: Awaited<ReturnType<typeof connect>> | undefined
     {
       await using one = await connect({ ...PATIENT, embedded: true })

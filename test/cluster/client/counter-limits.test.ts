@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
 
-it('a counter rejects an increment whose sum would be inexact, also in an atomic group, and keeps its value', async () => {
+it('a counter rejects increments beyond the safe integer range and keeps its value, also in an atomic group', async () => {
   await using cache = await connect({ ...PATIENT, embedded: true })
   const max = Number.MAX_SAFE_INTEGER
   await cache.increment('n', max)

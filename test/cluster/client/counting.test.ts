@@ -26,7 +26,7 @@ const rounded = (count: Count | undefined): unknown =>
   count && { ...count, ttlRemaining: count.ttlRemaining && Math.ceil(count.ttlRemaining / 1000) }
 
 describe('count', () => {
-  it('returns the value, the time left and whether the counter is new', async () => {
+  it('returns the counter value, the remaining time to live, and whether the call created the counter', async () => {
     const { cluster, cache, run } = await open(sized(1, 3))
     const hit = (restartTtl = false): Promise<Count> => run(cache.count('c', 1, { ttl: '60s', restartTtl }))
     expect(rounded(await hit())).toEqual({ value: 1, ttlRemaining: 60, created: true })
@@ -44,7 +44,7 @@ describe('count', () => {
     expect(await run(cache.get('c'))).toBe(2)
   })
 
-  it('does not create a missing counter if it must be present, and does not decrement below min', async () => {
+  it("creates no counter with when: 'present', and does not decrement below the min option", async () => {
     const { cache, run } = await open()
     const down = (by: number, min?: number): Promise<number | undefined> =>
       run(cache.count('c', by, { when: 'present', ...(min === undefined ? {} : { min }) })).then(
@@ -54,7 +54,7 @@ describe('count', () => {
     expect(await run(cache.has('c'))).toBe(false)
     await run(cache.increment('c', 3))
     expect([await down(-2, 0), await down(-2, 0), await down(-2, 0)]).toEqual([1, 0, 0])
-    // `min` does not apply to increments, and a decrement leaves a counter unchanged that is already below `min`.
+    // If the counter is already below `min`, a decrement changes nothing. An increment ignores `min`.
     expect([await down(-5), await down(-1, 0), await down(2, 0)]).toEqual([-5, -5, -3])
   })
 
@@ -91,7 +91,7 @@ describe('count', () => {
 describe('a rate limit in an atomic group', () => {
   const minute = { limit: 2, window: '1m' } as const
 
-  it('lets the group execute while under the limit, and returns its result with the other results', async () => {
+  it('lets the group run while the limit is not exceeded, and reports the remaining quota in the results', async () => {
     const { cache, run } = await open(3)
     const group = cache.atomic().rateLimit('{ada}limit', minute).increment('{ada}calls')
     const done = await run(group.execute())
@@ -153,7 +153,7 @@ describe('a rate limit in an atomic group', () => {
     expect(counted.toSorted((a = 0, b = 0) => a - b)).toEqual(Array.from({ length: 40 }, (_, i) => i + 1))
   })
 
-  it('rejects a key that the group also changes, invalid options, and entries of another type', async () => {
+  it('fails if the group also changes the key, the options are invalid, or the key holds another type of value', async () => {
     const { cache, run } = await open()
     await run(cache.set('text', 'x'))
     await expect(run(cache.atomic().rateLimit('text', minute).execute())).rejects.toMatchObject({
@@ -218,8 +218,8 @@ function speakVersion1({ network }: TestCluster, { address, host, core }: TestNo
   })
 }
 
-describe('nodes of an earlier release', () => {
-  it('make count, rateLimit, getAndDelete and getAndTouch fail, and check valueVersion against the entry version', async () => {
+describe('a client of nodes that speak only protocol version 1', () => {
+  it('rejects newer calls such as count and rateLimit with UNSUPPORTED, but still supports valueVersion conditions', async () => {
     const { cluster, run } = await open()
     for (const node of cluster.nodes) speakVersion1(cluster, node)
     const cache = await cluster.connect()
@@ -346,7 +346,7 @@ describe('several rate limits on one key', () => {
     expect(passed).toBe(5)
   })
 
-  it('are limited to 16, and an expired limit makes room for another', async () => {
+  it('can number at most 16, not counting limits whose window has expired', async () => {
     const { cluster, cache, run } = await open()
     for (let i = 0; i < 16; i++) await run(cache.rateLimit('k', { limit: 1, window: 5000 * (i + 1) }))
     const further = () => run(cache.rateLimit('k', { limit: 1, window: '1h' }))

@@ -1,6 +1,6 @@
 /**
- * Tests the reads of a client that runs in the same process as a cluster node. That local node answers reads directly
- * whenever it is allowed to.
+ * Tests the reads of a client that runs in the same process as a cluster node. Where consistency allows, the client
+ * reads directly from that local node instead of sending a request.
  */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
@@ -67,7 +67,7 @@ describe('a client in the same process as a cluster node', () => {
     },
   )
 
-  it('gets no direct answer if its partition epoch differs from the epoch of the local node', async () => {
+  it('cannot read directly if the client and the local node disagree on the epoch of the partition', async () => {
     await open()
     const key = bench.keyOf(0)
     const op = new Operation()
@@ -91,7 +91,7 @@ describe('a client in the same process as a cluster node', () => {
     await bench.run(written)
   })
 
-  it('stops reading directly once the local node has lost contact with the other nodes, even after being idle', async () => {
+  it('does not read directly from a local node that has lost contact with the cluster while the client was idle', async () => {
     const cache = await open({ timeout: 500 })
     const key = bench.keyOf(0)
     await bench.run(cache.set(key, 1))
@@ -103,7 +103,7 @@ describe('a client in the same process as a cluster node', () => {
     expect(node.answered).toBe(before)
   })
 
-  it('reads from the new primary even if the local node does not know that it was replaced', async () => {
+  it('reads from the new primary after a failover, even if the local node still considers itself the primary', async () => {
     // The client gets its own simulated host, so that it stays connected when its local node is cut off.
     const cache = await open({ timeout: 20_000 }, bench.cluster.clientHost('beside node 0'))
     const key = bench.keyOf(0)

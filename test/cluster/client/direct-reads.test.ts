@@ -19,7 +19,7 @@ async function outcome(promise: Promise<unknown>): Promise<unknown> {
 }
 
 describe('reads of an embedded cache', () => {
-  it('are answered directly, without a request frame, for every read method', async () => {
+  it('access the in-process node directly instead of sending a request, for every read method', async () => {
     const { cache, node, run } = await openEmbedded()
     await run(cache.mset({ a: 1, b: { c: [2] } }, { ttl: '1m', tags: ['t'] }))
     expect(await cache.get('a')).toBe(1)
@@ -45,7 +45,7 @@ describe('reads of an embedded cache', () => {
     expect(await run(cache.stats())).toMatchObject({ hits: 1, misses: 1 })
   })
 
-  it('are sent as ordinary requests if the value is large or the read has tags', async () => {
+  it('fall back to ordinary requests if the value is large or the read has the tags option', async () => {
     const { cache, node, run } = await openEmbedded({ compression: false })
     const large = Buffer.alloc(200_000, 'x')
     await run(cache.set('large', large))
@@ -85,7 +85,7 @@ describe('a read that follows an unawaited write', () => {
     }
   })
 
-  it('is answered directly if the write is in another partition', async () => {
+  it('still accesses the in-process node directly if the write goes to another partition', async () => {
     const { cache, node, run } = await openEmbedded()
     await run(cache.set('k', 1))
     const written = cache.set('other key', 1)
@@ -135,8 +135,9 @@ describe('a read that follows an unawaited write', () => {
           return cache[kind](key as never)
       }
     }
-    // In a burst with a clear or an invalidation, `ordered` drops the writes that follow a read. Such a write may wait
-    // for the read, and then has no fixed order relative to the unawaited invalidation.
+    // `ordered` removes the calls that would make the result ambiguous. A write that follows a read may wait for that
+    // read, and so may run before or after an unawaited clear or invalidation. Such writes are removed from every burst
+    // of calls that contains a clear or an invalidation.
     const isRead = ({ kind }: { kind: string }) => ['get', 'has', 'getEntry', 'mget'].includes(kind)
     const isRemoval = ({ kind }: { kind: string }) => kind === 'clear' || kind === 'invalidateTags'
     const ordered = <S extends { kind: string }>(burst: S[]): S[] =>
@@ -156,8 +157,8 @@ describe('a read that follows an unawaited write', () => {
           results.push(found)
           await run(cache.close())
         }
-        // Ignore sequence numbers in the comparison. Without direct reads, a write waits for an earlier read of its
-        // key, so writes of other keys may be numbered first.
+        // Ignore the sequence numbers of writes, which may differ between the two clients. Without direct reads, a
+        // write waits for any earlier read of the same key, so writes to other keys can overtake it.
         const [direct, sent] = results.map((one) =>
           inspect(one, { depth: null, breakLength: Number.POSITIVE_INFINITY }).replace(/sequence: \d+/g, ''),
         )
@@ -192,7 +193,7 @@ describe('values that were read directly from a node in the same process', () =>
     expect(await cache.get('u')).toEqual(new Uint8Array([1, 2]))
   })
 
-  it('stay intact after later reads even if they refer to the bytes passed to a custom serializer', async () => {
+  it('are not corrupted by later reads, even if a custom serializer keeps a reference to its input buffer', async () => {
     const serializer = {
       encode: (value: unknown) => Buffer.from(String((value as { text: string }).text)),
       decode: (bytes: Uint8Array) => ({ bytes }),
@@ -206,7 +207,7 @@ describe('values that were read directly from a node in the same process', () =>
   })
 })
 
-describe('a direct read that cannot be answered', () => {
+describe('a failing read that accesses the in-process node directly', () => {
   const cases: readonly [string, (client: EmbeddedClient) => Promise<unknown>][] = [
     ['an empty key', ({ cache }) => cache.get('')],
     ['a key that is not a string', ({ cache }) => cache.get(7 as unknown as string)],
@@ -230,7 +231,7 @@ describe('a direct read that cannot be answered', () => {
       },
     ],
   ]
-  it.each(cases)('fails with the same error as an ordinary request, given %s', async (_what, read) => {
+  it.each(cases)('gives the same error as an ordinary request, given %s', async (_what, read) => {
     const outcomes: unknown[] = []
     for (const isDirect of [true, false]) {
       const client = await openEmbedded({}, isDirect)
@@ -239,7 +240,7 @@ describe('a direct read that cannot be answered', () => {
     expect(outcomes[0]).toEqual(outcomes[1])
   })
 
-  it('fails with the same error as an ordinary request if the serializer cannot decode the value', async () => {
+  it('gives the same error as an ordinary request if the serializer cannot decode the value', async () => {
     const serializer = {
       encode: () => Buffer.from('x'),
       decode: () => {

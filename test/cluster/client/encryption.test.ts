@@ -82,7 +82,7 @@ describe('values of a client with encryption', () => {
     }
   })
 
-  it('are decrypted in batches and atomic groups, whose checks can compare versions but not values', async () => {
+  it('are decrypted in batches and atomic groups, but cannot be compared by value in an atomic check', async () => {
     const version = await run(cache.set('{a}1', 'one'))
     const batch = await run(cache.batch().set('b', { n: 1 }).get('{a}1').execute())
     expect(batch[1]).toEqual({ ok: true, value: 'one' })
@@ -176,7 +176,7 @@ describe('an application that migrates to encryption', () => {
 })
 
 describe('a rotation of encryption keys', () => {
-  it('fails no call, whichever client learns of the new key first', async () => {
+  it('causes no call to fail, even if a writer uses the new key before a reader has fetched it', async () => {
     const first = keyNamed('k1')
     let ahead = [first]
     let behind = [first]

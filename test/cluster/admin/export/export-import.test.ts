@@ -125,7 +125,7 @@ describe('an export', () => {
     const after = await cluster.run(other.getEntry('tagged'))
     expect(after?.tags).toEqual(before?.tags)
     const expiresAt = before?.expiresAt as number
-    // Allow a small difference, because the imported entry takes a few milliseconds to reach the node.
+    // Allow the expiry times to differ slightly, because the imported entry takes a few milliseconds to reach the node.
     expect(Math.abs((after?.expiresAt as number) - expiresAt)).toBeLessThan(100)
     expect(await cluster.run(other.ttl('map'))).toBe(Number.POSITIVE_INFINITY)
   })
@@ -151,7 +151,7 @@ describe('an export', () => {
     expect(written.sort()).toEqual([...keys].sort())
   })
 
-  it('matches a prefix literally, and omits expired entries', async () => {
+  it('does not treat * in its key prefix as a wildcard, and omits expired entries', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const cache = await cluster.connect()
     await cluster.run(cache.mset({ 'a*b:1': 1, 'axb:1': 2, 'a*b:2': 3 }))
@@ -180,7 +180,7 @@ describe('an export', () => {
     expect(cluster.time.monotonicMs() - stoppedMs).toBeLessThan(100)
   })
 
-  it('reads more entries only after its earlier lines have been written', async () => {
+  it('stops reading entries while its output is blocked', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const cache = await cluster.connect()
     for (let i = 0; i < 60; i++) await cluster.run(cache.set(`key:${i}`, String(i).repeat(40_000)))
@@ -262,7 +262,7 @@ describe('an import', () => {
     expect(counts.problems).toHaveLength(1)
   })
 
-  it('reports the line number of a key that the cluster refuses', async () => {
+  it('reports the line number when the key on that line is too long', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const text = `{"key":"a","value":1}\n{"key":"${'k'.repeat(2000)}","value":1}\n`
     const error = await failure(importerOf(await rawClient()).run(bytesOf(text)))
@@ -282,7 +282,7 @@ describe('an import', () => {
     expect(whole.isCutOff).toBe(false)
   })
 
-  it('gives the same result for a file that went through sort, cat or grep', async () => {
+  it('accepts sorted, concatenated or filtered export files, and still detects truncated files', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const lines = ['{"ringcache":"export","format":1,"regions":[]}', ...three.trim().split('\n')]
     lines.push('{"ringcache":"end","entries":3}')
@@ -304,7 +304,7 @@ describe('an import', () => {
     }
   })
 
-  it('uses the settings of a region even when they come after its entries in the file', async () => {
+  it('picks up the settings of a region even if the header line comes after the entries of that region', async () => {
     cluster = await createTestCluster({ nodes: 1, regions: [{ name: 'default' }, { name: 'sessions' }] })
     const asked: unknown[] = []
     const require: RequireRegion = async (name, exported) => {
@@ -321,7 +321,7 @@ describe('an import', () => {
     ])
   })
 
-  it('warns about the first time to live that seems to be in seconds', async () => {
+  it('warns once about ttl values that look like seconds instead of milliseconds', async () => {
     cluster = await createTestCluster({ nodes: 1 })
     const text = '{"key":"a","value":1,"ttl":3600}\n{"key":"b","value":1,"ttl":7200}\n'
     const counts = await runImport(importerOf(await rawClient()), text)
@@ -329,7 +329,7 @@ describe('an import', () => {
     expect(counts.warnings).toEqual([expect.stringMatching(/^dump\.jsonl:1: "ttl" is 3600, which is 3\.6 s/)])
   })
 
-  it('checks each target region once, and imports only the entries that match the prefix and region filters', async () => {
+  it('applies its prefix and region filters, and checks only once that each target region exists', async () => {
     cluster = await createTestCluster({ nodes: 1, regions: [{ name: 'default' }, { name: 'other' }] })
     const cache = await cluster.connect()
     const asked: string[] = []
