@@ -85,7 +85,7 @@ describe('the time to live', () => {
     expect(await run(cache.ttl('own'))).toBe(Number.POSITIVE_INFINITY)
   })
 
-  it('is replaced by expire, counted from now', async () => {
+  it('is replaced by expire(), and the new time counts from that call', async () => {
     const { cache, run, time } = await open()
     await run(cache.set('k', 1, { ttl: '1m' }))
     await time.advance(50)
@@ -95,7 +95,7 @@ describe('the time to live', () => {
     expect(await run(cache.has('k'))).toBe(false)
   })
 
-  it("is removed by expire with 'never'", async () => {
+  it("is removed by expire(key, 'never')", async () => {
     const { cache, run, time } = await open()
     await run(cache.set('k', 1, { ttl: 100 }))
     expect(await run(cache.expire('k', 'never'))).toBe(true)
@@ -121,7 +121,7 @@ describe('the time to live', () => {
     expect(await run(cache.ttl('k'))).toBe(300)
   })
 
-  it('of an expired entry is not revived by touch or expire', async () => {
+  it('cannot be extended by touch() or expire() once the entry has expired', async () => {
     const { cache, run, time } = await open()
     await run(cache.set('k', 1, { ttl: 100 }))
     await time.advance(100)
@@ -156,7 +156,7 @@ describe('a counter', () => {
     expect(await run(cache.get('k'))).toBe(5)
   })
 
-  it('rejects steps and initial values that are not numbers within the safe integer range', async () => {
+  it('rejects increments and initial values that are not numbers within the safe integer range', async () => {
     const { cache, run, failure, requests } = await open()
     const beyond = Number.MAX_SAFE_INTEGER + 1
     for (const call of [

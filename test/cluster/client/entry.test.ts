@@ -146,7 +146,7 @@ it('a client warns only once about an ignored option, even across several region
   expect(warnings.filter((message) => message.includes('colour'))).toHaveLength(1)
 })
 
-describe('a client feature', () => {
+describe('a lazily created client component (feature)', () => {
   it('is built once, on first use', () => {
     const { core } = open()
     let built = 0

@@ -9,8 +9,8 @@ import { connect } from '../../../src/client/connect.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
 
 /**
- * The limit that ends the loop if the event loop is starved. No machine answers this many calls in the few event-loop
- * turns that the tests wait for.
+ * The maximum number of calls, which ends the test's loop if the event loop is starved. Without starvation, the test
+ * finishes after a few event-loop turns, long before any machine reaches this number.
  */
 const CALLS_MAX = 300_000
 const TURNS = 5

@@ -49,7 +49,7 @@ const scenario = fc.record({
   steps: fc.array(step, { minLength: 4, maxLength: 14, size: 'max' }),
 })
 
-it('getOrSet and getOrSetMany return only values that the model allows, and each caller gets its own copy', async () => {
+it('getOrSet and getOrSetMany agree with a reference model for random calls, and give each caller its own copy', async () => {
   const property = fc.asyncProperty(scenario, async ({ hasGrace, nearCache, steps }) => {
     const cluster = await createTestCluster({ nodes: 1 })
     try {
@@ -162,8 +162,8 @@ it('getOrSet and getOrSetMany return only values that the model allows, and each
             for (const value of got)
               expect(allowed, `${one}, which is ${JSON.stringify(entry)}`).toContain(value)
             if (isAway) continue
-            // A stale entry is not reloaded if the first caller aborts. The other callers get the stale value while
-            // that load runs, and start no load themselves.
+            // A stale entry stays stale if the first caller aborts its load. The other callers have already received
+            // the stale value by then, and start no load of their own.
             const isLoaded = entry === undefined || (entry.isStale && !firstAborts)
             if (!isLoaded || (!firstAborts && !fails && rows[one] !== undefined))
               expect(count).toBe(isLoaded ? 1 : 0)

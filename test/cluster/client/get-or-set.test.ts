@@ -78,7 +78,7 @@ describe('a missing entry', () => {
     expect(await bench.run(bench.cache.ttl('k'))).toBeLessThanOrEqual(30_000)
   })
 
-  it('is loaded again for a caller that arrives after a delete, and the value of the earlier load is not stored', async () => {
+  it('is loaded again if the key is deleted during the first load, and only the second result is stored', async () => {
     const bench = await openBench()
     const source = new FakeDatabase(bench)
     const first = bench.cache.getOrSet('k', source.load)
@@ -109,7 +109,7 @@ describe('a missing entry', () => {
 })
 
 describe('a loader', () => {
-  it('that fails rejects all waiting callers with its error, and runs again for later calls', async () => {
+  it('that throws makes all waiting calls fail with its error, and runs again on the next call', async () => {
     const bench = await openBench()
     const source = new FakeDatabase(bench)
     source.error = new Error('no database')
@@ -152,7 +152,7 @@ describe('a loader', () => {
     expect(await bench.run(bench.cache.has('skipped'))).toBe(false)
   })
 
-  it('may copy its context, and replace the signal in it', async () => {
+  it('receives a context object that can be copied, and whose signal can be replaced', async () => {
     const bench = await openBench()
     const signal = AbortSignal.abort()
     const loading = bench.cache.getOrSet('k', (context) => [
@@ -172,7 +172,7 @@ describe('a loader', () => {
     expect(bench.time.monotonicMs()).toBeLessThan(1500)
   })
 
-  it('that hangs fails each call within timeout plus hardTimeout, even if several clients load in sequence', async () => {
+  it('that hangs makes every call fail within timeout + hardTimeout, even if several clients wait for the key', async () => {
     const bench = await openBench({ timeout: '1s' }, 3)
     const others = ['b', 'c', 'd'].map((name) => bench.cluster.connect({ timeout: '1s' }, name))
     const caches = [bench.cache, ...(await Promise.all(others))]
@@ -187,7 +187,7 @@ describe('a loader', () => {
     for (const ms of await bench.run(Promise.all(caches.map(call)))) expect(ms).toBeLessThanOrEqual(6000)
   })
 
-  it('is not called for retryAfter once consecutive failures have opened the circuit breaker', async () => {
+  it('is not called during the retryAfter period once consecutive failures have opened the circuit breaker', async () => {
     const bench = await openBench({ circuitBreaker: { failures: 3, retryAfter: '10s' } })
     const source = new FakeDatabase(bench)
     source.error = new Error('down')
@@ -223,7 +223,7 @@ describe('a stale entry', () => {
     expect(await run(cache.get('k', { allowStale: true }))).toBeUndefined()
   })
 
-  it('is returned at once while another caller loads', async () => {
+  it('is returned at once if another caller is already loading the new value', async () => {
     const { bench, source } = await stale()
     const first = bench.cache.getOrSet('k', source.load, OPTIONS)
     await bench.time.advance(50)
@@ -233,7 +233,7 @@ describe('a stale entry', () => {
     expect(source.loads).toBe(2)
   })
 
-  it('is returned after softTimeout, and replaced when the load ends', async () => {
+  it('is returned if the load takes longer than softTimeout, and is replaced when the load ends', async () => {
     const { bench, source } = await stale(3000)
     const startMs = bench.time.monotonicMs()
     expect(await bench.run(bench.cache.getOrSet('k', source.load, { ...OPTIONS, softTimeout: 300 }))).toBe(
@@ -258,7 +258,7 @@ describe('a stale entry', () => {
     expect(await bench.run(bench.cache.getOrSet('k', source.load, OPTIONS))).toBe('v3')
   })
 
-  it('is reloaded on every call with the option fresh', async () => {
+  it('is reloaded by every call that passes fresh: true', async () => {
     const { bench, source } = await stale()
     expect(await bench.run(bench.cache.getOrSet('k', source.load, { ...OPTIONS, fresh: true }))).toBe('v2')
     expect(await bench.run(bench.cache.getOrSet('k', source.load, { ...OPTIONS, fresh: true }))).toBe('v3')
@@ -306,7 +306,7 @@ describe('a fresh entry', () => {
 })
 
 describe('while the cluster is unreachable', () => {
-  it('a process loads each key once after waiting at most cacheTimeout, and hits resume when the cluster is back', async () => {
+  it('concurrent getOrSet calls wait at most cacheTimeout, and then share one local load', async () => {
     const bench = await openBench()
     const source = new FakeDatabase(bench)
     await bench.run(bench.cache.getOrSet('k', source.load))

@@ -17,7 +17,7 @@ type Entries = [string, unknown, SetOptions][]
 const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`)
 
 describe('invalidateTags', () => {
-  it('hides the entries of a tag at once, and frees their memory', async () => {
+  it('hides all entries with the tag at once, and later frees their memory', async () => {
     const { cluster, cache } = await open(3)
     await cluster.run(
       cache.mset(
@@ -67,7 +67,7 @@ describe('invalidateTags', () => {
     expect(await cluster.run(cache.getOrSet('k1', () => 'loaded', { grace: '1m' }))).toBe('loaded')
   })
 
-  it('hides an untagged entry from reads that pass the invalidated tag', async () => {
+  it('makes an older untagged entry a miss for reads that list the invalidated tag in their tags option', async () => {
     const { cluster, cache } = await open()
     await cluster.run(cache.set('page', 'old'))
     expect(await cluster.run(cache.get('page', { tags: ['layout'] }))).toBe('old')
@@ -106,7 +106,7 @@ describe('invalidateTags', () => {
     expect(await cluster.run(cache.keys())).toEqual(['kept'])
   })
 
-  it('writes log records only in partitions that have the tag, and batches the calls of one event-loop turn', async () => {
+  it('adds replication log records only in partitions that contain the tag, and batches concurrent calls', async () => {
     const { cluster, cache } = await open(3)
     await cluster.run(cache.mset(KEYS.map((key): Entries[number] => [key, 1, { tags: key }])))
     const records = (): number =>
@@ -117,7 +117,8 @@ describe('invalidateTags', () => {
     await cluster.run(Promise.all(KEYS.slice(0, 10).map((tag) => cache.invalidateTags(tag))))
     // Each of the ten entries takes two log records: the first hides the entry, and the second removes it.
     expect(records() - before).toBe(20)
-    // The highest invalidation stamp stays low, because each node uses a single stamp for all tags of a request.
+    // A node advances its invalidation counter once per request, not once per tag. The low counter therefore shows that
+    // the ten calls were batched.
     for (const { core } of cluster.nodes)
       expect(core?.dataPlane?.engine.invalidationStamps.highest).toBeLessThanOrEqual(3)
     expect(await cluster.run(cache.keys())).toHaveLength(90)
@@ -133,7 +134,7 @@ describe('invalidateTags', () => {
     await cluster.run(done)
   })
 
-  it('keeps an older counter hidden from reads with the tag, even after further increments', async () => {
+  it('hides an existing counter from reads that pass the tag, even if the counter is incremented afterwards', async () => {
     const { cluster, cache } = await open()
     await cluster.run(cache.increment('n'))
     await cluster.run(cache.invalidateTags('page'))
@@ -141,7 +142,7 @@ describe('invalidateTags', () => {
     expect(await cluster.run(cache.mget(['n', 'new'], { tags: 'page' }))).toEqual([undefined, 1])
   })
 
-  it('accepts an empty list, but rejects an empty tag and expireAfter without stale mode', async () => {
+  it("accepts an empty list of tags, but rejects an empty string, or expireAfter without mode: 'stale'", async () => {
     const { cluster, cache } = await open()
     const codeOf = (promise: Promise<unknown>): Promise<unknown> =>
       cluster.run(promise.catch((error: { code: string }) => error.code))
@@ -189,7 +190,7 @@ describe('invalidate', () => {
   })
 
   it.each(['cascade', 'pattern', 'clear'])(
-    'by %s keeps a running load from being stored, even in a partition without entries',
+    'by %s prevents a load in progress from storing its value, even if the partition is empty',
     async (how) => {
       const { cluster, cache } = await open(3)
       const value = cache.getOrSet(
@@ -216,7 +217,7 @@ describe('invalidate', () => {
     expect(await cluster.run(cache.keys())).toEqual([])
   })
 
-  it('finds keys on every page of a large partition', async () => {
+  it('finds all matching keys in a partition that is too large to scan in one page', async () => {
     const { cluster, cache } = await open()
     await cluster.run(cache.mset(Array.from({ length: 3000 }, (_, i) => [`{one}${i}`, i] as const)))
     const wanted = Array.from({ length: 10 }, (_, i) => `{one}${300 * i}`)
@@ -235,7 +236,7 @@ describe('invalidate', () => {
   })
 })
 
-it('a role that may delete only product:* can invalidate the tags of those entries, but not of other entries', async () => {
+it('a role that may delete only product:* keys cannot invalidate a tag that other keys carry', async () => {
   const guarded = await GuardedCluster.open({ node: { partitionCount: 32 } })
   const { cluster } = guarded
   onTestFinished(() => cluster.close())

@@ -39,7 +39,7 @@ it('a generated key encodes its arguments reversibly, and contains no wildcards 
   )
 })
 
-it('an argument of generateKey that contains * or : cannot widen an invalidation', async () => {
+it('generateKey escapes * and : in its arguments, so invalidating the generated key removes no unrelated keys', async () => {
   const { cache, run } = await open()
   await run(cache.mset(['1', '1:orders', '*'].map((id) => [cache.generateKey('user', id), id] as const)))
   await run(cache.invalidate('pattern', cache.generateKey('user', '*')))

@@ -18,7 +18,7 @@ describe('large values', () => {
     expect((b as Buffer).equals(large) && (d as Buffer).equals(medium)).toBe(true)
   })
 
-  it('of several kilobytes keep their pooled buffers until the write completes, and then release them', async () => {
+  it('keep their pooled buffers for retries, and release the buffers when the write completes', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     const value = (n: number): Buffer => Buffer.alloc(10_000, n)
@@ -58,7 +58,7 @@ describe('large values', () => {
   })
 })
 
-describe('large values, when a node holds answers back or a stream breaks,', () => {
+describe('with a slow node or a broken stream, large values', () => {
   it('are uploaded again under the same operation id after the connection is lost', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
@@ -75,7 +75,7 @@ describe('large values, when a node holds answers back or a stream breaks,', () 
     expect(((await run(cache.get('k'))) as Buffer).equals(value)).toBe(true)
   })
 
-  it('are discarded by the node if the call is aborted or times out before its write is sent', async () => {
+  it('that were already uploaded are discarded by the node if the set call is aborted or times out', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     await run(cache.set('open', Buffer.alloc(100_000)))
@@ -85,7 +85,7 @@ describe('large values, when a node holds answers back or a stream breaks,', () 
     await Promise.resolve()
     controller.abort()
     expect(await partly).toMatchObject({ code: 'ABORTED' })
-    // The second value is fully uploaded, but its write waits behind a frame whose answer is overdue.
+    // The second value is fully uploaded, but the request that would store it is queued behind an unanswered request.
     node.tamper = () => undefined
     const gate = cache.set('gate', Buffer.alloc(100_000), { timeout: 900 }).catch(() => {})
     await time.advance(100)
@@ -98,7 +98,7 @@ describe('large values, when a node holds answers back or a stream breaks,', () 
     expect(node.uploadsHeld).toBe(0)
   })
 
-  it('are requested only once more after their stream is lost and replaced', async () => {
+  it('that were being read when the stream broke are requested again exactly once', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     const value = Buffer.alloc(100_000, 9)
@@ -118,7 +118,7 @@ describe('large values, when a node holds answers back or a stream breaks,', () 
     expect([asked('a'), asked('b')]).toEqual([3, 2])
   })
 
-  it('can time out while being written or be aborted while being read, and later reads still work', async () => {
+  it('can still be read after an earlier write has timed out and an earlier read was aborted', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     await run(cache.set('k', Buffer.alloc(2_000_000)))

@@ -1,6 +1,6 @@
 /**
- * Tests the order between a call that takes a list of keys and later calls on those keys, for arrays, sets and
- * iterators.
+ * Tests that a multi-key call takes effect before later calls on the same keys, whether the keys are passed as an
+ * array, a set or an iterator.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -30,7 +30,7 @@ describe.each([
     return { ...stored, cache }
   }
 
-  it('calls with lists take effect in the order in which they were made', async () => {
+  it('unawaited mset, mdelete, set and mget calls take effect in the order in which they were made', async () => {
     const { cache, run } = await open()
     for (const listOf of LISTS) {
       const writes = [
@@ -49,7 +49,7 @@ describe.each([
     }
   })
 
-  it('a key that a slow iterator has given to mdelete is deleted before later calls on it', async () => {
+  it('mdelete deletes each key as soon as a slow iterator yields it, so a later write of that key survives', async () => {
     const { cache, run, time } = await open()
     async function* keys(): AsyncGenerator<string> {
       yield* ['a', 'b']
@@ -64,7 +64,7 @@ describe.each([
     expect(await run(cache.mget(['a', 'b', 'c']))).toEqual([2, undefined, undefined])
   })
 
-  it('mdelete counts the keys that it has deleted before a slow iterator fails', async () => {
+  it('mdelete reports how many keys it has deleted when its iterator of keys throws', async () => {
     const { cache, run, failure } = await open()
     async function* keys(): AsyncGenerator<string> {
       yield 'a'

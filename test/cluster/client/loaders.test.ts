@@ -36,7 +36,7 @@ describe('a stale entry', () => {
     expect(await run(cache.getEntry('k', { allowStale: true }))).toBeUndefined()
   })
 
-  it('that is overwritten during a load that finds nothing keeps its new value', async () => {
+  it('is not removed by a load that finds nothing if the key was overwritten during that load', async () => {
     await stale('old')
     const load = cache.getOrSet('k', () => later(100, undefined))
     await cluster.time.advance(50)
@@ -45,7 +45,7 @@ describe('a stale entry', () => {
     expect(await run(cache.get('k'))).toBe('new')
   })
 
-  it('is not the same object for the caller and for the loader', async () => {
+  it('is passed to the caller and to the loader as separate copies', async () => {
     await stale({ list: [] })
     const got = await run(
       cache.getOrSet<{ list: number[] }>('k', ({ previous }) => later(900, previous?.value as never), {
@@ -59,7 +59,7 @@ describe('a stale entry', () => {
 })
 
 describe('a load', () => {
-  it('is still stored after the client has stalled, if no other client has asked for the key', async () => {
+  it('still stores its value after the client process was paused, if no other client has asked for the key', async () => {
     const load = cache.getOrSet(
       'k',
       () => new Promise((resolve) => cluster.clientHost('app').after(3000, () => resolve('slow'))),
@@ -72,7 +72,7 @@ describe('a load', () => {
     expect(await run(cache.get('k'))).toBe('slow')
   })
 
-  it('that fails with its own abort error is reported as a loaderError, and is not retried at once', async () => {
+  it('whose loader throws an AbortError emits a loaderError event, and is not retried at once', async () => {
     await stale('old')
     const failed = vi.fn()
     cache.on('loaderError', failed)
@@ -127,7 +127,7 @@ describe('the loader of getOrSetMany', () => {
 })
 
 describe('a wrapped function', () => {
-  it('and its key function both receive the this value of the call', async () => {
+  it('is called with the same "this" as its wrapper, and so is the key function', async () => {
     const find = cache.wrap(
       function (this: { tenant: string }, id: number) {
         return `${this.tenant} ${id}`
@@ -144,7 +144,7 @@ describe('a wrapped function', () => {
     ])
   })
 
-  it('rejects the call if an argument is modified afterwards so that it no longer matches the key', async () => {
+  it('fails if the caller mutates an argument after the call in a way that changes the cache key', async () => {
     const find = cache.wrap(({ id }: { id: number }) => id, { key: ({ id }) => `user:${id}` })
     const query = { id: 1 }
     const found = find(query)

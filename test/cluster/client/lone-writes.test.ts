@@ -21,7 +21,7 @@ async function openRecordingFrames() {
   return { ...client, primary, frames }
 }
 
-describe('a write while nothing else is pending at its node', () => {
+describe('a write to a node that has no other pending requests', () => {
   it('takes one request and one response', async () => {
     const { cache, run, time, frames } = await openRecordingFrames()
     await run(cache.set('key', 1))
@@ -29,7 +29,7 @@ describe('a write while nothing else is pending at its node', () => {
     expect(frames).toEqual(['request', 'response'])
   })
 
-  it('does not delay a read while it waits for a slow quorum, and the node is not treated as hung', async () => {
+  it('can wait for a slow quorum without delaying a read or making the node look hung', async () => {
     const { cluster, cache, run, time, primary, frames } = await openRecordingFrames()
     for (const { nodeId } of cluster.nodes) cluster.network.delay(primary, nodeId, 200)
     const first = cache.set('key', 1)
@@ -48,7 +48,7 @@ describe('a write while nothing else is pending at its node', () => {
     for (const { nodeId } of cluster.nodes) cluster.network.delay(primary, nodeId, 0)
   })
 
-  it.each([4, 24])('takes one round trip of %i ms', async (tripMs) => {
+  it.each([4, 24])('takes only one round trip when the round-trip time is %i ms', async (tripMs) => {
     const { cluster, cache, run, time, primary } = await openRecordingFrames()
     cluster.network.delay('app', primary, tripMs)
     const write = async (count: number): Promise<void> => {
@@ -61,7 +61,7 @@ describe('a write while nothing else is pending at its node', () => {
     cluster.network.delay('app', primary, 0)
   })
 
-  it('that gets no answer is enough for the client to detect a hung node', async () => {
+  it('makes the client report the status degraded if the node never answers', async () => {
     const { cluster, cache, time, failure, primary } = await openRecordingFrames()
     cluster.network.cut('app', primary)
     await failure(cache.set('key', 1))

@@ -19,7 +19,7 @@ const CLIENTS: [string, ConnectOptions][] = [
   ['encryption and near cache', { nearCache: true, encryption: { keys: [keyNamed('k1')] } }],
 ]
 
-describe('a write', () => {
+describe('a write to a region with a schema', () => {
   it('takes its TypeScript value type from the schema', async () => {
     const { cache } = await open()
     expectTypeOf(cache.region('default', { schema: User })).toEqualTypeOf<Cache<z.output<typeof User>>>()
@@ -49,7 +49,7 @@ describe('a write', () => {
     },
   )
 
-  it('with a failed condition rejects with SERIALIZATION if the existing entry does not match the schema', async () => {
+  it('whose condition fails is rejected with SERIALIZATION if the existing entry does not match the schema', async () => {
     const { cache, run, failure } = await open()
     await run(cache.set('a', 7))
     const write = cache.region('default', { schema: User }).set('a', ADA, { when: 'absent' })
@@ -66,13 +66,13 @@ describe('a write', () => {
   })
 })
 
-describe.for(CLIENTS)('with %s', ([, options]) => {
+describe.for(CLIENTS)('in a region with a schema (client: %s)', ([, options]) => {
   it.for([
     ['small', ''],
     ['compressed', 'a'.repeat(5000)],
     ['large', randomBytes(70_000)],
   ] as const)(
-    'a %s value that does not match the schema is a miss for every read method, and counts as a mismatch',
+    'every read method treats a %s value that violates the schema as a miss, and counts a mismatch',
     async ([, padding]) => {
       const { cache, run, time } = await open(options)
       const users = cache.region('default', { schema: User })
@@ -162,7 +162,7 @@ describe('a near cache', () => {
     expect(users.peek('a')).toBeUndefined()
   })
 
-  it('does not keep a schema output that it cannot copy, such as a URL', async () => {
+  it('does not cache a value that the schema transforms into an uncopyable object, such as a URL', async () => {
     const { cache, run } = await open({ nearCache: true })
     const links = cache.region('default', { schema: z.string().transform((text) => new URL(text)) })
     await run(cache.set('a', 'https://example.com/'))
@@ -170,7 +170,7 @@ describe('a near cache', () => {
   })
 })
 
-it('concurrent getOrSet calls with different schemas do not share a loaded value that was not stored', async () => {
+it('getOrSet runs its own loader if a concurrent call with a different schema loads a value without storing it', async () => {
   const { cache, run } = await open()
   const skipping = cache.getOrSet('b', (context) => context.skip() ?? 7)
   const typed = cache.region('default', { schema: User }).getOrSet('b', () => ADA)
@@ -178,7 +178,7 @@ it('concurrent getOrSet calls with different schemas do not share a loaded value
 })
 
 it.for(['get', 'getAndDelete'] as const)(
-  '%s validates a value whose encryption key has to be fetched first',
+  '%s validates a value against the schema even if the client must first fetch the decryption key',
   async (method) => {
     let keys = [keyNamed('k1')]
     const { cache, run, connect, time } = await open({ encryption: { keys: () => keys } })
@@ -191,7 +191,7 @@ it.for(['get', 'getAndDelete'] as const)(
   },
 )
 
-it('a watch reports a value that does not match the schema as a missed change', async () => {
+it('watch() emits a "missed" event instead of a value that does not match the schema', async () => {
   const { cache, run } = await open({ keyPrefix: 'app:' })
   const watch = await run(cache.region('default', { schema: User }).watch('a'))
   const changes = watch[Symbol.asyncIterator]()

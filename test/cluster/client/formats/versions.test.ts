@@ -1,10 +1,10 @@
 /**
- * Tests versioned values while processes with two different versions use the same region. The tests check these
+ * Tests a region that is shared by processes with two different versions of the value format. The tests check these
  * guarantees:
  *
  * 1. Once a key is deleted, invalidated, expired, evicted or overwritten, no process reads an earlier value of the key.
- * 2. Neither a read nor `removeOldVersions` loses a value that `migrate` converts, or changes its expiry or tags.
- * 3. After `removeOldVersions`, no entry has an older version, not even a stale entry.
+ * 2. If `migrate` can convert a value, reads and `removeOldVersions` preserve that value, its expiry and its tags.
+ * 3. After `removeOldVersions`, no entry has an older format version. This includes stale entries.
  */
 
 import fc from 'fast-check'
@@ -18,7 +18,7 @@ const open = shareCluster({ nodes: sized(1, 3) })
 const V1: RegionOptions<number> = { version: 'v1' }
 const V2: RegionOptions<{ n: number }> = { version: 'v2', migrate: { v1: (n: number) => ({ n }) } }
 
-it('a read migrates a value of the previous version, and leaves the stored entry readable for older processes', async () => {
+it('a read converts a value from an older format version, but leaves the stored entry unchanged for older clients', async () => {
   const { cache, run } = await open()
   const [old, present] = [cache.region('default', V1), cache.region('default', V2)]
   await run(old.set('a', 1, { ttl: '1m', tags: 't' }))
@@ -36,7 +36,7 @@ it('a read migrates a value of the previous version, and leaves the stored entry
   expect((await run(cache.stats())).mismatches).toBe(2)
 })
 
-it('an entry of an older version is a miss if its migration is missing or fails', async () => {
+it('an entry with an older format version is a miss if no migration is defined or the migration fails', async () => {
   const { cache, run } = await open()
   await run(cache.region('default', V1).set('a', 1))
   for (const migrate of [{}, { v1: () => undefined }, { v1: () => JSON.parse('{') }])
@@ -44,7 +44,7 @@ it('an entry of an older version is a miss if its migration is missing or fails'
   expect((await run(cache.stats())).mismatches).toBe(3)
 })
 
-it('removeOldVersions migrates convertible entries, deletes other old entries, and keeps newer or unversioned ones', async () => {
+it('removeOldVersions migrates or deletes entries of older format versions, and leaves all other entries alone', async () => {
   const { cache, run, time, connect, failure } = await open({
     encryption: { keys: [keyNamed('k1')], enabled: false },
   })
@@ -81,7 +81,7 @@ it.for([
   ['rewrite', [1]],
   ['delete', undefined],
 ] as const)(
-  'removeOldVersions does not %s a value that was written after it read the entry',
+  'removeOldVersions does not %s an entry that keeps being overwritten during its migration',
   async ([, converted]) => {
     const { cache, run } = await open()
     const old = cache.region('default', V1)
@@ -141,7 +141,7 @@ it.for([
   },
 )
 
-it('migrate.v0 converts entries without a version, but skips rate limits', async () => {
+it('the migration for v0 converts entries that have no format version, except the entries of rate limits', async () => {
   const { cache, run } = await open()
   await run(cache.set('a', 1))
   await run(cache.rateLimit('limit', { limit: 1, window: '1m' }))
