@@ -26,15 +26,15 @@ const FLOODER = '127.0.0.2'
 const KEYS = Array.from({ length: 1000 }, (_, i) => `{flood}${'a'.repeat(900)}${i}`)
 const HEAVY_PATTERN = `*${'a?'.repeat(400)}b`
 /**
- * The numbers of operations that fit into one DATA frame, and the number of such frames that a stream may send before
- * it gets an answer.
+ * These constants size the flood. The first two say how many scans or reads fit into one HTTP/2 DATA frame. `FRAMES` is
+ * the number of such frames that a stream may send before the node answers.
  */
 const SCANS_PER_FRAME = 18
 const READS_PER_FRAME = 900
 const FRAMES = 4
 
 // This suite runs only on Linux, because other systems have a single loopback address.
-describe.runIf(platform() === 'linux')('a node that one address floods', () => {
+describe.runIf(platform() === 'linux')('a node that is flooded from one address', () => {
   let cluster: NodeCluster
   const dialer = new GrpcDialer()
   const flood: RawHttp2[] = []
@@ -91,7 +91,7 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
       setResultOf(await retryWhileIsolated(() => early.set('large', new Uint8Array(60_000)))),
     ).toBeGreaterThan(0)
 
-    // Open more connections than one address is allowed, each of which requests a stream.
+    // Open more connections than the limit per address allows. Each connection requests a stream.
     for (let i = 0; i < 600; i++) await openFloodConnection()
     await until(() => flood.filter(({ goAway }) => goAway !== undefined).length >= 100)
     expect(flood.filter(({ goAway }) => goAway !== undefined)).toHaveLength(100)

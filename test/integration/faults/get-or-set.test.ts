@@ -1,7 +1,8 @@
 /**
- * Tests the results of `getOrSet` in real processes when the loading process, a node or the whole cluster is killed. A
- * stalled process or node legitimately causes an extra load, so the exact numbers of loads and the maximum waits are
- * asserted in simulation/loading/loading.test.ts.
+ * Tests the results of `getOrSet` in real processes when the loading process, a node or the whole cluster is killed.
+ *
+ * These tests do not assert the exact numbers of loads or the maximum waits, because a stall of a real process
+ * legitimately causes an extra load. simulation/loading/loading.test.ts asserts both on virtual time.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -45,8 +46,8 @@ interface Outcome {
 /**
  * Makes all processes request one missing key while `disturb` injects faults, and waits until each caller has its
  * answer.
- * @param unanswered the number of loads that the database never answers, so that they last until their process is
- * killed
+ * @param unanswered the number of loads that the database never answers. Such a load lasts until the loading process is
+ * killed.
  */
 async function askAll(
   firstPort: number,
@@ -61,8 +62,8 @@ async function askAll(
     await Promise.all(
       applications.map((one) => one.call('connect', { ...PATIENT, nodes: processes.addresses })),
     )
-    // Wait until no partition moves. A node that starts late takes over partitions, and each new primary would allow
-    // another load.
+    // Wait until the partitions have stopped moving. A node that starts late takes over partitions, and each change of
+    // the key's primary could cause an extra load.
     await untilBalanced(processes.addresses)
     await until(() => watch.problem() === undefined, 50)
     // Use timeouts that are long enough to outlast a takeover, even on a busy machine.
@@ -116,7 +117,7 @@ describe('1,000 callers in 4 processes that ask for one missing key', () => {
   })
 })
 
-describe('an application with 1,000 requests per second whose whole cluster is killed', () => {
+describe('an application that serves 1,000 requests per second while all cache nodes are killed', () => {
   it('answers every request, and has hits again once the nodes are back', async () => {
     const keys = 100
     await using processes = await startNodeProcesses(FIRST_PORT + 9, 3, NODES)

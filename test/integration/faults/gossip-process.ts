@@ -1,4 +1,4 @@
-/** A process that does nothing but gossip over gRPC; run by tests that kill and stop real processes. */
+/** A child process that runs only the gossip protocol, over gRPC. Tests kill and suspend this process. */
 
 import { readSync } from 'node:fs'
 import { GrpcDialer } from '../../../src/adapters/grpc/dialer.ts'

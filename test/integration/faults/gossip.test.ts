@@ -1,7 +1,9 @@
 /**
- * Tests gossip between real processes over gRPC, for behaviour that needs real sockets and signals. If the machine
- * stalls, any process may be suspected or declared dead, but never proven dead. simulation/membership/membership.test.ts asserts
- * that healthy nodes are not accused.
+ * Tests gossip between real processes over gRPC, for behaviour that needs real sockets and signals.
+ *
+ * If the test machine stalls, a healthy process may be suspected, or declared dead after a timeout. These tests
+ * therefore assert only that such a process is never reported as proven dead. simulation/membership/membership.test.ts
+ * asserts that healthy nodes are not accused at all.
  */
 
 import { type ChildProcess, fork } from 'node:child_process'
@@ -39,7 +41,7 @@ describe('gossip between processes', () => {
     return found
   }
 
-  /** Returns the latest verdict of each other process about the node `nodeId`. */
+  /** Returns the state that each other process last reported for the node `nodeId`, such as alive, suspect or dead. */
   function verdictsOn(nodeId: string): Seen[] {
     const all = seen.filter(({ of, by, verdict }) => of === nodeId && by !== nodeId && verdict !== 'linked')
     return [...new Map(all.map((one) => [one.by, one])).values()]

@@ -9,7 +9,7 @@ import type { AddressInfo } from 'node:net'
 
 export class GuardedCounter implements AsyncDisposable {
   url = ''
-  /** Called when a process has read the counter, before it learns the value. */
+  /** Called when a process reads the counter, before the response is sent. */
   onRead: ((user: string) => void) | undefined
   value = 0
   /** The number of accepted writes. Each write adds one to `value`, unless two processes have read the same value. */

@@ -1,7 +1,8 @@
 /**
- * Suspends real node processes with SIGSTOP until the other nodes declare them dead, and then resumes them. The check
- * that each node fails only once is in simulation/failover/hangs.test.ts, because a stall of a real machine legitimately causes
- * further failures.
+ * Suspends real node processes with SIGSTOP until the other nodes declare them dead, and then resumes them.
+ *
+ * These tests do not check that each node is marked as failed only once, because a stall of a real machine legitimately
+ * causes further failures. simulation/failover/hangs.test.ts checks that on virtual time.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -11,8 +12,8 @@ import { TopologyWatch } from '../../harness/topology-watch.ts'
 
 const FIRST_PORT = 7_960
 /**
- * How long a process stays suspended after it is marked as failed, so that the other nodes also close their streams to
- * it.
+ * How long a node stays suspended after it is marked as failed. The time is long enough for the other nodes to close
+ * their streams to that node.
  */
 const HELD_MS = 2_500
 

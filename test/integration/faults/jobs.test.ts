@@ -9,8 +9,8 @@ import { PATIENT, until } from '../../support/runner/patience.ts'
 import { folderForTest } from '../../support/runner/temporary-folder.ts'
 
 /**
- * The number of kills. The default kills each node once, and `RINGCACHE_KILLS=30` runs more. The simulation tests of
- * jobs cover every moment at which a node can die.
+ * How many times the test kills a node. By default each node is killed once; set `RINGCACHE_KILLS=30` for a longer
+ * test. The simulation tests of jobs cover every moment at which a node can die.
  */
 const KILLS = Number(process.env['RINGCACHE_KILLS'] ?? 3)
 const OPTIONS = {
@@ -22,7 +22,7 @@ const OPTIONS = {
   },
 }
 
-/** Waits until the cluster can lose a node again. */
+/** Waits until the cluster could survive the loss of another node. */
 async function untilSafe(addresses: readonly string[], restarted: string): Promise<void> {
   using observed = new ObservedNode(addresses.find((address) => address !== restarted) as string)
   await expect.poll(() => observed.admin.clusterSafe({}), { interval: 200 }).toMatchObject({ safe: true })
@@ -54,8 +54,8 @@ describe('a job that is scheduled every second', () => {
       // Kill the nodes in rotation, because each node schedules or executes some of the runs.
       const victim = nodes[kill % nodes.length]
       if (victim === undefined) throw new Error('three nodes')
-      // Vary the delay, so that each kill hits a different point of the schedule. The node then stays down for a few
-      // runs.
+      // Vary the delay, so that each node is killed at a different point of the schedule. The node then stays down for
+      // a few runs of the job.
       await sleep(1500 + 137 * kill)
       await processes.kill(victim.id)
       lastKillMs = Date.now()
@@ -84,7 +84,7 @@ describe('a job that is scheduled every second', () => {
     }
     expect(wrong).toEqual([])
     expect(jobs[0]?.done).toBeGreaterThan(KILLS * 2)
-    // No run of a killed node may still be listed as running.
+    // A job run that was interrupted by the death of its node must no longer be listed as running.
     const { runs } = await resultOf<ListJobsReply>(addresses, 'jobs', 'list')
     expect(runs.filter((run) => run.startedMs < lastKillMs)).toEqual([])
   })
@@ -107,7 +107,7 @@ describe('a backup on a schedule', () => {
     const rateless = (await resultOf<ListJobsReply>(addresses, 'jobs', 'list')).jobs[0]
     expect(rateless?.definition).toMatchObject({ name: 'backup', kind: 'backup', spec: '{"keep":2}' })
     for (const victim of nodes) {
-      // The node is up, and then down, for about one period of the schedule.
+      // Keep the node up for about one period of the backup schedule, and then down for another period.
       await sleep(2900)
       await processes.kill(victim.id)
       await sleep(3000)

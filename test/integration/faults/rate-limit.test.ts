@@ -82,21 +82,21 @@ function mostWithin(ms: number, passed: readonly LimitedAnswer[]): number {
   return Math.max(...counts)
 }
 
-it('8 processes together are allowed exactly the limit per window, even when the primary fails', async () => {
+it('8 processes that share a rate limit get exactly the allowed number of calls, even when the primary fails', async () => {
   await using processes = await startNodeProcesses(FIRST_PORT, 3, { replication: { partitions: 64 } })
   await using callers = new Callers(processes.addresses)
   const watch = await TopologyWatch.open(processes.addresses)
   const primary = (): string => watch.owners(['{limits}'])[0] as string
 
   /**
-   * Uses up the limits within one window, and injects a fault after a quarter of the limit. Calling continues until
-   * calls made after the fault are refused.
+   * Makes the processes use up the rate limits within one window, and injects a fault once a quarter of each limit is
+   * used. The processes keep calling until every limit has refused a call after the fault.
    */
   const exhaust = async (name: string, fault: (node: string) => Promise<void>): Promise<void> => {
     // The token bucket's window is so long that no token is refilled during the test.
     const limits = limitsOf(name, 800, '10m', '365d')
-    // Cap the callers at three quarters of the limit until the fault, so that they cannot use up the limit if this
-    // process is delayed.
+    // Until the fault is injected, cap the callers at three quarters of the limit. Otherwise they could use up the
+    // whole limit before the fault if the test process is delayed.
     const first = limits.map((one) => ({ ...one, callsMax: 600 / PROCESSES }))
     await callers.call(first, async () => {
       const passed = (): number => Math.min(...limits.map((one) => callers.of(one, true).length))

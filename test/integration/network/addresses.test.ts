@@ -51,7 +51,7 @@ it('nodes reach each other through the ports that they advertise', async () => {
   await expect.poll(() => cache.get('k', { read: 'replica' })).toBe(1)
 })
 
-it('a client whose machine was suspended pings its connections with a short timeout', async () => {
+it('a client pings its connections with a short timeout after its machine wakes from suspension', async () => {
   const proxy = forward(PORT + 31, PORT + 30)
   await using _ = await startNodeCluster(PORT + 30, 1)
   const dialer = new GrpcDialer()
@@ -64,7 +64,8 @@ it('a client whose machine was suspended pings its connections with a short time
     { service: 'cache', connectTimeoutMs: 60_000 },
     { frame() {}, drained() {}, closed: (error) => void ends.push(error) },
   )
-  // Wait until the connection is established, which is the case once more than the opening bytes (`OFFER`) have passed.
+  // Wait until the connection is established. That is the case once the client has sent more than its opening bytes
+  // (`OFFER`).
   await until(() => proxy.bytes('forth') > OFFER.length)
   proxy.setCut('back', true)
   vi.setSystemTime(Date.now() + 600_000)

@@ -186,7 +186,7 @@ it.each([
 describe('a lock', () => {
   const LONG = { ttlMs: 30_000 }
 
-  it('can be acquired, extended and released at different nodes, and its next holder gets a higher token', async () => {
+  it('can be acquired, extended and released through different nodes, with increasing fencing tokens', async () => {
     const lock = { ...LONG, key: 'report' }
     const first = await a.call('AcquireLock', lock)
     expect(first.validForMs).toBeLessThanOrEqual(27_000)
@@ -230,7 +230,7 @@ describe('a lock', () => {
   })
 })
 
-describe('streams', () => {
+describe('the gRPC streams Subscribe and Watch', () => {
   const LARGE = Buffer.alloc(60_000)
 
   async function readUntil(stream: OpenStream, isLast: (reply: Reply) => boolean): Promise<Reply[]> {
@@ -239,7 +239,7 @@ describe('streams', () => {
     return replies
   }
 
-  it('carry messages between stubs and clients, until they are cancelled', async () => {
+  it('carry messages between plain gRPC clients and ringcache clients', async () => {
     {
       using one = await a.open('Subscribe', { channel: 'news:1' })
       using all = await b.open('Subscribe', { pattern: 'news:*' })
@@ -274,7 +274,7 @@ describe('streams', () => {
     await readUntil(slow, ({ message }) => String(message?.value.data) === 'again')
   })
 
-  it('report changes, resume from a cursor at another node, and report a gap after a clear', async () => {
+  it('report changes to entries, and can be resumed at another node with a cursor', async () => {
     const name = { region: 'other', pattern: 'w:*' }
     const other = cache.region('other')
     using watch = await a.open('Watch', name)
@@ -301,7 +301,7 @@ describe('streams', () => {
     expect(replies.map(({ change }) => change?.key)).toEqual(keys)
   })
 
-  it('give a quick and a paused watcher every change when a primary is killed', async () => {
+  it('deliver every change when a primary is killed, even to a watcher that has paused reading', async () => {
     await using processes = new MixedProcesses(FIRST_PORT + 10, 3, { replication: { partitions: 64 } })
     const children = processes.ids.map((id) => processes.start(id, THIS_BUILD))
     await using writer = await connect({ ...PATIENT, nodes: processes.addresses })
@@ -343,7 +343,7 @@ describe('streams', () => {
     ])
   })
 
-  it('stop delivering a key or channel when its permission is withdrawn, and end if nothing readable is left', async () => {
+  it('stop delivering a key or channel when the caller loses the permission to read it', async () => {
     const admin = stubWith(await tokenOf('admin'), 'Admin')
     const guest = stubWith(await tokenOf('guest'))
     const rule = { pattern: 'lent:*', channels: ['lent:*'], permissions: ['read'], roles: ['guest'] }
@@ -378,7 +378,7 @@ describe('streams', () => {
     expect(await codeOf(guest.open('Watch', { pattern: 'lent:*' }))).toBe('PERMISSION_DENIED')
   })
 
-  it('end when their token is revoked, but stay open if they use another token of the same caller', async () => {
+  it('end when their own token is revoked, but not when another token of the same caller is revoked', async () => {
     const leaver = stubWith(await tokenOf('web', 'leaver'))
     using messages = await leaver.open('Subscribe', { channel: 'quiet' })
     using changes = await leaver.open('Watch', { key: 'quiet' })
@@ -478,7 +478,7 @@ describe('refusals', () => {
   })
 })
 
-it('a node at its limits of streams and lock waiters refuses more, but serves other calls on the connection', async () => {
+it('a node refuses streams and lock waiters beyond its limits, but still serves other calls on the connection', async () => {
   const many = <T>(start: (i: number) => T): T[] => Array.from({ length: 1024 }, (_, i) => start(i))
   const stub = stubWith(await tokenOf('web'))
   const streams = await Promise.all(many((i) => stub.open('Watch', { key: `many:${i}` })))
@@ -501,7 +501,7 @@ it('a node at its limits of streams and lock waiters refuses more, but serves ot
 })
 
 // This test must run last, because it stops a node.
-it("a stopping node ends its own streams, while locks acquired through it and other nodes' streams survive", async () => {
+it('stopping a node ends the streams at that node, but not the locks that were acquired through it', async () => {
   using messages = await c.open('Subscribe', { channel: 'last' })
   using changes = await c.open('Watch', { key: 'last' })
   using elsewhere = await a.open('Subscribe', { pattern: 'last*' })

@@ -29,7 +29,7 @@ async function status(path: string, options: RequestOptions = {}): Promise<numbe
   return response.resume().statusCode
 }
 
-it("serves metrics and probes, but only under the node's configured host names", async () => {
+it("the HTTP port serves metrics and health probes, but only under the node's configured host names", async () => {
   await using _cluster = await startNodeCluster(PORT, 1, {
     nodes: [{ ...node, httpUrl: 'https://proxy.test:8443/cache/node1' }],
     httpHosts: ['cache.test'],
@@ -53,7 +53,7 @@ it("serves metrics and probes, but only under the node's configured host names",
   )
 })
 
-it('shows the findings of `cluster check` on the dashboard, including differences from cluster.yaml', async () => {
+it('the dashboard shows the findings of `cluster check`, including differences from cluster.yaml', async () => {
   const folder = folderForTest()
   const config = join(folder, 'cluster.yaml')
   const file = { nodes: [node], memory: { limit: '1gb' }, replication: { partitions: 8 } }
@@ -66,7 +66,7 @@ it('shows the findings of `cluster check` on the dashboard, including difference
     .toContain('The cluster.yaml of node1 has the region pages, which the cluster lacks')
 })
 
-it('applies TLS, credentials and permissions, but not to the probes', async () => {
+it('the HTTP port enforces TLS, credentials and permissions, except for the health probes', async () => {
   const authority = await TestAuthority.create()
   const folder = new CertificateFolder()
   onTestFinished(() => folder.remove())
@@ -102,13 +102,13 @@ it('applies TLS, credentials and permissions, but not to the probes', async () =
   expect([await status('/healthz'), await status('/readyz', { ca })]).toEqual([200, 200])
 })
 
-it('refuses to configure an unsecured HTTP port on a non-loopback address', () => {
+it('a configuration with an unsecured HTTP port on a non-loopback address is refused', () => {
   expect(() => resolveClusterConfig({ nodes: [{ ...node, http: '0.0.0.0:7501' }] })).toThrow(
     'not a loopback address',
   )
 })
 
-it('closes a connection that never completes its request', async () => {
+it('the HTTP port closes a connection that never completes its request', async () => {
   const port = new HttpPort({ answer: async () => ({ type: 'text/plain', body: '' }), deadlineMs: 50 })
   await port.listen(HTTP)
   onTestFinished(() => port.close())

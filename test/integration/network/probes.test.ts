@@ -1,4 +1,4 @@
-/** Tests the signals that a node gives to a process manager: its health probes and the result of its shutdown. */
+/** Tests what a node reports to a process manager: the answers to health probes, and the result of the shutdown. */
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -26,7 +26,7 @@ function health(name: string): Promise<string | undefined> {
   })
 }
 
-it('two nodes are warned that neither may fail, and after one stops the other is alive but not ready', async () => {
+it("when one of two nodes stops, the other node's probes report it as alive but not ready", async () => {
   const nodes = [
     { id: 'a', address: ADDRESS, http: HTTP, dataDir: 'none' },
     { id: 'b', address: '127.0.0.1:22012', dataDir: 'none' },

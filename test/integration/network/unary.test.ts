@@ -78,7 +78,7 @@ describe('the unary gRPC API', () => {
     }
   })
 
-  it("applies the entry's own time to live, or else the region's", async () => {
+  it("applies the time to live of the write, and otherwise the region's default", async () => {
     const [stub] = stubs as [Stub]
     const before = Date.now()
     await call(stub, 'Set', { key: 'ttl', value: text('x'), ttlMs: 60_000 })
@@ -199,7 +199,7 @@ describe('the unary gRPC API', () => {
     expect([failure.code, trailer(failure)]).toEqual([3, 'VALUE_TOO_LARGE'])
   })
 
-  it('maps errors to gRPC statuses and names them in a trailer', async () => {
+  it('maps errors to gRPC statuses, and sends the ringcache error code in a trailer', async () => {
     const [stub] = stubs as [Stub]
     const cases: [string, object, number, string][] = [
       ['Get', { key: '' }, 3, 'INVALID_ARGUMENT'],

@@ -7,7 +7,7 @@ import { PATIENT } from '../../support/runner/patience.ts'
 
 const PORT = 17_640
 
-describe('connect({ ...PATIENT, embedded: { join } })', () => {
+describe('connect() with the option embedded.join', () => {
   let cluster: NodeCluster | undefined
   afterEach(() => cluster?.close())
 

@@ -12,7 +12,8 @@ const OPTIONS = { replication: { partitions: 64 } }
 describe('kill -9 of nodes under load', () => {
   it("only delays the application's calls, and loses no acknowledged quorum write", async () => {
     await using processes = await startNodeProcesses(7860, 3, OPTIONS)
-    // This client has long timeouts. The length of the delay is asserted in test/simulation/client/client.test.ts.
+    // This client has long timeouts, so that its calls outlast the failover. test/simulation/client/client.test.ts
+    // asserts how long a failover delays calls.
     await using cache = await connect({ ...PATIENT, nodes: processes.addresses })
     // This client keeps the default timeout, because its status changes only after a full timeout has passed.
     await using observer = await connect({

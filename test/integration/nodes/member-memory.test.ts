@@ -1,6 +1,6 @@
 /**
- * Tests, on real sockets, how a member that is embedded in an application counts its memory, and how `cluster check`
- * reports it.
+ * Tests the memory accounting of a node that is embedded in an application, and the related warning of `cluster check`.
+ * The test uses real sockets.
  */
 
 import { expect, it } from 'vitest'
@@ -11,7 +11,7 @@ import { PATIENT } from '../../support/runner/patience.ts'
 
 const PORT = 17_655
 
-it("a member does not count its application's memory, and is reported if it is too small for the regions", async () => {
+it("an embedded node does not count its application's memory towards its own memory limit", async () => {
   const more = { replication: { partitions: 8, backlog: '16mb' }, regions: { default: { size: '300mb' } } }
   await using cluster = await startNodeCluster(PORT, 1, more)
   const embedded = {
@@ -22,8 +22,8 @@ it("a member does not count its application's memory, and is reported if it is t
   } as const
   await using member = await connect({ ...PATIENT, embedded })
   const check = async (): Promise<string> => (await ask(cluster.addresses, 'cluster', 'check')).stdout
-  // The room for entries is 85 % of the limit, minus a backlog of 16 MB. If this process's heap were counted, the room
-  // would drop to its minimum of 16 MB.
+  // The memory available for entries is 85 % of the limit, minus 16 MB for the replication backlog. If the node counted
+  // the application's heap, only the minimum of 16 MB would be available.
   await expect.poll(check).toMatch(/app needs 150mb and has 9\dmb/)
   await member.mset(Array.from({ length: 100 }, (_, i) => [`key-${i}`, i] as const))
   expect((await member.stats()).entries).toBe(100)

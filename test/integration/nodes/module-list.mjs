@@ -11,6 +11,7 @@ export async function load(url, context, next) {
 }`
 register(`data:text/javascript,${encodeURIComponent(hook)}`)
 
-// List the `require` cache at exit too, because modules that CommonJS code requires bypass the hook.
+// At exit, also list the modules in the `require` cache, because the hook does not see modules that are loaded with
+// `require`.
 const { cache } = createRequire(import.meta.url)
 process.on('exit', () => appendFileSync(list, Object.keys(cache).join('\n')))
