@@ -1,6 +1,6 @@
 /**
- * Tests that a process loads no module at startup that only some calls need, because loading modules dominates the
- * startup time.
+ * Tests that modules for optional features are not loaded at startup, because loading modules dominates the startup
+ * time.
  */
 
 import { execFile } from 'node:child_process'
@@ -45,7 +45,7 @@ async function resultOf(program: string, cwd: string): Promise<unknown> {
   return JSON.parse(stdout)
 }
 
-it('loads no module at the start that only reflection, backups or other commands need', async () => {
+it('a starting node does not load the modules for gRPC reflection, backups or other commands', async () => {
   using config = configure(9260, 1)
   const loaded = await modulesLoadedBy(config)
   const among = (part: string): string[] => loaded.filter((module) => module.includes(part))
@@ -67,7 +67,7 @@ it('loads no module at the start that only reflection, backups or other commands
     expect(among(part)).toEqual([])
 })
 
-it('does not load the AWS SDK for a backup into a folder', async () => {
+it('a node does not load the AWS SDK for a backup into a folder', async () => {
   using config = configure(9260, 1)
   const loaded = await modulesLoadedBy(config, async () => {
     const to = ['--to', join(config.folder, 'backups'), '-a', config.addresses.join(), ...PATIENT_COMMAND]
@@ -77,7 +77,7 @@ it('does not load the AWS SDK for a backup into a folder', async () => {
   expect(loaded.filter((module) => module.includes('aws-sdk'))).toEqual([])
 })
 
-it('a client needs no packages for common values, and reports a missing package without overwriting the entry', async () => {
+it('a client without its npm dependencies handles common values, and names the package that other values need', async () => {
   using config = configure(9260, 1)
   cpSync(join(THIS_BUILD, 'dist/lib'), join(config.folder, 'lib'), { recursive: true })
   writeFileSync(join(config.folder, 'package.json'), '{ "type": "module" }')

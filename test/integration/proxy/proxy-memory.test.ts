@@ -37,8 +37,8 @@ function storeLargestHash(redis: RespClient) {
 }
 
 /**
- * The workloads, each with the warning that shows that the proxy has reached the limit. A limit that only delays
- * commands logs no warning, so its pattern matches the ready line.
+ * The workloads. Each comes with a pattern for the warning that the proxy logs when it reaches the limit. Some limits
+ * only delay commands and log no warning; the pattern then matches the proxy's "ready" line instead.
  */
 const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
   [
@@ -197,7 +197,7 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
 ]
 
 it.runIf(process.platform === 'linux').each(LOADS)(
-  'a proxy stays within its memory with %s',
+  'a proxy stays within its memory limit under this workload: %s',
   { timeout: 180_000 },
   async (_name, warning, load) => {
     const proxy = launchScript([MAIN, 'proxy', '--embedded', '--listen', '127.0.0.1:0', '--timeout', '30s'])
@@ -228,7 +228,8 @@ it.runIf(process.platform === 'linux').each(LOADS)(
       },
     })
     await proxy.printed(warning)
-    // Send one more read, which queues at the node behind the workload's reads, before the final measurement.
+    // Send one more read before the final measurement. This read queues behind the workload's reads at the node, so its
+    // answer shows that those reads have run.
     const answer = await redis.send('GET', 'k')
     measure()
     expect(peakMib).toBeLessThan(CAP_MIB)

@@ -141,7 +141,7 @@ it('the proxy is not ready while the cluster has no majority, even if no connect
   await expect.poll(status).toBe(503)
 })
 
-it('the proxy logs refusals, and each loss and return of its cluster', async () => {
+it('the proxy logs refused commands, and logs whenever its cluster becomes unreachable or reachable again', async () => {
   const warnings: string[] = []
   const http = `127.0.0.1:${PORT + 4}`
   await using proxy = await startProxy({
@@ -194,7 +194,7 @@ it('the proxy does not mistake a revoked token for the loss of its cluster', asy
   expect(warnings).toEqual([])
 })
 
-it('the proxy serves 256 tokens within a third of its memory, and refuses the 257th token', async () => {
+it('the proxy serves 256 different tokens in less than 512 MiB, and refuses the 257th token', async () => {
   const secrets = Array.from({ length: 257 }, () => newToken(systemRandom))
   const tokens = secrets.map((secret, i) => ({
     name: `app${i}`,

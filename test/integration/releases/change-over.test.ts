@@ -1,6 +1,6 @@
 /**
- * Migrates an unsecured cluster from the release before TLS to TLS while applications use it, following
- * docs/reference/security.md.
+ * Tests switching a cluster to TLS while applications use it, following docs/reference/security.md. The cluster starts
+ * on a release that has no TLS support.
  */
 
 import { join } from 'node:path'

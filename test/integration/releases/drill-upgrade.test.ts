@@ -57,7 +57,8 @@ it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.without
       expect(outOfOrder).toEqual([])
       expect(overlapping.answers).toBeGreaterThan(0)
       await drill.succeed('ringcache cluster safe --wait')
-      // Retry `cluster verify`, because it is refused until the cluster's feature level has risen.
+      // Retry `cluster verify`, because the command is refused until the cluster has enabled the features of the new
+      // release.
       await expect
         .poll(() => drill.run('ringcache cluster verify'), { interval: 1000 })
         .toMatchObject({

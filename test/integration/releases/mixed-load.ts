@@ -7,7 +7,7 @@ import { until } from '../../support/runner/patience.ts'
 
 /** The pause between two rounds of one kind of call, which leaves CPU time for nodes that are starting. */
 const PAUSE_MS = 25
-/** The number of keys for each kind of call, enough that every node is the primary of some of them. */
+/** The number of keys for each kind of call. With this many keys, every node is the primary of at least one key. */
 const KEYS = 16
 
 /** Makes a few calls on one key. The round number is different each time, and is used as the value. */
@@ -62,8 +62,8 @@ function roundsOf(cache: Cache, near: Cache): Record<string, Round> {
       const options = { tags: [key], ttl: '1h', cacheTimeout: 20_000 } as const
       await cache.invalidateTags(key)
       assert.equal(await cache.getOrSet(key, () => round, options), round)
-      // Repeat until the value is really stored. `getOrSet` hides cache failures, and a load that overlaps a handover
-      // may not be stored.
+      // Repeat until the value is really stored. A value that is loaded while the key's primary changes may not be
+      // stored, and `getOrSet` does not report that.
       await until(async () => (await cache.getOrSet(key, () => round, options)) === (await cache.get(key)))
     },
 

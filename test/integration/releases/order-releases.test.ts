@@ -49,7 +49,7 @@ describe.runIf(hasCommit(RELEASES.atLevel8)).each(['client', 'nodes'] as const)(
       expect(results).toEqual(results.map(() => [false, false, 1, 1, true]))
     })
 
-    it('an invalidation removes the entries of a running mset', async () => {
+    it('a tag invalidation also removes the entries of an earlier mset that is still in flight', async () => {
       const { cluster, cache } = await start(old)
       const entries = Array.from({ length: 10_000 }, (_, i) => [`key:${i}`, i] as const)
       await cluster.run(Promise.all([cache.mset(entries, { tags: 't' }), cache.invalidateTags('t')]))

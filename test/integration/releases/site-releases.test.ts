@@ -49,7 +49,7 @@ async function startSite(port: number, release: string) {
 }
 
 it.runIf(hasCommit(RELEASES.atLevel7))(
-  'sites of this build and an earlier release exchange changes and copies, and report emptied partitions',
+  'a site of this build synchronizes with a site of an earlier release, also across restarts',
   async () => {
     const [eu, us] = await Promise.all([
       startSite(23_150, THIS_BUILD),
@@ -64,8 +64,8 @@ it.runIf(hasCommit(RELEASES.atLevel7))(
         [eu.cache, us.cache],
         [us.cache, eu.cache],
       ] as const) {
-        // Use a new tag in each round, because a value that is written soon after its tag was invalidated may arrive as
-        // a removal.
+        // Use a new tag in each round. If a value is written soon after its tag was invalidated, the other site may
+        // remove the key instead of storing the value.
         const tag = `t${round++}`
         await from.mset([
           ['plain', 1],
@@ -90,7 +90,8 @@ it.runIf(hasCommit(RELEASES.atLevel7))(
     expect([await eu.cache.get('kept'), await us.cache.get('kept')]).toEqual([1, 1])
     expect((await eu.site('status')).stdout).not.toContain('EMPTIED')
 
-    // The earlier release does not save its log, so restarting `us` forces `eu` to empty the affected partitions.
+    // The earlier release loses its log of changes in a restart. The site `eu` then cannot know which changes of `us`
+    // it has missed, and must empty the affected partitions.
     await us.restart()
     await expect.poll(() => eu.cache.has('kept')).toBe(false)
     expect((await eu.site('status')).stdout).toMatch(

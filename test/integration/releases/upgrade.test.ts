@@ -1,7 +1,7 @@
 /**
- * Upgrades a cluster from an earlier release to this release node by node, downgrades it, and upgrades it again until
- * the feature level rises. Clients of both releases keep writing throughout. test/simulation/membership/releases.test.ts tests the
- * same steps on virtual time.
+ * Upgrades a cluster from an earlier release to this release node by node, downgrades it, and upgrades it again.
+ * Finally the cluster raises its feature level, which enables the new release's features. Clients of both releases keep
+ * writing throughout. test/simulation/membership/releases.test.ts tests the same steps on virtual time.
  */
 
 import { once } from 'node:events'
@@ -59,7 +59,7 @@ async function serving(processes: MixedProcesses, client: typeof connect): Promi
 
 describe('a cluster of an earlier release', () => {
   it.runIf(hasCommit(RELEASES.withoutMarks))(
-    'fails no call of its clients during an upgrade, and invalidates tags for both releases at each step',
+    'serves all calls during an upgrade, including tag invalidations by old and new clients',
     async () => {
       const earlier = buildRelease(RELEASES.withoutMarks)
       const before: { connect: typeof connect } = await import(
@@ -79,7 +79,10 @@ describe('a cluster of an earlier release', () => {
 
       const keys = Array.from({ length: 50 }, (_, i) => `k${i}`)
       const none = keys.map(() => undefined)
-      /** The keys of entries that count as invalidated only for reads that pass the entry's key as a tag. */
+      /**
+       * The keys of untagged entries. For each key, a tag with the same name has been invalidated, so the entry must be
+       * hidden from reads that pass this tag, and visible to other reads.
+       */
       const hidden: string[] = []
       const invalidate = async (): Promise<void> => {
         for (const cache of [oldCache, newCache]) {
@@ -109,7 +112,7 @@ describe('a cluster of an earlier release', () => {
         await processes.safe()
       }
       await until(async () => !(await processes.isHeldBack()), 500)
-      // Check that the feature level has risen, since the cluster accepts this eviction policy only at the new level.
+      // Check that the cluster has enabled the new release's features, by using an eviction policy that needs them.
       await processes.command(THIS_BUILD, 'region', 'create', 'pages', '--policy', 's3-fifo')
       await invalidate()
       await load.progress()
@@ -143,7 +146,8 @@ describe('a cluster of an earlier release', () => {
 
       await processes.command(earlier, 'cluster', 'pause')
       await rollingRestart(processes, THIS_BUILD)
-      // Wait longer than the delay after which the feature level would rise if the cluster were not paused.
+      // Check that a paused cluster does not enable the new release's features. Without the pause, the cluster would
+      // enable them within this time.
       await sleep(7000)
       expect(await processes.isHeldBack()).toBe(true)
       await rollingRestart(processes, earlier)

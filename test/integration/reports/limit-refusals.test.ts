@@ -52,14 +52,14 @@ function openCalls(path: string, count: number, messageBytes?: number): void {
   }
 }
 
-it('logs a client that is refused because of limits.streams', async () => {
+it('a node logs that it has refused a client because of limits.streams', async () => {
   const { logged } = await start({ limits: { streams: 1 } })
   await using _first = await connect(CLIENT)
   await using _second = await connect({ ...CLIENT, lazy: true })
   await logged('a client stream', 'OVERLOADED', /raise limits\.streams/)
 })
 
-it('logs too many streams of peers, and a frame that is too large', async () => {
+it('a node logs that it has refused excess peer streams and an oversized frame', async () => {
   const { logged } = await start()
   openCalls(EXCHANGE_PATHS.cluster, 129)
   await logged('a stream of a peer', 'OVERLOADED', /128 streams of other nodes/)
@@ -70,7 +70,7 @@ it('logs too many streams of peers, and a frame that is too large', async () => 
 it.each([
   ['gRPC', PORT, 9, /limits\.connectionsPerAddress/],
   ['HTTP', PORT + 1, 257, /HTTP port has 256/],
-])('logs too many connections to the %s port', async (_, port, count, reason) => {
+])('a node logs that it has refused excess connections to its %s port', async (_, port, count, reason) => {
   const { logged } = await start({ limits: { connectionsPerAddress: 8 } })
   for (let i = 0; i < count; i++) {
     const socket = connectTcp(port, '127.0.0.1').on('error', () => {})
@@ -79,7 +79,7 @@ it.each([
   await logged('a connection', 'OVERLOADED', reason)
 })
 
-it('logs and counts refused operations, and logs the number of repeated refusals at shutdown', async () => {
+it('a node logs the first refused operation at once, and the number of repeats at shutdown', async () => {
   const { cluster, logged } = await start()
   await using cache = await connect(CLIENT)
   using observed = new ObservedNode(ADDRESS)
@@ -93,7 +93,7 @@ it('logs and counts refused operations, and logs the number of repeated refusals
   await logged('an operation', 'INVALID_ARGUMENT', /16 rate limits/, 3)
 })
 
-it('logs unary requests, batches and their members that are too large', async () => {
+it('a node logs that it has refused an oversized unary request, batch or value', async () => {
   const { stub, logged } = await start({ limits: { value: '1kb' } })
   openCalls('/ringcache.v1.Cache/Set', 1, 5 * MIB)
   await logged('a gRPC call', 'VALUE_TOO_LARGE', /the request has 5242880 bytes/)
@@ -105,13 +105,13 @@ it('logs unary requests, batches and their members that are too large', async ()
   await logged('a gRPC call', 'VALUE_TOO_LARGE', /at most 1024/)
 })
 
-it('logs unary requests that are refused for lack of memory', async () => {
+it('a node logs that it has refused unary requests for lack of memory', async () => {
   const { logged } = await start()
   openCalls('/ringcache.v1.Cache/Set', 100, 16 * MIB)
   await logged('a gRPC call', 'OVERLOADED', /no memory for more large calls/)
 })
 
-it('logs refusals caused by too many waiting lock requests or too many subscriptions', async () => {
+it('a node logs that it has refused excess lock requests and subscriptions', async () => {
   const { stub, logged } = await start()
   for (let i = 0; i < 1026; i++)
     void codeOf(stub.call('AcquireLock', { key: 'k', ttlMs: 30_000, waitMs: 30_000 }))

@@ -1,7 +1,7 @@
 /**
  * Tests that the probes, the commands, the dashboard, the log and the troubleshooting guide agree about each state of a
- * node. `STATES` lists the expected reports about node1. Each test causes some of the states, and then follows the
- * advice that it gets. Commands contact node1 first, as they would for an operator.
+ * node. `STATES` lists the expected reports about node1. Each test puts node1 into some of these states, and then
+ * follows the advice in the reports. Commands contact node1 first, as they would for an operator.
  */
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -86,8 +86,8 @@ const STATES = {
     log: /WRONG_CLUSTER.*node1 is named other/,
     guide: 'WRONG_CLUSTER',
   },
-  // According to its own configuration file, the node is a valid single-node cluster. Being refused by the other nodes
-  // must not make it unready.
+  // In this state, node1's configuration file lists no other nodes, so node1 is a valid single-node cluster. Its
+  // readiness probe must succeed although the other nodes refuse node1.
   aloneInItsFile: {
     health: 'not serving',
     readyz: /^200/,
@@ -117,7 +117,7 @@ beforeEach(() => {
 })
 afterEach(() => Promise.all([...processes.keys()].map((n) => stop(n))))
 
-it('the reports agree on a node that waits, serves, loses its majority and stops', async () => {
+it('all status reports agree while a node waits for its peers, serves, loses its majority and stops', async () => {
   configure(3)
   start(1)
   await expectState('waiting')
@@ -134,7 +134,7 @@ it('the reports agree on a node that waits, serves, loses its majority and stops
   await expectState('member')
 })
 
-it('the reports agree on a node that is drained or decommissioned', async () => {
+it('all status reports agree about a node that is drained or decommissioned', async () => {
   await startCluster(4)
   await ringcache('node drain node1 --wait')
   await expectState('drained')
@@ -145,7 +145,7 @@ it('the reports agree on a node that is drained or decommissioned', async () => 
   await expectState('member')
 })
 
-it('the reports agree on a dead node, and `node remove` warns that two nodes cannot fail over', async () => {
+it('all status reports agree about a dead node, and `node remove` warns if only two nodes remain', async () => {
   await startCluster(3)
   await stop(1)
   await expectState('stoppedOrDead')
@@ -158,7 +158,7 @@ it('the reports agree on a dead node, and `node remove` warns that two nodes can
   expect(await ringcache(advice)).toMatchObject({ code: 0 })
 })
 
-it('the reports agree on a node of another cluster, and the members stay ready', async () => {
+it('all status reports agree about a node that belongs to another cluster, and the real members stay ready', async () => {
   await startCluster(3)
   configure(3, 'misnamed.yaml', 'other')
   configure(1, 'alone.yaml')
@@ -184,7 +184,7 @@ it('a single-node cluster stays ready while newly configured nodes are missing, 
   await expect.poll(() => ringcache('health --member'), { interval: 500 }).toMatchObject({ code: 0 })
 })
 
-it('`status` says why a cluster with all copies is not safe, and `cluster rebalance` says that it ends a pause', async () => {
+it('`status` and `cluster rebalance` explain a paused rebalance that still has partitions to move', async () => {
   await startCluster(4)
   await ringcache('cluster pause')
   await ringcache('node drain node1')
@@ -231,7 +231,7 @@ async function expectState(state: keyof typeof STATES): Promise<void> {
   expect(GUIDE).toContain(`| \`${health}\` | \`${guide}\``)
 }
 
-/** Returns the problems that node2's dashboard lists, or node1's dashboard if node2 is not running. */
+/** Returns the problems that the dashboard lists. Asks node2 if it is running, and node1 otherwise. */
 async function dashboardText(): Promise<string> {
   const reply = await get(processes.has(2) ? 2 : 1, '/dashboard/overview')
   if (!reply.startsWith('200 ')) return `critical ${reply}`

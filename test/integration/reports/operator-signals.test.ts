@@ -1,7 +1,7 @@
 /**
- * Provokes the log lines, events and metrics that the docs tell operators to watch, on nodes with real sockets. The
- * remaining signals are covered by the test files alerts, cluster-backup, events, limit-refusals, log-faults,
- * redis-proxy, single-node-restart, snapshot-faults and snapshot-full-disk.
+ * Triggers each log line, event and metric that operators should watch according to the docs. The nodes use real
+ * sockets. The remaining signals are covered by the test files alerts, cluster-backup, events, limit-refusals,
+ * log-faults, redis-proxy, single-node-restart, snapshot-faults and snapshot-full-disk.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -91,7 +91,7 @@ function cuttableLink(): (isCut: boolean) => void {
   }
 }
 
-it('reports a cut link, and the replica that lags because of it', async () => {
+it('metrics and logs show a cut link between two nodes, and the replica that lags as a result', async () => {
   const setCut = cuttableLink()
   const replication = { partitions: 3, backlog: '1mb', replicaTimeout: '60s' }
   const { cores, cache, poll, metric, logged } = await start(3, { replication, limits: { value: '128kb' } })
@@ -112,7 +112,7 @@ it('reports a cut link, and the replica that lags because of it', async () => {
   await logged('a replica lags and is left out until it is brought up again')
 })
 
-it('reports a silent peer, and the loss and return of the majority', async () => {
+it('logs, events and metrics show a silent peer, and the loss and return of the majority', async () => {
   const setCut = cuttableLink()
   const { metric, raised, logged } = await start(2, { replication: { partitions: 2, network: 'lan' } })
   setCut(true)
@@ -123,7 +123,7 @@ it('reports a silent peer, and the loss and return of the majority', async () =>
   await raised('majority.regained')
 })
 
-it('reports two processes with one node id', async () => {
+it('a metric shows that two processes use the same node id', async () => {
   const { metric, log } = await start(3)
   const nodes = [0, 1, 3].map((at, i) => ({ id: `node${i + 1}`, address: addressOf(at), dataDir: 'none' }))
   await using _clone = await CacheNode.start({
@@ -134,7 +134,7 @@ it('reports two processes with one node id', async () => {
   await metric('ringcache_nodes_duplicated').toBe(1)
 })
 
-it('reports contradicting replicas, a false topology, differing data and an internal error', async () => {
+it('logs and events show replicas that disagree, a forged topology and an internal error', async () => {
   const dialed = vi.spyOn(GrpcDialer.prototype, 'open').mock
   const { cores, cache, metric, raised, logged } = await start(3, { replication: { partitions: 1 } })
   await cache.set('k', 1, { durability: 'all' })
@@ -167,7 +167,7 @@ it('reports contradicting replicas, a false topology, differing data and an inte
   await logged('an operation failed unexpectedly')
 })
 
-it('reports an event-loop stall, missed and failed jobs, and a webhook that rejects a notification', async () => {
+it('metrics and events show an event-loop stall, missed and failed jobs, and a failing webhook', async () => {
   const file = join(folderForTest(), 'file')
   writeFileSync(file, '')
   const { metric, raised, logged } = await start(1, {
@@ -186,7 +186,7 @@ it('reports an event-loop stall, missed and failed jobs, and a webhook that reje
   await raised('webhook.failed')
 })
 
-it('reports an audit log and a data directory that cannot be written', async () => {
+it('events and metrics show that the audit log or the data directory cannot be written', async () => {
   const dataDir = folderForTest()
   const folder = join(folderForTest(), 'audit')
   writeFileSync(folder, '')
@@ -200,7 +200,7 @@ it('reports an audit log and a data directory that cannot be written', async () 
   await metric('ringcache_disk_writable').toBe(0)
 })
 
-it('reports a snapshot whose manifest is damaged', async () => {
+it('a metric counts a snapshot whose manifest is damaged', async () => {
   const dataDir = folderForTest()
   const snapshots = new Level(join(dataDir, 'snapshots'))
   await snapshots.put(manifestKey('20240101T000000000-01020304'), 'damaged')
@@ -212,7 +212,7 @@ it('reports a snapshot whose manifest is damaged', async () => {
   await metric('ringcache_snapshots_unusable_total').toBe(1)
 })
 
-it('reports certificates that are unusable, replaced or about to expire', async () => {
+it('events show that a certificate is unusable, has been replaced or is about to expire', async () => {
   const authority = await TestAuthority.create()
   const folder = new CertificateFolder()
   onTestFinished(() => folder.remove())
@@ -226,7 +226,7 @@ it('reports certificates that are unusable, replaced or about to expire', async 
   await raised('certificate.ends')
 })
 
-it('reports evictions and memory pressure on a full node', async () => {
+it('metrics and events show evictions and memory pressure on a full node', async () => {
   const nodes = [{ id: 'node1', address: addressOf(0), dataDir: 'none' }]
   const config = { nodes, replication: { partitions: 1 }, memory: { limit: '128mb' } }
   const cores = vi.spyOn(NodeCore.prototype, 'start').mock.contexts as NodeCore[]
@@ -236,7 +236,8 @@ it('reports evictions and memory pressure on a full node', async () => {
   const value = randomBytes(500_000)
   for (let i = 0; i < 300; i++) await cache.set(`k${i}`, value)
   await metric('ringcache_region_evictions_total').toBeGreaterThan(0)
-  // Inflate another memory account, because eviction keeps the entries alone below the alert's threshold.
+  // Simulate memory use outside the entries. Entries alone cannot trigger the alert, because eviction keeps them below
+  // its threshold.
   cores[0]?.memory.add('rest', 2 ** 27)
   await metric('ringcache_memory_used_ratio').toBe(1)
   await raised('memory.pressure')
@@ -245,7 +246,7 @@ it('reports evictions and memory pressure on a full node', async () => {
   await raised('memory.relieved')
 })
 
-it('reports write-behind writes that the database has refused', async () => {
+it('metrics show the write-behind writes that the database has refused', async () => {
   const { cache, metric } = await start(1, { regions: { rows: { write: 'behind' } } })
   const store = new WatchedStore()
   store.refuses = () => true
@@ -257,7 +258,7 @@ it('reports write-behind writes that the database has refused', async () => {
   await metric('ringcache_region_unflushed_bytes').toBeGreaterThan(0)
 })
 
-it('reports the lag, conflicts, dropped values and gaps of a link between sites', async () => {
+it('events and metrics show the lag, conflicts, dropped values and missed changes of a link between sites', async () => {
   const config = {
     replication: { partitions: 1, backlog: '1mb' },
     limits: { value: '128kb' },

@@ -48,7 +48,7 @@ function adminAs(role: string): AdminApi {
   return adminClient([channel], PATIENT.timeout)
 }
 
-it('the access rules of cluster.yaml apply to clients and operators, and can change while these are connected', async () => {
+it('access rules apply to clients and operators, and rule changes take effect on open connections', async () => {
   await using web = await connect({ ...PATIENT, nodes: cluster.addresses, auth: { token: tokenOf('web') } })
   await web.set('user:1', 'Ada')
   await expect(web.get('order:1')).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
@@ -72,7 +72,7 @@ const commandAs = (role: string, ...args: string[]) =>
     RINGCACHE_TOKEN: tokenOf(role),
   })
 
-it('`ringcache access` grants and revokes permissions, but only for administrators', async () => {
+it('only administrators can grant and revoke permissions with `ringcache access`', async () => {
   const rule = ['cart:*', '--role', 'web', '--may', 'read']
   const question = ['access', 'test', 'web', 'read', 'cart:1']
   expect(await commandAs('web', 'access', 'allow', ...rule)).toMatchObject({ code: 3, stdout: '' })

@@ -1,7 +1,9 @@
 /**
  * Tests a cluster that requires credentials, on real sockets, with tokens that are renewed under load, expire or are
- * revoked. The check that each token is replaced before it expires is in simulation/security/tokens.test.ts, because a real
- * machine can stall for longer than a token's lifetime.
+ * revoked.
+ *
+ * These tests do not check that each token is replaced before it expires, because a real machine can stall for longer
+ * than a token's lifetime. simulation/security/tokens.test.ts checks that on virtual time.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -46,7 +48,8 @@ afterAll(() => cluster?.close())
 
 it('tokens are renewed under load without failing a call or interrupting a subscription or a lock', async () => {
   let issued = 0
-  // The client replaces each token after a second, and the nodes accept it for ten minutes.
+  // Tell the client that each token expires after a second, so that the client renews often. The nodes accept each
+  // token for ten minutes.
   const token = async (): Promise<{ token: string; expiresAt: number }> => ({
     token: await signed(600 + issued++),
     expiresAt: Date.now() + 1000,
@@ -152,13 +155,13 @@ it('an embedded member needs no token itself, but requires tokens from other cli
   for (let i = 0; i < 100; i++) expect(await client.get(`member-${i}`)).toBe(i)
 })
 
-it('a token in a file is read again when it changes', async () => {
+it('a client reads its token file again when the file changes', async () => {
   const folder = folderForTest()
   const path = join(folder, 'token')
   try {
     writeFileSync(path, `${await signed(5)}\n`)
     process.env['RINGCACHE_TOKEN_FILE'] = path
-    // The issuer keeps a short-lived token in the file for as long as the client takes to connect.
+    // Keep writing fresh short-lived tokens to the file until the client has connected.
     let isConnecting = true
     const issuing = (async () => {
       for (; isConnecting; await sleep(500)) writeFileSync(path, `${await signed(5)}\n`)
