@@ -36,8 +36,9 @@ import { check, distinct, PROCESS } from './record-codec.ts'
 export type JobChange = Extract<TopologyChange, { kind: `Job${string}` }>
 
 /**
- * The ways in which a run can end. Their indexes are stored in the topology record and must never be reused. `missed`
- * is not the end of a run, so only ENDED_RUN appends it to this list.
+ * The ways in which a run can end. The topology record stores the index in this list, so an index must never be reused.
+ * The outcome `missed` is not listed, because a missed run never started. ENDED_RUN adds that outcome for the job
+ * history.
  */
 const ENDS = ['done', 'failed', 'cancelled'] as const
 

@@ -2,10 +2,10 @@
  * Tracks *kept* partitions, whose only copy is in the snapshot of a node that has stopped gracefully
  * (docs/internals/replication/recovery.md, R160).
  *
- * The node's record lists these partitions. While the node is marked as failed, they wait for it instead of starting
- * over without its data. A partition leaves the list when it starts over, with or without that snapshot, so it never
- * waits for an outdated snapshot. The node's next process inherits the list, because that process may fail before the
- * partitions serve.
+ * The node's record lists these partitions. While the node is marked as failed, the partitions wait for its return
+ * instead of restarting without their data. Once a partition restarts, with or without the snapshot, it is removed from
+ * the list, so that it never waits for an outdated snapshot. The node's next process inherits the list, because that
+ * process may fail before the partitions are served again.
  */
 
 import type { TopologyChange } from './changes.ts'
@@ -15,7 +15,9 @@ import { lacksValidSet } from './validity.ts'
 
 export type KeptChange = Extract<TopologyChange, { kind: 'PartitionsKept' | 'WaitEnded' }>
 
-/** How long partitions wait for the stopped node that has their only copy, counted from the end of its process. */
+/**
+ * How long partitions wait for a stopped node that holds their only copy. The wait begins when the node's process ends.
+ */
 export const KEPT_WAIT_MS: number = 300_000
 
 export function applyToKept(topology: Topology, change: KeptChange): ChangeOutcome {
@@ -41,7 +43,10 @@ export function withKept({ kept: _, ...node }: NodeRecord, kept: readonly number
   return kept.length === 0 ? node : { ...node, kept }
 }
 
-/** Removes the partitions that have been recovered since `before` from the `kept` lists of all nodes. */
+/**
+ * Stops partitions from waiting for a stopped node if they were recovered between `before` and `after`. Such partitions
+ * are removed from every node's `kept` list.
+ */
 export function withoutStartedOver(before: Topology, after: Topology): Topology {
   if (after.nodes.every(({ kept }) => kept === undefined)) return after
   const isLeft = (partition: number): boolean =>
@@ -49,7 +54,9 @@ export function withoutStartedOver(before: Topology, after: Topology): Topology 
   return { ...after, nodes: after.nodes.map((node) => withKept(node, node.kept?.filter(isLeft) ?? [])) }
 }
 
-/** Returns the partitions in the node's `kept` list that the live nodes cannot serve. */
+/**
+ * Returns the partitions whose only copy was on this node when it stopped (`kept`), and that no live node can serve.
+ */
 export function unservedOf(topology: Topology, { kept = [] }: NodeRecord): number[] {
   return kept.filter((partition) => {
     const record = topology.partitions[partition]

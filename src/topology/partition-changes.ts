@@ -93,16 +93,16 @@ export function readPartitionChanges(r: ByteReader, topology: Topology, audience
 }
 
 /**
- * Returns whether `earlier` has a higher epoch for some partition than `later`. In that case, one of the two topologies
- * must be wrong (R101).
+ * Returns whether two topologies contradict each other, because some partition has a higher epoch in `earlier` than in
+ * `later`. Partition epochs never fall, so one of the topologies must then be wrong (R101).
  */
 export function disproves(earlier: Topology, later: Topology): boolean {
   return earlier.partitions.some((record, p) => isAhead(record, later.partitions[p]))
 }
 
 /**
- * Checks that an outdated delta has no partition epoch ahead of the known topology, as `disproves` does for whole
- * topologies.
+ * Checks a delta that is no newer than the known topology, and throws if the two contradict each other. They do so if a
+ * partition has a higher epoch in the delta than in the topology (compare `disproves`).
  */
 function checkIncluded(r: ByteReader, { partitions }: Topology): void {
   for (let left = r.varint(); left > 0; left--) {

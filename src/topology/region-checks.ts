@@ -1,8 +1,8 @@
 /**
  * Validates the settings of a region. cluster.yaml, the admin service and embedded nodes share these rules.
  *
- * An invalid setting is refused, unless an earlier release accepted it in the same place. In that case it only causes a
- * warning, so that existing programs keep working.
+ * An invalid setting is refused, unless an earlier release accepted it through the same interface. In that case it only
+ * causes a warning, so that existing programs keep working.
  */
 
 import { durationIn, integerIn } from '../kernel/option-checks.ts'

@@ -116,8 +116,8 @@ export interface Setting {
   /** Set if the setting cannot change after the region is created. */
   readonly isFixed?: true
   /**
-   * The help text of the command-line flag. The reference of cluster.yaml also shows `details`, and the default
-   * (`otherwise`) unless that is `none`.
+   * `summary` is the help text of the command-line flag. The reference documentation of cluster.yaml also shows
+   * `details` and `otherwise`. `otherwise` describes the default value, and is omitted if the default is `none`.
    */
   readonly summary: string
   readonly details?: string
@@ -243,8 +243,8 @@ export const DEFAULT_SETTINGS: RegionSettings = {
 const UNSET = { size: 0, duration: 0, count: 0, choice: '', flag: false } as const
 
 /**
- * Returns the value of a setting, or its UNSET value if it is omitted. This makes records, messages and files
- * comparable, although they omit different settings.
+ * Returns the value of a setting, with 0, '' or false in place of an omitted setting. This allows comparing settings
+ * from the topology, from messages and from files, each of which omits different settings.
  */
 export function settingOf(region: GivenSettings, name: SettingName): unknown {
   return region[name] ?? UNSET[SETTINGS[name].values.kind]
@@ -276,7 +276,7 @@ export function newSettings(
   return withSettings({ ...defaults, ...store, minInSync }, { ...given, ttlMs: given.ttlMs || undefined })
 }
 
-/** Returns whether the eviction policy already existed before the feature `admission` added more policies. */
+/** Returns whether the eviction policy is one of the two original policies, which every release supports. */
 export function isEarlyPolicy(policy: EvictionPolicyName): boolean {
   return policy === 'lru' || policy === 'fifo'
 }

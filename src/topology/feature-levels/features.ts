@@ -49,8 +49,8 @@ const LEVEL_OF = {
    */
   coherentRegions: 5,
   /**
-   * A copied entry includes the separate version of its value, if only the expiry has changed since the value was
-   * written.
+   * When an entry is copied to another node, the copy also names the version at which the value was written. That
+   * version differs from the entry's version if only the expiry has changed since.
    */
   valueVersions: 5,
   /** Locks are entries of hidden regions (replication/state/regions/hidden-regions.ts). */
@@ -62,7 +62,9 @@ const LEVEL_OF = {
    * (control/recovery/lineage.ts).
    */
   forcedRecovery: 7,
-  /** Each node announces how much of its memory each primary may fill (frame MEMORY_QUOTA). */
+  /**
+   * Each node tells each primary how much of the node's memory that primary's partitions may use (frame MEMORY_QUOTA).
+   */
   allowances: 7,
   /** The ring names the nodes that an operator has failed over. */
   failovers: 7,
@@ -76,13 +78,13 @@ const LEVEL_OF = {
   /** A key can have several rate limits, each with its own state (replication/primary/key-limits.ts). */
   severalLimits: 7,
   /**
-   * Regions can write to a database. The topology holds the write mode, and the log holds pending records and staged
-   * batches.
+   * Regions can write to a database. The topology holds each region's write mode, and the log tracks the writes that
+   * have not reached the database yet.
    */
   stores: 7,
   /**
-   * The id of a cluster created at this level contains its creation time, from which fencing tokens start
-   * (cluster-id.ts).
+   * The id of a new cluster contains the cluster's creation time. The fencing tokens of its locks count up from that
+   * time (cluster-id.ts).
    */
   foundingTime: 7,
   /** The entry of a lock has the name and address of its holder. */
@@ -165,14 +167,14 @@ export function isInLevel(level: number, feature: Feature): boolean {
   return level >= LEVEL_OF[feature]
 }
 
-/** The lowest level whose nodes can read this setting of the region. */
+/** Returns the lowest feature level that supports the region's value for this setting. */
 export function levelOfSetting(region: RegionSettings, name: SettingName): number {
   if (name === 'policy') return isEarlyPolicy(region.policy) ? 1 : LEVEL_OF.admission
   const feature = FEATURE_OF_SETTING[name]
   return feature !== undefined && region[name] ? LEVEL_OF[feature] : 1
 }
 
-/** The lowest level whose nodes can read the change. */
+/** Returns the feature level that a node must support to decode this change. */
 export function levelOfChange(change: TopologyChange): number {
   if (change.kind === 'LevelRaised') return change.to
   if ('region' in change)

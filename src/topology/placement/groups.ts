@@ -22,8 +22,8 @@ export function dataNodesOf(ring: readonly RingNode[], group: GroupRecord): Ring
 }
 
 /**
- * Returns a group that would lose nodes if the ring changed to `next`, and then have fewer nodes than its replication
- * factor.
+ * Returns a placement group that the ring `next` would shrink to fewer nodes than the group's replication factor, if
+ * there is such a group.
  */
 export function starvedGroup({ groups, ring }: Topology, next: readonly RingNode[]): GroupRecord | undefined {
   return groups.find((group) => {

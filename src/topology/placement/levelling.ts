@@ -7,7 +7,8 @@
 /** The operations with which `level` finds and moves keys between members. */
 export interface Movable {
   /**
-   * Returns, by member index, a key that `from` could hand to that member, or undefined if there is no such key.
+   * Finds keys that the member `from` could hand to other members. The result has one element per member, which is a
+   * key that this member could take, or undefined.
    * @param wanted flags the members to consider. The search may stop once it finds a key for a member flagged in
    * `best`.
    */
@@ -16,8 +17,8 @@ export interface Movable {
 }
 
 /**
- * Returns the acceptable range of loads around a fair share. The tolerance is given by `factor` (5 % for 1.05), but
- * always reaches the neighbouring whole numbers.
+ * Returns the acceptable range of loads around a fair share. A `factor` of 1.05 allows 5 % in each direction. The range
+ * always includes the share rounded down and the share rounded up.
  */
 export function boundsOf(share: number, factor: number): { readonly low: number; readonly high: number } {
   const exact = Math.round(share * 1e6) / 1e6

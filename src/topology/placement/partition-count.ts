@@ -1,6 +1,6 @@
 /**
- * Relates the number of partitions to the number of nodes. Fewer partitions make writes cheaper but balance worse,
- * because a node is the primary of whole partitions, which rounds up its share of the keys
+ * Relates the number of partitions to the number of nodes. Fewer partitions make writes cheaper. They also spread the
+ * load less evenly, because a partition cannot be split between two primaries
  * (docs/internals/decisions/0044-the-number-of-partitions.md).
  */
 
@@ -25,8 +25,8 @@ export function balancedNodesMax(partitionCount: number): number {
 }
 
 /**
- * Returns the number of partitions for a new cluster, chosen so that the cluster stays balanced up to twice as many
- * nodes.
+ * Returns the number of partitions for a new cluster. The number is high enough for the cluster to stay balanced if it
+ * grows to twice as many nodes.
  */
 export function partitionCountFor(nodeCount: number): number {
   let partitionCount = PARTITIONS_MIN

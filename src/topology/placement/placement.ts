@@ -63,8 +63,9 @@ export function placeOnRing(
 }
 
 /**
- * Translates an earlier placement to a new list of the same nodes. Nodes of weight 0 are ignored in the comparison.
- * @returns undefined if the other nodes differ in name, weight or zone
+ * Reuses an earlier placement by converting its node indexes into indexes into `nodes`.
+ * @returns undefined unless both rings have the same nodes, with the same weights and zones. Nodes of weight 0 are
+ * ignored in this comparison.
  */
 export function placeAsBefore(nodes: readonly RingNode[], earlier: PlacedRing): number[][] | undefined {
   const takers = (ring: readonly RingNode[]): Set<string> =>

@@ -1,6 +1,6 @@
 /**
- * Checks whether a partition has its full number of copies. If it does, a change of its replicas is a mere move and not
- * a repair.
+ * Checks whether a partition has its full number of copies. This distinguishes a routine move of a replica from a
+ * repair, which replaces a lost replica.
  */
 
 import { isUp, type PartitionRecord, type Topology } from '../topology.ts'
