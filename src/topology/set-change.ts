@@ -1,6 +1,7 @@
 /**
- * Changes the primary and in-sync set of a partition. Each change records the replaced set in `unsettled` and raises
- * the partition's epoch, so that writes ordered before the change are never mistaken for later writes.
+ * Changes the primary and in-sync set of a partition. Each change adds the replaced set to `unsettled`, the list of
+ * former sets whose writes a new primary may still need. Each change also raises the partition's epoch, so that writes
+ * from before the change are never mistaken for later writes.
  */
 
 import type { PartitionEpoch } from '../kernel/ids.ts'
@@ -11,7 +12,7 @@ import { setsToHold, takeoverSet, validInSync } from './validity.ts'
 
 /**
  * Returns the partition with a new in-sync set, in which the primary comes first.
- * @returns undefined if recording the replaced set would exceed UNSETTLED_MAX
+ * @returns undefined if the partition would then have to remember more than UNSETTLED_MAX former in-sync sets
  */
 export function withSet(
   partition: PartitionRecord,
@@ -34,9 +35,11 @@ export function withSet(
 }
 
 /**
- * Removes the nodes that are down from all learner lists, and from every in-sync set that stays valid without them. A
- * set is valid if it certainly holds all acknowledged writes. If no valid set can be formed, even with former members
- * from unsettled sets, the in-sync set stays unchanged, so that a node that returns with its data is still a member.
+ * Removes the nodes that are down from all learner lists and in-sync sets.
+ *
+ * A new in-sync set must certainly hold all acknowledged writes, so former members that still have their data are added
+ * if necessary. If even that is not enough, the set stays unchanged, so that a node that returns with its data is still
+ * a member.
  * @returns the same list if nothing changes
  */
 export function withoutLost(
@@ -81,11 +84,11 @@ function withoutLostIn(
 }
 
 /**
- * Removes the unresponsive members `silent` from the in-sync set, along with any members that are down. Unlike in
- * `withoutLost`, former members are not brought back. If the remaining members are not a valid set, nothing changes
- * until a node is declared dead.
+ * Removes the unresponsive members `silent` from the in-sync set, along with any members that are down. Unlike
+ * `withoutLost`, this function never adds former members to the set.
  * @param primaries the number of partitions of which each node is the primary, updated in place
- * @returns undefined if the remaining members are not a valid set
+ * @returns undefined if the remaining members may lack acknowledged writes. The set then stays unchanged until a node
+ * is declared dead.
  */
 export function withoutSilent(
   partition: PartitionRecord,

@@ -25,8 +25,9 @@ export interface SiteMember {
   readonly name: string
   readonly clusterId: string
   /**
-   * The id of this membership, which is the same in every site and higher than every earlier `version` of the site
-   * list. A site that is added again gets a new id, and therefore new replication cursors.
+   * The numeric id by which all sites refer to this site. A new id is higher than every earlier `version` of the site
+   * list. A site that is removed and added again therefore gets a new id, and its old replication progress is not
+   * reused.
    */
   readonly id: number
   /** The addresses of the site's nodes, such as `us1:7401,us2:7401`, or an empty string if they are unknown. */
@@ -70,8 +71,8 @@ export function isSender({ source }: Pick<SiteSettings, 'source'>, site: string)
 }
 
 /**
- * Returns whether this site is still being added, during which its clears are not replicated. Once the site is fully
- * added, the list's version is higher than all member ids.
+ * Returns whether this site is still being added to the region. During that time, clearing the region here does not
+ * clear the other sites. The list's version equals a member id until the site is fully added, and is higher afterwards.
  */
 export function isJoining({ members, version }: SitesMessage): boolean {
   return members.some(({ id }) => id === version)

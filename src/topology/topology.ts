@@ -25,10 +25,10 @@ export type NodeIndex = number
  * The state of a node in the topology.
  * - `active`: the node holds replicas and may get more.
  * - `leaving`: the node keeps its replicas until they have moved away, and gets no new replicas.
- * - `failed`: the node was declared dead, but may return with the same incarnation. It stays in the in-sync sets that
- *   are not valid without it (blocked partitions).
- * - `gone`: the process has restarted, was removed or has left. Its index becomes free once no unsettled set refers to
- *   it.
+ * - `failed`: the node was declared dead, but may return with the same incarnation. It stays in each in-sync set whose
+ *   other members may lack acknowledged writes. Such a partition is blocked.
+ * - `gone`: the process has restarted, was removed or has left. Its index in `nodes` can be reused once no partition
+ *   refers to it, not even in a former in-sync set (`unsettled`).
  */
 export type NodeState = 'active' | 'leaving' | 'failed' | 'gone'
 
@@ -63,7 +63,10 @@ export interface VoterRecord {
 /** A replica that is catching up. It never counts for a quorum. */
 export interface LearnerRecord {
   readonly node: NodeIndex
-  /** Identifies the learner's sync session by the epoch of the commit that added the learner. */
+  /**
+   * The id of this attempt to copy the partition to the learner. The id is the topology epoch in which the learner was
+   * added.
+   */
   readonly session: Epoch
 }
 
@@ -101,7 +104,7 @@ export interface RingRecord {
  */
 export interface Failover {
   readonly from: NodeId
-  /** The node that takes over the primary role from `from`, for each partition of which it holds a copy. */
+  /** The node that takes over as primary from `from`. It does so only for the partitions that it already replicates. */
   readonly to: NodeId
 }
 
@@ -125,7 +128,10 @@ export interface RegionRecord extends RegionSettings {
   readonly sites?: RegionSites
 }
 
-/** An earlier in-sync set that may have acknowledged writes; see docs/internals/replication/failover.md, R28. */
+/**
+ * A former in-sync set of a partition. It is remembered because it may have acknowledged writes that the current set
+ * does not have yet (docs/internals/replication/failover.md, R28).
+ */
 export interface UnsettledSet {
   readonly primary: NodeIndex
   readonly members: readonly NodeIndex[]
@@ -159,8 +165,8 @@ export interface PartitionRecord {
    */
   readonly recoveredAt: number
   /**
-   * The log ranges that recoveries have abandoned, oldest first (abandoned-ranges.ts). An empty list is omitted. Not
-   * sent to clients.
+   * The ranges of the log that were given up when the partition restarted from an incomplete copy, oldest first
+   * (abandoned-ranges.ts). An empty list is omitted. Not sent to clients.
    */
   readonly abandoned?: readonly AbandonedRange[]
 }

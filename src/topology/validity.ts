@@ -3,8 +3,10 @@
  *
  * A write is acknowledged once a majority of the in-sync set holds it, including the primary. A new set therefore holds
  * all acknowledged writes of an old set if it contains the old primary, or enough old members to intersect every
- * majority, namely `|members| − majority + 1`. A new set is *valid* if this holds for the current set and for every
- * earlier set that is not settled, because the writes of such a set may exist on no other node.
+ * majority, namely `|members| − majority + 1`.
+ *
+ * A new set is *valid* if it meets this condition for the current set and for every *unsettled* set. An unsettled set
+ * is a former in-sync set whose writes may not have reached any other node yet.
  */
 
 import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
@@ -31,7 +33,7 @@ function holds(primary: NodeIndex, set: readonly NodeIndex[], members: readonly 
 
 /**
  * Returns whether `newSet` certainly holds all acknowledged writes, and so may become the next in-sync set.
- * @param unsettledAndCurrent the current in-sync set, and the earlier sets that are not settled
+ * @param unsettledAndCurrent the current in-sync set, and the former sets whose writes may not have reached it yet
  */
 export function validInSync(
   unsettledAndCurrent: readonly UnsettledSet[],
@@ -40,15 +42,18 @@ export function validInSync(
   return newSet.length > 0 && unsettledAndCurrent.every((set) => holdsAll(set, newSet))
 }
 
-/** Returns the current and unsettled in-sync sets of a partition. A new set must hold the writes of all these sets. */
+/**
+ * Returns the in-sync sets whose acknowledged writes a new set must hold: the current set, and the former sets that are
+ * still listed in `unsettled`.
+ */
 export function setsToHold(partition: PartitionRecord, broken?: BrokenRules): UnsettledSet[] {
   const current: UnsettledSet = { primary: partition.primary, members: partition.inSync }
   return isRuleEnabled(broken, 'unsettled-sets') ? [...partition.unsettled, current] : [current]
 }
 
 /**
- * Returns whether no node may serve the partition. That happens if its primary was declared dead or has lost its data,
- * and no valid in-sync set has taken over.
+ * Returns whether no node may serve the partition. That happens if the primary was declared dead or has lost its data,
+ * and the remaining replicas could not take over because they may lack acknowledged writes.
  */
 export function isBlocked(topology: Topology, partition: PartitionRecord): boolean {
   return !isUp(topology.nodes[partition.primary]?.state)
@@ -56,8 +61,8 @@ export function isBlocked(topology: Topology, partition: PartitionRecord): boole
 
 /**
  * Returns the in-sync set that takes over when some members are down. The surviving members are used if they certainly
- * hold all acknowledged writes. Otherwise, members of unsettled earlier sets are added, since these nodes retain their
- * data (docs/internals/replication/failover.md).
+ * hold all acknowledged writes. Otherwise, live members of the former in-sync sets in `unsettled` are added, since
+ * these nodes still have their data (docs/internals/replication/failover.md).
  * @returns undefined if even all these nodes together may lack acknowledged writes
  */
 export function takeoverSet(
@@ -66,8 +71,8 @@ export function takeoverSet(
   broken?: BrokenRules,
 ): readonly NodeIndex[] | undefined {
   const members = partition.inSync.filter(isNodeUp)
-  // This fast path avoids allocations for partitions without unsettled sets. A node failure affects many partitions at
-  // once, and nearly all of them take this path.
+  // This fast path avoids allocations in the usual case, in which there are no former in-sync sets to consider. Speed
+  // matters because one node failure affects many partitions at once.
   if (partition.unsettled.length === 0)
     return members.length > 0 && holds(partition.primary, partition.inSync, members) ? members : undefined
   const sets = setsToHold(partition, broken)
@@ -80,14 +85,17 @@ export function takeoverSet(
   return validInSync(sets, all) ? all : undefined
 }
 
-/** Whether an unsettled earlier set names the node. The node must then keep its data, and must not become a learner. */
+/**
+ * Returns whether the node belongs to a former in-sync set whose writes may still be needed. Such a node must keep its
+ * data, and therefore must not become a learner.
+ */
 export function isInUnsettledSet(partition: PartitionRecord, node: NodeIndex): boolean {
   return partition.unsettled.some((set) => set.primary === node || set.members.includes(node))
 }
 
 /**
- * Returns whether the live nodes may lack acknowledged writes of the partition. This can be resolved only by the return
- * of other nodes, by the current primary if it still serves, or by a `Recovered` change.
+ * Returns whether the live nodes may lack acknowledged writes of the partition. This state ends only if other replicas
+ * return, if a primary that still serves repairs the in-sync set, or if a `Recovered` change accepts the loss.
  */
 export function lacksValidSet(topology: Topology, partition: PartitionRecord, broken?: BrokenRules): boolean {
   const { nodes } = topology

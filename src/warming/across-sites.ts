@@ -1,7 +1,7 @@
 /**
- * Warms other sites with the entries of this site. This module chooses the keys, and a synchronizer sends their entries
- * as copies. A copy goes through the log like any change, but loses every conflict, so it never replaces a newer value
- * or undoes a delete.
+ * Warms other sites with the entries of this site. This module chooses the keys, and a synchronizer sends their
+ * entries. The entries are replicated like ordinary writes, but have the lowest priority in a conflict, so they never
+ * replace a newer value or undo a delete.
  */
 
 import type { Cache } from '../client/cache.ts'

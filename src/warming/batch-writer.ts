@@ -67,8 +67,8 @@ export class BatchWriter<T> {
   }
 
   /**
-   * Whether jitter cannot be applied yet, because the default time to live must first be read from a stored entry. Rows
-   * stored until then expire together.
+   * Whether the default time to live is still unknown, so that no jitter can be applied to it. The default is learned
+   * by reading back a stored entry. Rows stored before that get no jitter, and expire together.
    */
   get lacksTtl(): boolean {
     return this.#plan.kind === 'rows' && this.#ttlMs === undefined && this.#plan.ttlJitter > 0

@@ -1,12 +1,12 @@
 /**
- * The read history of one hour of the day, which records on which recent days each key was read during that hour. A set
- * of days is a bit mask in which bit 0 is the newest day. Adding a day only sets bits, so processes may add their reads
- * in any order, and more than once.
+ * The read history of one hour of the day. For each key, it records the recent days on which the key was read during
+ * that hour. A set of days is a bit mask in which bit 0 is the newest day. Adding a day only sets bits, so processes
+ * may add their reads in any order, and more than once.
  *
- * The probability that a key will be read is estimated as the fraction of the same weekdays on which it was read. The
- * fraction over all days enters as one additional observation. A daily pattern is thus detected after two days, and a
- * weekly pattern after two weeks. A day counts only if some process was recording, and only from the key's first read
- * on.
+ * The probability that a key will be read on a Monday, for example, is estimated as the fraction of recent Mondays on
+ * which it was read. The fraction over all days is mixed in with the weight of one more Monday. A daily pattern is thus
+ * detected after two days, and a weekly pattern after two weeks. Days are ignored if no process was recording, or if
+ * they precede the key's first read.
  */
 
 export interface HourHistory {

@@ -38,7 +38,7 @@ const SLEEP_MS_MAX = 60_000
 const RETRY: Retry = {
   firstMs: 1000,
   maxMs: 30_000,
-  // Errors with an unknown outcome are retried too, which includes the loss of the lock.
+  // An error with an unknown outcome is retried too. Losing the job's lock is such an error.
   goesOn: ({ retryable, outcome }, retries) => (retryable || outcome === 'unknown') && retries < 6,
 }
 
@@ -94,7 +94,8 @@ async function runOnce(
 }
 
 /**
- * Adds advice about the option `stateRegion` to an error that shows that this region cannot hold the warmer's state.
+ * If the error shows that the warmer cannot use the region for its own state, adds the advice to choose another region
+ * with the option `stateRegion`.
  */
 export function withAdvice(error: unknown): unknown {
   const codes = ['UNKNOWN_REGION', 'PERMISSION_DENIED', 'INVALID_ARGUMENT', 'UNSUPPORTED']

@@ -1,10 +1,10 @@
 /**
- * Predictive warming. Every process records the keys that it reads. After each hour, it adds these keys to the history
- * for that hour of the day, which is one of 24 entries in the cluster. Shortly before each hour, one process loads the
- * keys that are likely to be read.
+ * Predictive warming. Every process records the keys that it reads. After each hour, the process adds these keys to the
+ * history for that hour of the day. The 24 histories are stored as entries in the cluster. Shortly before each hour,
+ * one process loads the keys that are likely to be read.
  *
- * Hits are recorded just like misses, so a successful prediction does not erase its own evidence. The loads of warming
- * are not recorded, so a prediction does not confirm itself either.
+ * Hits are recorded just like misses, so a key is still predicted after warming has turned its misses into hits. The
+ * warmer's own loads are not recorded, so a key that the application no longer reads stops being predicted.
  */
 
 import type { Cache } from '../client/cache.ts'
@@ -66,8 +66,8 @@ const DAY_MS = 24 * HOUR_MS
 const LEAD_MINUTES = 5
 const LEAD_MS = LEAD_MINUTES * 60_000
 /**
- * An existing entry is reloaded if it has less time to live than this, so that it would expire before the middle of the
- * coming hour.
+ * A predicted key is reloaded if its entry has less time to live than this. Such an entry would expire before the
+ * middle of the coming hour.
  */
 const LASTING_MS = LEAD_MS + HOUR_MS / 2
 const OPTIONS = ['name', 'analysisWindow', 'predictionHorizon', 'threshold', 'maxKeys', 'timeZone']

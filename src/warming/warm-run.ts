@@ -157,8 +157,8 @@ export class WarmRun<T> {
 }
 
 /**
- * Performs a warming run for a background job. Instead of rejecting, it reports the run's error, or else the error of
- * the first failed item.
+ * Performs a warming run for a background job, and never rejects. If the run fails, its error goes to
+ * `services.report`. If only some items fail, the first item's error goes there.
  */
 export async function warmInBackground<T>(
   services: Services,

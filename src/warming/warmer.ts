@@ -102,8 +102,11 @@ export class Warmer<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Stores the rows of a source, or loads its keys, and never replaces a newer write. Rejects with the error of the
-   * source or loader, with ABORTED, or with the cache's error if it refuses the entries or stays unavailable.
+   * Fills the cache with the rows of a source, or with values loaded for the source's keys. Warming never replaces a
+   * newer write.
+   *
+   * Rejects with the original error if the source or loader fails, and with ABORTED if the run is stopped. Rejects with
+   * the cache's error if the cache refuses the entries or stays unavailable.
    */
   async warm<T>(source: WarmSource<T>, options: WarmOptions<T, V> = {}): Promise<WarmProgress> {
     const plan = planOf(options, 'warm')

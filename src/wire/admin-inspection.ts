@@ -13,8 +13,8 @@ export type SlowCause = SlowCallMessage['cause']
 export const HOT_WINDOW_MS_MAX: number = 3_600_000
 
 /**
- * The advice for repairing a node whose values differ according to `verifyReplicas`. Its snapshots must be moved away,
- * because they would restore the wrong values.
+ * The advice for repairing a node on which `verifyReplicas` has found values that differ from the other replicas. The
+ * node's snapshots must be moved away, because they would restore the wrong values.
  */
 export const REPAIR_ADVICE: string =
   'Stop such a node, move its snapshots away, and start it: it then copies everything from the others. If several nodes differ, clear the regions instead.'
