@@ -261,7 +261,7 @@ export interface PublishReply {
 export interface CallContext {
   /** The time left until the call's deadline, or undefined to use the default timeout. */
   readonly timeoutMs: number | undefined
-  /** Fires when the caller cancels, or else when the reply has been sent. */
+  /** Aborts when the caller cancels the call, and at the latest when the reply has been sent. */
   readonly signal: AbortSignal
 }
 

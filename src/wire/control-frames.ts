@@ -60,7 +60,7 @@ export interface AcceptedValue {
   readonly value: Uint8Array
 }
 
-/** A voter's answer to PREPARE or ACCEPT_VALUE; `ballot` is that of the request. */
+/** A voter's answer to PREPARE or ACCEPT_VALUE. `ballot` repeats the ballot of the request. */
 export type Vote =
   | {
       readonly kind: 'promised'
@@ -99,9 +99,9 @@ export interface Contacted {
   readonly round: number
   /** Name of the answering voter. */
   readonly voter: string
-  /** The voter's epoch. */
+  /** The epoch of the voter's current topology. */
   readonly epoch: number
-  /** The highest epoch that the voter knows or has accepted a value for. */
+  /** The highest epoch for which the voter has either a decided topology or an accepted Paxos value. */
   readonly accepted: number
 }
 
@@ -152,7 +152,10 @@ const VOTE = union<Vote, 'kind'>('kind', 'kind of vote', {
   behind: [4, { ...VOTED, epoch: varint }],
 })
 
-/** The layout of a list of loaded positions. Its limit is the maximum number of partitions in a cluster. */
+/**
+ * The layout of the log positions that a node has loaded from its snapshot. The list is limited to the maximum number
+ * of partitions in a cluster.
+ */
 const POSITIONS = list(
   struct<LoadedPosition>({ partition: varint, epoch: varint, sequence: uint48 }),
   'positions',

@@ -81,8 +81,8 @@ export type Silence = 'unreachable' | 'stalled'
 
 export interface NodeRow extends NodeViewMessage {
   /**
-   * Among the partitions of which this node is primary, `incomplete` counts the partitions that lack a copy, and
-   * `blocked` counts the partitions that are not served.
+   * Two counts of the partitions that have this node as their primary. `incomplete` partitions lack a replica, and
+   * `blocked` partitions are not served.
    */
   readonly incomplete: number
   readonly blocked: number
@@ -129,7 +129,7 @@ export interface Overview {
 export interface History extends Gathered {
   readonly regions: readonly string[]
   /**
-   * The samples, oldest first. `loads` has one element per entry of `regions`, which is null if nothing was recorded.
+   * The samples, oldest first. `loads[i]` is the load of `regions[i]`, or null if nothing was recorded for that region.
    */
   readonly steps: readonly { readonly atMs: number; readonly loads: readonly (RegionLoad | null)[] }[]
 }

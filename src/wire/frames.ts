@@ -37,12 +37,15 @@ export const RESPONSE_FRAME_BYTES_TARGET: number = 256 * 1024
 /** The largest value that is embedded in a request or a log record, in bytes. Larger values are sent in chunks. */
 export const INLINE_VALUE_BYTES_MAX: number = 64 * 1024
 /**
- * The upper limit of *medium* values, which begin above INLINE_VALUE_BYTES_MAX. Medium values share the streams of
- * small operations, which saves a round trip at each hop. Larger values would delay these operations, so they use bulk
- * streams.
+ * The maximum size of a *medium* value. Such a value is too large to be inline (INLINE_VALUE_BYTES_MAX), but still
+ * travels on the same stream as small operations, which saves a round trip at each hop. Larger values would delay those
+ * operations, so they use separate bulk streams.
  */
 export const MEDIUM_VALUE_BYTES_MAX: number = 1024 * 1024
-/** From this version on, clients send and receive medium values on the stream of operations. */
+/**
+ * From this protocol version on, values of up to MEDIUM_VALUE_BYTES_MAX travel on the client's main stream instead of a
+ * bulk stream.
+ */
 export const MEDIUM_VALUES_VERSION: number = 8
 /** The maximum bytes of medium-sized values that may be in flight on a stream for small operations. */
 export const MEDIUM_UNDER_WAY_BYTES_MAX: number = 2 * MEDIUM_VALUE_BYTES_MAX

@@ -43,18 +43,21 @@ export interface MemberRecord {
   readonly counter: number
   readonly status: MemberStatus
   /**
-   * Whether the status `dead` or `left` is certain, as opposed to inferred from silence. Such a process never comes
-   * back. The flag is false for other statuses.
+   * Whether the process is known for certain to have ended, so that it can never come back. The flag is false if `dead`
+   * or `left` was only inferred from silence, and for all other statuses.
    */
   readonly proven: boolean
 }
 
 export type GossipUpdate =
   /**
-   * Reports the state of a member. `by` is the reporting node, since reports from different nodes confirm a suspicion.
+   * Reports the state of a member. `by` names the reporting node, so that the receiver can tell when several nodes
+   * suspect the same member.
    */
   | { readonly kind: 'member'; readonly record: MemberRecord; readonly by: string }
-  /** Reports that the stream from the node `by` to this process broke, and that the next connection was refused. */
+  /**
+   * Reports that the node `by` lost its stream to the process `nodeId`, and that its attempt to reconnect was refused.
+   */
   | {
       readonly kind: 'refused'
       readonly nodeId: string

@@ -21,8 +21,8 @@ import {
 } from './layouts.ts'
 
 /**
- * "RC" as a little-endian 16-bit integer. It distinguishes a program that is not a ringcache client from an outdated
- * ringcache client.
+ * The magic number at the start of HELLO, "RC" as a little-endian 16-bit integer. It lets a node tell an unrelated
+ * program from an outdated ringcache client.
  */
 const MAGIC = 0x4352
 
@@ -48,8 +48,8 @@ export interface Hello {
   /** Default timeout of operations, in milliseconds. */
   readonly timeoutMs: number
   /**
-   * An id of 16 hex digits that the client sends to all nodes, so that operators can match its streams. Earlier
-   * releases do not send it.
+   * An id of 16 hex digits that the client sends to all nodes, so that operators can recognize the same client on
+   * different nodes. Clients of earlier releases send no id.
    */
   readonly clientId?: string
 }

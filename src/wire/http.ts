@@ -16,8 +16,8 @@ export interface HttpRequest {
   readonly token: readonly string[]
   readonly remote: Remote
   /**
-   * If set, the reason why this connection may be used only for health probes: it lacks the encryption or the
-   * certificate that the node requires.
+   * Set if the connection lacks the encryption or the certificate that the node requires, and says which is missing.
+   * Such a connection may be used only for health probes.
    */
   readonly refusal: string | undefined
 }

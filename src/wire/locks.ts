@@ -1,7 +1,7 @@
 /**
- * The wire format of locks (docs/internals/wire-format.md, "Locks"). An *attempt* identifies one client's request for a
- * lock, by 8 random bytes of the client and a number. The attempt stays the same across retries, and identifies the
- * holder once the lock is granted.
+ * The wire format of locks (docs/internals/wire-format.md, "Locks"). An *attempt* is the id of one client's request for
+ * a lock. It consists of the client's random 8-byte id and a number. The attempt stays the same across retries, and
+ * identifies the holder once the lock is granted.
  */
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -62,7 +62,7 @@ export interface ClientName {
   readonly address: string
 }
 
-/** From this version on, the names of the holders follow the locks in the answer to LOCKS. */
+/** From this protocol version on, the answer to LOCKS ends with the names of the lock holders. */
 export const HOLDER_NAMES_VERSION: number = 7
 
 export function writeClientName(w: ByteWriter, { name, address }: ClientName): void {

@@ -1,7 +1,7 @@
 /**
- * The frame with which a node announces how much of its memory a primary's partitions may fill
- * (docs/internals/replication/memory.md). The node sends it on the `operations` stream that the primary has opened,
- * from feature level 7 on.
+ * The frame with which a node tells a primary how much of the node's memory that primary's partitions may use
+ * (docs/internals/replication/memory.md). The node sends the frame on the `operations` stream that the primary has
+ * opened, from feature level 7 on.
  *
  * ```
  * MEMORY_QUOTA := type(0xaf) partitions:varint unbudgetedBytes:varint budgetedBytes:varint

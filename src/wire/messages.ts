@@ -15,15 +15,18 @@ import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 export const MESSAGE_BYTES_MAX: number = 64 * 1024
 
 /**
- * The first protocol version in which a subscription can count as several subscribers (its weight), and the subscribers
- * of a channel can be counted.
+ * The first protocol version that can count the subscribers of a channel. In this count, one subscription can stand for
+ * several subscribers, which is called its weight.
  */
 export const WEIGHTS_VERSION = 10
 
 /** A message as a client receives it. Channel and value are offsets into the frame. */
 export interface ReceivedMessage {
   partition: number
-  /** The partition epoch in which the primary that forwarded this message began to serve. */
+  /**
+   * Identifies the term of the primary that forwarded this message. It is the partition epoch in which that primary
+   * began to serve.
+   */
   term: number
   channelStart: number
   channelEnd: number

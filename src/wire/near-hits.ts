@@ -13,9 +13,9 @@ import { CacheError } from '../kernel/errors.ts'
 
 const NEAR_HITS_VERSION = 7
 const TOTALS_VERSION = 9
-/** The maximum number of regions in one USED frame. */
+/** The maximum number of regions in one report of near-cache hits. */
 const REGIONS_MAX = 256
-/** The maximum number of keys in one USED frame. */
+/** The maximum number of keys in one report of near-cache hits. */
 export const HIT_KEYS_MAX: number = 64
 /** The marker that separates the record numbers of a USED frame from its hit counts. No record has the number 0. */
 export const HITS_FOLLOW: number = 0

@@ -39,10 +39,12 @@ export type OperationKind =
 type Subject = 'key' | 'channel' | 'some-keys' | 'prefix' | 'region' | 'members' | 'statistics' | 'nothing'
 
 /**
- * How the payload of a successful result is encoded if the operation had to wait (server/response-writer.ts):
+ * How the payload of a successful result is encoded when the operation completes asynchronously
+ * (server/response-writer.ts):
  * - `version`, `float`, `count`, `grant`: the payload is built from the numeric fields of the outcome.
  * - `bytes`: the outcome holds the encoded payload.
- * - `answer`: like `bytes`, but for any status. A write logs this payload, so that a retry gets the same answer.
+ * - `answer`: like `bytes`, but also for unsuccessful results. A write stores this payload in the log, so that a retry
+ *   gets the same answer.
  */
 type ResultShape = 'none' | 'version' | 'float' | 'count' | 'grant' | 'bytes' | 'answer'
 
@@ -147,8 +149,8 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   clear: row('write', { ...ALLOWED, subject: 'prefix', needs: ['delete'], result: 'count', isSlow: true }),
   // INVALIDATE needs its permission on the whole region, because any entry may carry the tag.
   invalidate: row('write', { ...ALLOWED, since: 2, subject: 'region', needs: ['delete'], isSlow: true }),
-  // INVALIDATE_TAGS checks permissions while it searches, and refuses a tag that is also on entries that the caller may
-  // not delete.
+  // INVALIDATE_TAGS checks the permission for each tagged entry that it finds. A tag is refused if the caller may not
+  // delete all entries with that tag.
   invalidateTags: row('search', { ...SEARCH, ...LENT, since: 7, needs: ['delete'] }),
   findPattern: row('search', { ...SEARCH, since: 7 }),
   findPrefix: row('search', { ...SEARCH, since: 7, subject: 'prefix', needs: ['delete'] }),
@@ -171,8 +173,8 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   settleRow: row('write', { ...SETTLE, since: 8 }),
   pending: row('pending', { ...SEARCH, since: 7 }),
   findPending: row('pending', { ...SEARCH, since: 7 }),
-  // FEED also needs `write` and `delete`. It advances the delivered position, so its caller could withhold changes from
-  // the other sites.
+  // FEED, which reads changes for other sites, also needs `write` and `delete`. Its caller can mark changes as
+  // delivered, and could thereby keep them from ever reaching those sites.
   feed: row('sites', { ...SITES, needs: ['read', 'write', 'delete'] }),
   import: row('sites', IMPORT),
   importUploaded: row('uploaded-write', { ...IMPORT, result: 'none' }),
