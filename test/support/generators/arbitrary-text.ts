@@ -12,7 +12,7 @@ const utf8 = new TextEncoder()
  */
 const GRAPHEME_BYTES_MAX = 12
 
-/** A string of at most `maxBytes` bytes in UTF-8. */
+/** Generates strings of at most `maxBytes` bytes in UTF-8. */
 export function textOfBytes(maxBytes: number, minLength = 0): fc.Arbitrary<string> {
   const maxLength = Math.max(minLength, Math.floor(maxBytes / 4))
   const text = fc.string({ unit: 'grapheme', minLength, maxLength })

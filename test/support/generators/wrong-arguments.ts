@@ -8,7 +8,7 @@ export interface Mistake {
   /** The index of the wrong argument. */
   readonly position: number
   readonly wrong: unknown
-  /** The arguments of the calls that the caller may have meant. */
+  /** The correct argument lists that a caller who made this mistake may have intended. */
   readonly meanings: readonly (readonly unknown[])[]
 }
 
@@ -29,8 +29,8 @@ export function callMethod(target: object, method: string, args: readonly unknow
 }
 
 /**
- * Replaces each argument in turn with each of its wrong forms. A falsy form may also be understood as omitting the
- * argument.
+ * Yields calls in which one argument is replaced by a wrong value, for every argument and every kind of wrong value.
+ * The called method may treat a falsy wrong value as an omitted argument.
  */
 export function* wrongArguments(args: readonly unknown[]): Generator<Mistake> {
   for (const [position, right] of args.entries())

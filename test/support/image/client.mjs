@@ -1,4 +1,7 @@
-/** `node client.mjs TASK ADDRESS…` is an application that runs in a container, with the library of the image. */
+/**
+ * A test application that runs in a container and uses the client library from the image. Usage: `node client.mjs TASK
+ * ADDRESS…`.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'

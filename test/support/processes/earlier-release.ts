@@ -1,7 +1,7 @@
 /**
  * Builds earlier releases of this repository, for tests of rolling upgrades. Each release is extracted from git and
- * built once, into a folder that git ignores. test/support/processes/build-releases.ts builds all releases in advance, so that no
- * build competes with a test for CPU time.
+ * built once, into a folder that git ignores. test/support/processes/build-releases.ts builds all releases in advance,
+ * so that no build competes with a test for CPU time.
  */
 
 import { spawnSync } from 'node:child_process'
@@ -10,15 +10,17 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 /**
- * The commits of the releases in docs/reference/compatibility.md. Each release costs a build, so each differs from the
- * others in some feature.
+ * The commits of the releases in docs/reference/compatibility.md. Every listed release has to be built, so the list
+ * contains only releases that differ in some feature.
  */
 export const RELEASES = {
   /** A release with neither feature levels nor TLS. */
   first: 'a558e5e',
-  /** A release that invalidates tags without invalidation stamps. */
+  /** A release that does not yet order tag invalidations and writes by logical timestamps (invalidation stamps). */
   withoutMarks: '4118814',
-  /** A release at feature level 7, which has sites and stores for existing tables. */
+  /**
+   * A release at feature level 7, which supports replication between sites and data stores on existing database tables.
+   */
   atLevel7: '69b17bb',
   /** A release without the direct path, the transport that bypasses node:http2. */
   withoutDirectPath: '1e9fb64',

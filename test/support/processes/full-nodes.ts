@@ -13,8 +13,8 @@ export interface FillableCache {
 /** The number of bytes that are written concurrently in one round. */
 const ROUND_BYTES = 512 * 1024
 /**
- * One earlier entry is read for every `READ_EVERY` writes. These entries are evicted later than their neighbours, which
- * leaves holes in the record log.
+ * One earlier entry is read for every `READ_EVERY` writes. The entries that were read are evicted later than their
+ * neighbours in memory, so the node's memory becomes fragmented.
  */
 const READ_EVERY = 7
 

@@ -1,8 +1,8 @@
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 
 /**
- * Adds `tryAfterRead` to a simulated host, behaving as on a real node with little input. Tasks scheduled this way run
- * before the tasks of `endOfTurn`.
+ * Gives a simulated host the method `tryAfterRead`, which runs a task right after the current socket read, as on a
+ * lightly loaded real node. Such tasks run before the tasks of `endOfTurn`.
  */
 export function runTasksAfterReads(host: SimulatedHost): void {
   const receive = host.receive.bind(host)

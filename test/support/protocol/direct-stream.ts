@@ -18,7 +18,7 @@ export class DirectStream implements FrameStream {
   readonly #onlyErrors: boolean
   /** Whether the remote end has stopped reading, so that sent bytes accumulate in `queuedBytes`. */
   stuck = false
-  /** Above this many queued bytes `send` returns false. */
+  /** The high-water mark: `send` returns false once more than this many bytes are queued. */
   readonly markBytes: number
   queuedBytes = 0
   paused = false

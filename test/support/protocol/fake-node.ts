@@ -477,7 +477,9 @@ class FakeSession {
     out.raw(results.toBytes())
   }
 
-  /** Answers with the whole partition at once. A pattern without `*` is taken as a key. */
+  /**
+   * Answers a scan with all keys of the partition in one page. A pattern without `*` matches only the identical key.
+   */
   #scan(r: ByteReader, op: Operation, requestId: number, out: ByteWriter): void {
     const pattern = Buffer.from(r.bytes.subarray(op.patternStart, op.patternEnd)).toString()
     const all = [...this.#node.cluster.store(op.partition).keys()]

@@ -265,7 +265,10 @@ function writeStart(w: ByteWriter, opcode: Opcode, key: string, fields: WriteFie
   }
 }
 
-/** UPLOAD frames for a value, to be followed by `setUploaded` on the same bulk stream. */
+/**
+ * Splits a value into UPLOAD frames. To store the value, the caller must send a `setUploaded` request after the frames,
+ * on the same bulk stream.
+ */
 export function uploadFrames(uploadId: number, value: Uint8Array, chunkBytes: number): Uint8Array[] {
   const frames: Uint8Array[] = []
   for (let offset = 0; offset < value.length; offset += chunkBytes) {

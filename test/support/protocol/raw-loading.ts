@@ -76,7 +76,7 @@ export function invalidate(
   })
 }
 
-/** Reads the entry, unless one of these tags was invalidated since it was created. */
+/** Reads an entry. The read misses if one of `tags` was invalidated after the entry was created. */
 export function getWithTags(
   client: RawClient,
   key: string,
