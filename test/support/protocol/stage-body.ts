@@ -1,4 +1,7 @@
-/** Builds the body of a STAGE frame as one contiguous buffer, which is how the receiver sees it. */
+/**
+ * Builds the body of a STAGE frame, which carries one chunk of a large value to a replica. The body is one contiguous
+ * buffer, as the receiver sees it.
+ */
 
 import { FRAME_HEADROOM, joinFrame } from '../../../src/wire/frames.ts'
 import { encodeStageHead } from '../../../src/wire/peer-frames.ts'

@@ -22,7 +22,10 @@ import {
 } from '../../../src/wire/operations.ts'
 import { writeAsked } from '../../../src/wire/searches.ts'
 
-/** The size of a REQUEST header: the type byte, two 32-bit numbers, and a watermark below 128, which takes one byte. */
+/**
+ * The size of a REQUEST header: the type byte, two 32-bit numbers, and the number of the client's first incomplete
+ * write. That number is a varint, which takes one byte while it is below 128.
+ */
 export const REQUEST_HEADER_BYTES = 10
 
 const encoder = new TextEncoder()

@@ -1,4 +1,7 @@
-/** A proxy on the virtual time of a test cluster. Database 0 is the region `default`, and database 1 has no region. */
+/**
+ * A Redis proxy that runs on the virtual time of a test cluster. Redis database 0 maps to the region `default`, and
+ * database 1 maps to no region.
+ */
 
 import { Duplex } from 'node:stream'
 import { openClient } from '../../../src/client/cache-client.ts'

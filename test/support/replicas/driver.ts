@@ -14,7 +14,7 @@ export interface DriverOptions {
   readonly replicas: number
   /** How long a process must be unreachable before it is declared dead, in milliseconds. */
   readonly failAfterMs: number
-  /** How long a partition may lack a valid in-sync set before it starts over. */
+  /** How long a partition may lack enough in-sync replicas before the driver forces a recovery, which may lose data. */
   readonly recoverAfterMs: number
 }
 
@@ -110,8 +110,8 @@ export class Driver {
     }
     const since = this.#lostSince.get(partition) ?? time.monotonicMs()
     this.#lostSince.set(partition, since)
-    // Wait longer if the primary is up. After that time, a serving primary would have shrunk its in-sync set, so the
-    // primary must be stuck in a takeover that needs an absent replica.
+    // Wait longer if the primary is up, because a serving primary fixes the problem itself by shrinking its in-sync
+    // set. If that has not happened by then, the primary is stuck in a takeover that needs an absent replica.
     const waitMs = this.#options.recoverAfterMs + (isUp(topology.nodes[record.primary]?.state) ? 2500 : 0)
     if (time.monotonicMs() - since < waitMs) return undefined
     const up = topology.nodes.flatMap((node, i) => (isUp(node.state) ? [i] : []))

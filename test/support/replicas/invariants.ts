@@ -20,7 +20,9 @@ export class ReplicaInvariants {
   readonly #versions = new VersionWitness()
   #events = 0
   readonly violations: string[] = []
-  /** Whether acknowledged writes may have been lost. Set this once a partition has started over. */
+  /**
+   * Whether the checks tolerate the loss of acknowledged writes. Set this once a partition has been recovered by force.
+   */
   lossAllowed = false
 
   constructor(cluster: ReplicaCluster) {
@@ -65,7 +67,7 @@ export class ReplicaInvariants {
 
   /**
    * Checks that every partition is served and has the given number of identical replicas. Call this once the faults
-   * have ended and the cluster has settled.
+   * have ended and the cluster has had time to recover.
    */
   settled(replicas: number): void {
     this.#checkStoredEntries()

@@ -9,8 +9,8 @@ import { afterAll, beforeEach, type TestError } from 'vitest'
 
 const RESOLUTION_MS = 20
 
-// The histogram of delays for the whole test file. Tests often share a cluster, so a stall before a test can matter
-// too.
+// The histogram of event-loop delays for the whole test file. Tests often share a cluster, so a stall before a test
+// began can also make that test fail.
 const delays = monitorEventLoopDelay({ resolution: RESOLUTION_MS })
 delays.enable()
 

@@ -21,9 +21,9 @@ export const PATIENT_COMMAND = ['--timeout', '30s'] as const
 export const PATIENT_REPLICATION = { network: 'wan' } as const
 
 /**
- * Returns a predicate for `expect.toSatisfy` that checks a minimum count. Counts on real time can be too high, because
- * a read that is in flight during a stall is sent again and counted twice. simulation/guarantees/figures.test.ts asserts the exact
- * counts on virtual time.
+ * Returns a predicate for `expect.toSatisfy` that checks a minimum count. Tests on real time cannot expect an exact
+ * count, because a read that is in flight during a stall is sent again and counted twice.
+ * simulation/guarantees/figures.test.ts asserts the exact counts on virtual time.
  */
 export function atLeast(least: number): (count: number) => boolean {
   return (count) => count >= least
