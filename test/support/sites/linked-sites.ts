@@ -1,4 +1,7 @@
-/** Test clusters that are linked as sites, each with a client and a synchronizer on the direct bus. */
+/**
+ * Test clusters that replicate to each other as sites. Each site has a client, and a synchronizer that sends the site's
+ * changes directly to the other clusters.
+ */
 
 import { onTestFinished } from 'vitest'
 import type { AddSiteOptions } from '../../../src/admin/sites/add-site.ts'
@@ -29,8 +32,8 @@ export class LinkedSite {
   /** The names of the sites that this site currently cannot reach. Messages to these sites wait. */
   readonly cut: Set<string> = new Set()
   /**
-   * The names of the sites to which this site's messages are dropped. `sent` holds functions that deliver an earlier
-   * message a second time.
+   * The names of the sites that silently lose every message from this site. The next field, `sent`, holds one function
+   * per delivered message, which delivers that message again.
    */
   readonly losing: Set<string> = new Set()
   readonly sent: (() => Promise<void>)[] = []

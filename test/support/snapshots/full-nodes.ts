@@ -6,7 +6,7 @@ import type { TestCluster, TestClusterOptions } from '../../../src/testing/test-
 
 const MIB = 2 ** 20
 const PAGE_BYTES = 16_000
-/** The number of pages to write per node, which is more than fits in a node's memory. */
+/** The number of values that `fill` writes per node. This is more than fits in a node's memory. */
 const PAGES_PER_NODE = 700
 const BATCH = 10
 

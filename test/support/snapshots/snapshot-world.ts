@@ -72,10 +72,7 @@ export class SnapshotWorld {
   readonly disk: SimulatedDisk
   readonly engine: Engine = newEngine()
   readonly options: WorldOptions
-  /**
-   * The content of each partition when a snapshot last sealed it, which is when the snapshot asked for its log
-   * position.
-   */
+  /** The content of each partition at the last time that a snapshot asked for the partition's log position. */
   readonly sealed: Map<number, Content> = new Map()
   /** The partitions for which `source.position` reports no log position. */
   readonly notWhole: Set<number> = new Set()

@@ -25,7 +25,7 @@ interface Model {
   readonly region: string
   /** The states that the entry may have now. There are several after a write whose outcome is unknown. */
   possible: State[]
-  /** The earlier states to which the entry may revert if its partition starts over. */
+  /** The earlier states to which the entry may revert if its partition loses data. */
   readonly earlier: State[]
 }
 
@@ -59,16 +59,18 @@ export class ColdEntries {
       const key = `row:${i}`
       const value = textOf(key, i < 2 ? LARGE_BYTES : 50)
       await rows.set(key, value)
-      // Delete the cached entry of every second row, so that only its pending record has the value.
+      // Delete the cached entry of every second row, so that the value exists only in the pending database write.
       if (i % 2 === 1) await client.region(COLD_ROWS).delete(key)
       this.#models.set(key, { region: COLD_ROWS, possible: [plain(value)], earlier: [] })
     })
   }
 
   /**
-   * Changes a few entries, so that a replica which misses these changes is outdated. No value is replaced twice.
-   * Recently replaced entries also get a new expiry, which would give a new version to an old value that a replica
-   * still has. This method tolerates faults.
+   * Changes a few entries, so that a replica which misses these changes is outdated. No value is replaced twice. This
+   * method tolerates faults.
+   *
+   * The method also changes the expiry of recently replaced entries. That exposes a faulty replica which applies the
+   * new expiry and version to the old value.
    */
   async change(client: Cache): Promise<void> {
     const cache = client.region(COLD)
@@ -93,7 +95,7 @@ export class ColdEntries {
 
   /**
    * Reads every entry and compares it with the model.
-   * @param isLost returns whether the key's partition has started over, so that the entry may have any earlier state
+   * @param isLost returns whether the key's partition has lost data, so that the entry may have any earlier state
    * @returns a description of each difference
    */
   async differences(

@@ -35,8 +35,9 @@ export class OverlappingCalls {
   answers = 0
   readonly #ports: OverlappingCallsPorts
   /**
-   * The two models of each key. A read from the primary may show a write that a failover later undoes, so such reads
-   * are checked against the `loose` model, which draws no conclusions from results.
+   * Two models of the possible values of each key. The `exact` model narrows the possible values by the results of
+   * calls, and the `loose` model does not. Reads from the primary are checked against the `loose` model, because they
+   * may show a write that a failover later undoes.
    */
   readonly #models = new Map<string, { readonly exact: OrderModel; readonly loose: OrderModel }>()
   /** Bytes that do not compress. */

@@ -1,7 +1,7 @@
 /**
- * Checks that a version identifies an entry's content. All copies of one key with one version must have the same value
- * and expiry, at any time and on any primary, follower or learner. Digests rely on this, because they are computed from
- * versions. Learners rely on it too, because they decide by version which entries to keep.
+ * Checks that all copies of an entry with the same key and version have the same value and expiry, at any time and on
+ * any replica. The digests that compare replicas rely on this, because they are computed from versions. A replica that
+ * resynchronizes relies on it too, because it decides by version which entries to keep.
  */
 
 import type { Engine, EntryIndex } from '../../../src/engine/engine.ts'

@@ -8,11 +8,11 @@ it.each([
   ['with a longer period', 10_003, 1000, 997],
   ['with a short delay, which stays', 10_240, 100, 100],
   ['with a delay that ends before the next moment, which stays', 10_010, 200, 200],
-])('aligns a timer that is set %s', (_, wallMs, delayMs, alignedMs) => {
+])('alignedTo returns the right delay for a timer that is set %s', (_, wallMs, delayMs, alignedMs) => {
   expect(alignedTo(wallMs, delayMs)).toBe(alignedMs)
 })
 
-it('never delays periodic work by more than 5 ms, and never runs it twice at the same aligned time', () => {
+it('aligning a periodic timer delays it by at most 5 ms, and never makes it fire twice for one period', () => {
   for (let wallMs = 0; wallMs < 500; wallMs++) {
     const delayMs = alignedTo(wallMs, 250)
     expect([delayMs > 5, delayMs <= 255, (wallMs + delayMs) % 250]).toEqual([true, true, 0])

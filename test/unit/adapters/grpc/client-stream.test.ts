@@ -1,6 +1,6 @@
 /**
- * Tests when a node expects data on its stream to another node. While data is expected, a silent stream is checked with
- * a ping.
+ * Tests the conditions under which a node's stream to another node expects incoming data (`expectsData`). If such a
+ * stream stays silent, the node checks it with a ping.
  */
 
 import { once } from 'node:events'
@@ -19,7 +19,7 @@ const ANSWER = Uint8Array.of(0, 0, 0, 0, 3, 0x0a, 1, 0xb2)
 async function streamToPeer() {
   const server = createServer()
   await once(server.listen(0, '127.0.0.1'), 'listening')
-  // A server on a TCP port has an address of this type.
+  // The cast is safe, because a server on a TCP port always has an `AddressInfo` address.
   const { port } = server.address() as AddressInfo
   const handler = { frame: vi.fn(), drained() {}, closed() {} }
   const options = { service: 'cluster', connectTimeoutMs: 30_000 } as const
@@ -55,7 +55,7 @@ it('a stream expects data from when it sends a frame until it receives a frame',
   expect(stream.expectsData).toBe(false)
 })
 
-it('a stream still expects data after an answer while frames wait to be sent', async () => {
+it('a stream that has unsent frames still expects data after it has received a frame', async () => {
   const { stream, answer } = await streamToPeer()
   expect(stream.send(new Uint8Array(1024 * 1024))).toBe(false)
   await answer()

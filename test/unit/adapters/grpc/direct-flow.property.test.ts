@@ -107,7 +107,7 @@ const step = fc.record({
   size,
 })
 
-it('delivers every frame complete and in order, and then closes cleanly', async () => {
+it('a direct connection delivers every frame complete and in order, and then closes cleanly', async () => {
   const property = fc.asyncProperty(fc.array(step, { maxLength: 60, size: 'max' }), async (steps) => {
     const { ends, accepted, settle } = connectedPair()
     for (const { side, kind, size } of steps) {
@@ -159,7 +159,7 @@ it.each([
   },
 )
 
-it('closes a connection whose peer keeps sending single pings and never reads the answers', async () => {
+it('a node closes a connection whose peer keeps sending pings and never reads the answers', async () => {
   const { ends, accepted } = connectedPair()
   let count = 0
   for (; count < 1000 && !accepted.destroyed; count++) {
@@ -169,7 +169,7 @@ it('closes a connection whose peer keeps sending single pings and never reads th
   expect(count).toBe(64)
 })
 
-it('delivers nothing that follows a GOAWAY in the same read', async () => {
+it('a direct connection delivers no frame that follows a GOAWAY in the same socket read', async () => {
   const { ends } = connectedPair()
   const message = Buffer.from('000008000000000001' + '0000000003' + '0a0102', 'hex')
   ends[1].wire.emit('data', Buffer.concat([message, frames.goAway(0, 0, 'enough'), message]))

@@ -14,7 +14,7 @@ function silentConnection(expectsData: boolean) {
   return connection
 }
 
-it('waits 30 s before pinging a connection on which no data is expected', () => {
+it('Keepalive waits 30 s before pinging a connection on which no data is expected', () => {
   const { ping } = silentConnection(false)
   vi.advanceTimersByTime(29_900)
   expect(ping).not.toHaveBeenCalled()
@@ -22,7 +22,7 @@ it('waits 30 s before pinging a connection on which no data is expected', () => 
   expect(ping).toHaveBeenCalledOnce()
 })
 
-it('pings the connection of an idle client within 6 s', () => {
+it('Keepalive pings the connection of an idle client within 6 s', () => {
   const { ping } = Object.assign(silentConnection(false), { isResting: true })
   vi.advanceTimersByTime(5000)
   expect(ping).not.toHaveBeenCalled()
@@ -30,7 +30,7 @@ it('pings the connection of an idle client within 6 s', () => {
   expect(ping).toHaveBeenCalledOnce()
 })
 
-it('pings within 2 s once an answer is missing, however long the connection was unused', () => {
+it('Keepalive pings within 2 s if expected data does not arrive, even after a long idle time', () => {
   const connection = silentConnection(false)
   vi.advanceTimersByTime(10_000)
   connection.expectsData = true

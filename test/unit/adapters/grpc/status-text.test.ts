@@ -21,6 +21,6 @@ it.each([
   ],
   ['a note. Resolution note: ', 'a note'],
   ['', ''],
-])('converts the status details %j to the text %j', (details, text) => {
+])('statusText converts the gRPC status details %j to the text %j', (details, text) => {
   expect(statusText(details)).toBe(text)
 })

@@ -190,7 +190,7 @@ describe('a token', () => {
 })
 
 describe('a set of keys', () => {
-  it('is read again when a token names an unknown key, after which a removed key is refused', async () => {
+  it('is reloaded when a token names an unknown key, and removed keys then stop being accepted', async () => {
     let keys = keySet(jwk(rsa.publicKey, 'one'))
     let reads = 0
     const url = await serve((_, response) => {
@@ -247,7 +247,7 @@ describe('a set of keys', () => {
     expect((await verifier.verify(token)).name).toBe('shop')
   })
 
-  it('causes UNAVAILABLE if its server is down at startup, and is loaded once the server is up', async () => {
+  it('is loaded once its server comes up, and tokens fail with UNAVAILABLE until then', async () => {
     let isUp = false
     const url = await serve((request, response) =>
       isUp ? response.end(keySet(jwk(rsa.publicKey))) : request.socket.destroy(),
@@ -337,7 +337,7 @@ describe('a withdrawn key', () => {
       'RS512',
     ],
   ] as const)(
-    'is found anywhere in a %s, and stops being valid 10 seconds after its removal',
+    'stops being valid 10 seconds after it is removed from a %s',
     async (type, before, after, key, alg) => {
       const verifier = await open({ type, path: file(type, before) })
       const token = await sign(key, alg, claims)
@@ -359,7 +359,7 @@ it.each<[string, string, JWTPayload]>([
   ],
   ['Entra', 'groups', { groups: [...Array.from({ length: 199 }, (_, i) => `group ${i}`), 'web'] }],
 ])(
-  'reads the roles from %s tokens, and accepts the tokens only for the configured audience',
+  'the verifier reads the roles from %s tokens, and checks their audience',
   async (_, roles, claims) => {
     const keys = { type: 'jwksFile', path: file('provider.json', keySet(jwk(rsa.publicKey, 'a'))) } as const
     const token = await sign(rsa.privateKey, 'RS256', { aud: 'cache', ...claims }, 'a')

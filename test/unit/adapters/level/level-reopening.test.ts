@@ -44,7 +44,7 @@ describe('on a disk that was full', () => {
     return new Set(keys)
   }
 
-  it('each of many concurrent snapshot writes either fails or survives a kill', (context) =>
+  it('every concurrent snapshot write that reports success survives a crash of the process', (context) =>
     withDisk(context, async (disk) => {
       const store = await LevelSnapshotStore.open(disk.dataDir)
       const written: string[] = []
