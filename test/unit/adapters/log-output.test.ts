@@ -119,7 +119,7 @@ describe('a log that writes to a file', () => {
   })
 })
 
-// Windows has no FIFOs.
+// Skip these tests on Windows, which has no named pipes (FIFOs).
 describe.skipIf(process.platform === 'win32')('a log whose writes really block', () => {
   let folder: string
   beforeEach(() => {

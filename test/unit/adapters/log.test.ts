@@ -28,7 +28,7 @@ describe('a log', () => {
     return readFileSync(join(folder, 'log'), 'utf8').split('\n').slice(0, -1)
   }
 
-  it('escapes hostile text, so that it stays on one line, cannot control a terminal and can be parsed', async () => {
+  it('escapes hostile text, so that the text cannot forge a log line or control a terminal', async () => {
     log.warn(HOSTILE, { reason: HOSTILE, [HOSTILE]: { inner: [HOSTILE] } })
     const lines = await written()
     expect(lines).toHaveLength(1)

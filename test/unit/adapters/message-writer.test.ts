@@ -53,7 +53,7 @@ describe('MessageWriter', () => {
     expect(second.buffer.byteLength).toBeLessThan(10_000)
   })
 
-  it('includes the bytes that are sent separately in the length prefix of a message', () => {
+  it('counts a separately sent payload in the length prefix of its message', () => {
     const framed = new MessageWriter().frame(messageOf(3, 9), 70_000)
     expect([...framed]).toEqual([0, 0, 1, 0x11, 0x73, 9, 9, 9])
   })

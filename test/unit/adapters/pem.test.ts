@@ -60,7 +60,7 @@ it.each<[string, (text: string) => string]>([
   ['without line ends', (text) => text.replaceAll('\n', '')],
   ['with CRLF and indented', (text) => text.replaceAll('\n', '\r\n\t')],
   ['in base64', base64],
-])('reads PEM %s like normal PEM, from a string and from a UTF-16 file', async (_, change) => {
+])('PEM text %s is read like normal PEM, from a string and from a UTF-16 file', async (_, change) => {
   const plain = { ca: authority.ca + other.ca, ...node }
   const texts = { ca: change(plain.ca), cert: change(node.cert), key: change(node.key) }
   const { texts: expected } = (await CertificateFiles.open(plain)).current
@@ -70,7 +70,7 @@ it.each<[string, (text: string) => string]>([
   expect((await CertificateFiles.open(folder.sources)).current.texts).toEqual(expected)
 })
 
-it('accepts the certificates of a chain in any order', async () => {
+it('the certificates of a chain are accepted in any order', async () => {
   const { current } = await CertificateFiles.open({ cert: authority.ca + node.cert, key: node.key })
   expect(current.own?.subject).toBe('CN=node1')
   expect(current.texts.cert).toBe(node.cert + authority.ca)
@@ -123,7 +123,7 @@ it.each<[string, (secret: string) => unknown]>([
   ['a file of encryption keys', (file) => keysFrom({ file })()],
   ['a module of encryption keys', (module) => keysFrom({ module })()],
   ['a variable of encryption keys', (env) => keysFrom({ env })()],
-])('a secret in place of %s is not printed', async (_, use) => {
+])('an error does not reveal a secret that was given by mistake in place of %s', async (_, use) => {
   const secrets = [
     node.key.replaceAll(/-----.*|\n/g, ''),
     `rct_${'0123456789abcdef'.repeat(4)}`,

@@ -40,7 +40,7 @@ describe.runIf(process.platform === 'linux')('the memory of a process on Linux',
     expect(isEmpty).toBe(true)
   })
 
-  it('falls once a closed node is replaced and the memory that malloc has freed is trimmed', () => {
+  it('falls after a node is closed and replaced, including the memory of small freed buffers', () => {
     const freedMib = run(`
       globalThis.mapped = Array.from({ length: 50 }, () => memory.allocator.allocate(MIB).fill(1))
       globalThis.small = Array.from({ length: 1000 }, () => Buffer.alloc(MIB / 16, 1))

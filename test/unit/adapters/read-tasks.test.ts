@@ -17,7 +17,7 @@ async function afterQuietTurns() {
   return { tasks, read, acceptedIn }
 }
 
-it('runs tasks in order after the outermost socket read, even if a task throws', async () => {
+it('ReadTasks runs tasks in order after the outermost socket read, even if a task throws', async () => {
   const { tasks, read } = await afterQuietTurns()
   const events: unknown[] = []
   const handle = () => {
@@ -32,14 +32,14 @@ it('runs tasks in order after the outermost socket read, even if a task throws',
   expect(events).toEqual(['read', 'first', 'last'])
 })
 
-it('refuses tasks outside a socket read, so a task cannot block the event loop by adding itself', async () => {
+it('ReadTasks refuses a task that is added outside a socket read or by another task', async () => {
   const { tasks, read } = await afterQuietTurns()
   const answers = [tasks.tryAdd(() => {})]
   read(() => tasks.tryAdd(() => answers.push(tasks.tryAdd(() => {}))))
   expect(answers).toEqual([false, false])
 })
 
-it('stops accepting tasks early in a burst of reads, and resumes at one read per event-loop turn', async () => {
+it('ReadTasks refuses tasks during a burst of socket reads, and accepts them again afterwards', async () => {
   const { acceptedIn } = await afterQuietTurns()
   expect(await acceptedIn(1, 1000)).toBeLessThan(20)
   await acceptedIn(100, 1)
@@ -47,7 +47,7 @@ it('stops accepting tasks early in a burst of reads, and resumes at one read per
 })
 
 it.each([2, 3, 4, 5, 8, 16, 17])(
-  'refuses tasks while each event-loop turn has %i socket reads',
+  'ReadTasks refuses tasks while each event-loop turn has %i socket reads',
   async (reads) => {
     for (let offset = 0; offset < 16; offset++) {
       const { acceptedIn } = await afterQuietTurns()

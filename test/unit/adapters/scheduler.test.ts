@@ -26,7 +26,7 @@ describe('systemScheduler', () => {
     expect(log.slice(0, 6)).toEqual(['code', 'tick', 'microtask 1', 'microtask 2', 'microtask 3', 'end'])
   })
 
-  it('runs `endOfTurn` callbacks added by microtasks in the same turn, and nested callbacks after new microtasks', async () => {
+  it('runs an `endOfTurn` callback in the current turn even if a microtask or another callback added it', async () => {
     const log: string[] = []
     await new Promise<void>((resolve) => {
       setImmediate(() => {

@@ -18,7 +18,7 @@ describe('the memory of a socket read', () => {
     expect(second.map((piece) => piece[0])).toEqual([0, 1, 2])
   })
 
-  it('is not freed after `keep`, while the memory of the next read is freed', () => {
+  it('is not freed if `keep` was called for that read', () => {
     const reads = new SpentReads(() => true)
     const [first, second, third] = [pieces(1), pieces(1), pieces(1)].flat() as [
       Uint8Array,

@@ -16,7 +16,7 @@ it('this Node.js release accepts every V8 flag that `optimizeSooner` sets, witho
   expect([stdout.trim(), stderr]).toEqual([String(/^v2[024]\./.test(process.version)), ''])
 })
 
-it("a joined node restores V8's default thresholds after each topology change, and an embedded node sets no flags", () => {
+it("a cluster node returns to V8's default optimization thresholds for a while after a topology change", () => {
   const program = `
     import { mock } from 'node:test'
     import { cachedDataVersionTag } from 'node:v8'

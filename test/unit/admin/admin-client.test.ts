@@ -24,7 +24,7 @@ class Channel implements AdminChannelPort {
   close(): void {}
 }
 
-it('asks the nodes in order until a node answers, and asks that node first from then on', async () => {
+it('the admin client tries the nodes in order, and then keeps using the node that answered', async () => {
   const channels = [new Channel('a', 'UNAVAILABLE'), new Channel('b', 'NOT_READY'), new Channel('c')]
   const api = adminClient(channels, 1000)
   expect(await api.status({})).toEqual({ from: 'c' })
@@ -32,14 +32,14 @@ it('asks the nodes in order until a node answers, and asks that node first from 
   expect(channels.map(({ asked }) => asked)).toEqual([['status'], ['status'], ['status', 'listNodes']])
 })
 
-it('does not ask another node after OUTCOME_UNKNOWN, because the change may be in progress', async () => {
+it('the admin client tries no other node after OUTCOME_UNKNOWN, because the change may be in progress', async () => {
   const channels = [new Channel('a', 'OUTCOME_UNKNOWN'), new Channel('b')]
   const api = adminClient(channels, 1000)
   await expect(api.removeNode({ nodeId: 'x' })).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' })
   expect(channels[1]?.asked).toEqual([])
 })
 
-it('asks the next node after a timeout only if the request is read-only', async () => {
+it('the admin client tries the next node after a timeout only if the request is read-only', async () => {
   const late = (): AdminApi => adminClient([new Channel('a', 'TIMEOUT'), new Channel('b')], 1000)
   expect(await late().listRevoked({})).toEqual({ from: 'b' })
   expect(await late().rebalance({ action: 'SHOW', includeDrained: false })).toEqual({ from: 'b' })
@@ -47,7 +47,7 @@ it('asks the next node after a timeout only if the request is read-only', async 
   await expect(late().getBackupRun({ runId: '1', cancel: false })).rejects.toThrow('a says no')
 })
 
-it('reports the error of each node when no node is available', async () => {
+it("the admin client throws an error that lists each node's failure if no node is available", async () => {
   const api = adminClient([new Channel('a', 'UNAVAILABLE'), new Channel('b', 'UNAVAILABLE')], 1000)
   await expect(api.status({})).rejects.toThrow('a says no\nb says no')
   await expect(adminClient([], 1000).status({})).rejects.toThrow('pass --address')

@@ -70,7 +70,7 @@ describe('EveryNode', () => {
     ])
   })
 
-  it('asks a node at an address from the user only if the node does not answer at its advertised address', async () => {
+  it('falls back to a user-supplied address only if a node does not answer at its advertised address', async () => {
     const places = new FakeCluster()
     places.nodes = three
     places.down.add('b').add('c')

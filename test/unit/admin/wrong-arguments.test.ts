@@ -91,7 +91,7 @@ const WITHOUT_ARGUMENTS =
 /** The methods that are not tested here, because they are internal steps of `addSite` and `removeSite`. */
 const INTERNAL_METHODS = ['sites.change', 'sites.clear', 'sites.renumber']
 
-/** Every reply takes its fields from this object. */
+/** The fields from which the fake node builds its reply to every admin call. */
 const REPLY = {
   safe: true,
   nodeId: NAME,

@@ -5,7 +5,7 @@ import { lz4Compression } from '../../../../src/adapters/lz4/lz4-compression.ts'
 const text = (bytes: number, seed: number): Uint8Array =>
   Uint8Array.from({ length: bytes }, (_, i) => 65 + (((i >> 5) * seed) % 26))
 
-it('decompresses each of many records correctly while the buffers of other records are released', async () => {
+it('releasing the buffer of one LZ4-compressed record does not corrupt the other records', async () => {
   const raws = Array.from({ length: 40 }, (_, i) => text(i % 10 === 0 ? 700_000 + i : 1000 * (i + 1), i + 1))
   const packed = await Promise.all(raws.map((raw) => lz4Compression.pack(raw)))
   for (const [i, raw] of raws.entries()) {
@@ -14,6 +14,6 @@ it('decompresses each of many records correctly while the buffers of other recor
   }
 })
 
-it('does not compress incompressible data', async () => {
+it('lz4Compression.pack returns undefined for incompressible data', async () => {
   expect(await lz4Compression.pack(randomBytes(100_000))).toBeUndefined()
 })

@@ -3,7 +3,7 @@
 import { expect, it } from 'vitest'
 import { prometheusText } from '../../../../src/adapters/prometheus/exposition.ts'
 
-it('writes each metric family once, with its help, type and samples', async () => {
+it('prometheusText writes each metric family once, with its help, type and samples', async () => {
   const text = await prometheusText([
     {
       name: 'ringcache_region_hits_total',
@@ -31,14 +31,14 @@ it('writes each metric family once, with its help, type and samples', async () =
   )
 })
 
-it('does not carry samples over from one call to the next', async () => {
+it('prometheusText does not carry samples over from one call to the next', async () => {
   const one = { name: 'ringcache_entries', type: 'gauge', help: 'Entries.' } as const
   await prometheusText([{ ...one, samples: [{ labels: { node: 'a' }, value: 1 }] }])
   const text = await prometheusText([{ ...one, samples: [{ labels: { node: 'b' }, value: 2 }] }])
   expect(text).not.toContain('"a"')
 })
 
-it('escapes terminal control characters in label values', async () => {
+it('prometheusText escapes terminal control characters in label values', async () => {
   const labels = { region: 'a\u001b[2J\u2028\u202eb' }
   const text = await prometheusText([
     { name: 'ringcache_entries', type: 'gauge', help: 'Entries.', samples: [{ labels, value: 1 }] },

@@ -4,8 +4,8 @@ import { parseExactJson } from '../../../../src/admin/export/exact-json.ts'
 
 const refuse = (text: string): unknown => parseExactJson(text, 'refuse', '').value
 
-describe('numbers in JSON', () => {
-  it('are parsed exactly for every double that `JSON.stringify` writes', () => {
+describe('parseExactJson', () => {
+  it('accepts every double that `JSON.stringify` writes', () => {
     fc.assert(
       fc.property(fc.jsonValue(), fc.double({ noNaN: true, noDefaultInfinity: true }), (value, number) => {
         const text = JSON.stringify([value, number, 'id 1234567890123456789 \\"1e999'])
@@ -36,7 +36,7 @@ describe('numbers in JSON', () => {
     })
   }
 
-  it('are all converted to BigInt or text on request if they are 2^53 or more', () => {
+  it('converts all integers of 2^53 or more to BigInt or text on request', () => {
     const text =
       '{"ids":[9007199254740992,1234567890123456789,-7],"1234567890123456789":"1234567890123456789"}'
     expect(parseExactJson(text, 'bigint', '')).toEqual({

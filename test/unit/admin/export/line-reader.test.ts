@@ -91,7 +91,7 @@ describe('the encoding of an import file', () => {
     ['UTF-8 with a mark', Buffer.from(`\ufeff${text}`)],
   ]
   for (const [name, bytes] of files) {
-    it(`${name} gives the same lines for every chunk size`, async () => {
+    it(`may be ${name}, with the same lines for every chunk size`, async () => {
       for (const size of [1, 3, 1000]) {
         const chunks: Uint8Array[] = []
         for (let at = 0; at < bytes.length; at += size) chunks.push(bytes.subarray(at, at + size))
