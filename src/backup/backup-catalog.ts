@@ -88,7 +88,8 @@ export async function deleteBackup(store: BackupStore, name: string, signal?: Ab
 }
 
 /**
- * Deletes this cluster's backups that are abandoned or that `retention` does not keep.
+ * Deletes this cluster's backups that the retention rules no longer keep, and its unfinished backups that have not been
+ * written to for a day.
  * @returns the names of the deleted backups
  */
 export async function pruneBackups(

@@ -14,11 +14,11 @@
  * FORMAT, including changes to entries and records. New optional fields do not raise it. Each object is written in the
  * lowest format that can hold it, so that older releases can read it.
  *
- * - Format 2 adds grace periods, and entries that an invalidated tag hides.
+ * - Format 2 adds grace periods, and entries that are hidden because one of their tags was invalidated.
  * - Format 3 adds values that are older than the version of their entry.
  * - Format 4 is encrypted.
- * - Format 5 adds invalidation stamps and write stamps, and may be encrypted.
- * - Format 6 adds pending clears.
+ * - Format 5 adds the logical timestamps that order writes and tag invalidations, and may be encrypted.
+ * - Format 6 adds `clear` operations that have not finished removing their entries.
  *
  * FORMAT_MIN never rises, so every release reads the backups of all earlier releases.
  */
@@ -71,8 +71,8 @@ export interface BackupManifest {
   readonly security?: Pick<SecurityRecord, 'rules' | 'revoked'>
   readonly parts: readonly BackupPart[]
   /**
-   * The number of partitions that lost their replicas and were restarted before they were saved, and so may lack
-   * acknowledged writes. The field is absent if the number is 0.
+   * The number of partitions that lost their replicas while the backup ran, before their data was saved. These
+   * partitions may lack acknowledged writes. The field is absent if the number is 0.
    */
   readonly lostPartitions?: number
   readonly entries: number
@@ -96,8 +96,8 @@ export interface BackupBeginning {
   readonly startedMs: number
   readonly epoch: number
   /**
-   * Partition epochs at the beginning of the run. A part written in an older epoch may lack writes that were
-   * acknowledged by then.
+   * The epoch of each partition when the backup began. A partition that was saved in an older epoch is not accepted,
+   * because it may lack writes that were acknowledged before the backup began.
    */
   readonly partitionEpochs: readonly number[]
 }
@@ -120,8 +120,8 @@ export interface PartRecord {
 export interface PartPartition {
   readonly summary: PartitionSummary
   /**
-   * Four byte offsets in the part's data object: the start of the partition's entry records, the start of its digest
-   * terms (entry hashes), and the start and end of its summary.
+   * Four byte offsets that locate the partition in the part's data file: the start of the entries, the start of the
+   * entry hashes, and the start and end of the partition's summary.
    */
   readonly offsets: readonly [number, number, number, number]
 }

@@ -83,7 +83,7 @@ export class BackupRun {
   readonly #stallMs: number
   readonly #parts = new Map<string, FoundPart>()
   readonly #covered = new Set<number>()
-  /** The names of reported parts whose metadata has not been read yet. */
+  /** The names of the backup parts that nodes have written, but whose metadata files this node has not read yet. */
   readonly #unreadParts = new Set<string>()
   #partitionsDone = 0
   #movedMs = 0
@@ -193,7 +193,10 @@ export class BackupRun {
     return beginning
   }
 
-  /** Waits until a majority of the voters confirms the topology: a node that is cut off may not know the primaries. */
+  /**
+   * Waits until a majority of the voters confirms that this node's topology is current. A node that is cut off from the
+   * cluster could otherwise back up from outdated primaries.
+   */
   async #confirm(): Promise<void> {
     const { clock, scheduler } = this.#ports
     const begunMs = clock.monotonicMs()
@@ -301,8 +304,8 @@ export class BackupRun {
   async #finish(beginning: BackupBeginning): Promise<BackupManifest> {
     const { signal } = this.#options
     const { name } = this.#spec
-    // Refresh the topology if a part has a newer epoch, because the part's writer may have learned of lost replicas
-    // before this node did.
+    // Refresh the topology if another node has saved a partition with a newer epoch than this node knows. That
+    // partition may have lost its replicas, which the manifest must record.
     if (this.#hasUnknownEpochs()) await this.#confirm()
     const topology = this.#ports.topology()
     const parts = this.#chosen()
@@ -337,8 +340,9 @@ export class BackupRun {
         if (!partitions.includes(summary.partition)) continue
         sums.entries += summary.entries
         sums.rawBytes += summary.rawBytes
-        // The topology records only a partition's latest loss. If that loss happened during the run, any epoch after
-        // the run began may follow a loss, and counts as lost.
+        // Count the partition as possibly missing writes if it lost its replicas during the backup, and was saved in a
+        // later epoch than it had when the backup began. An exact check is impossible, because the topology records
+        // only the latest loss.
         const recoveredAt = topology.partitions[summary.partition]?.recoveredAt ?? 0
         const begunAt = beginning.partitionEpochs[summary.partition] ?? 0
         if (recoveredAt > begunAt && summary.partitionEpoch > begunAt) lostPartitions++

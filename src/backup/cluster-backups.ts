@@ -17,7 +17,10 @@ export interface BackupSpec {
   readonly place: string
   /** The throughput limit for all nodes together. A value of 0 means no limit. */
   readonly bytesPerSecond: number
-  /** Continues an earlier run of this name. A complete backup is returned unchanged. */
+  /**
+   * Whether to continue an earlier, unfinished backup with the same name. If that backup is already complete, it is
+   * returned unchanged.
+   */
   readonly resume: boolean
 }
 

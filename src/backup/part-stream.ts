@@ -1,13 +1,13 @@
 /**
- * Turns the records of a snapshot writer (src/snapshot) into the byte stream of a part's object, and stores where each
- * partition is in it.
+ * Turns the records of a snapshot writer (src/snapshot) into the byte stream of one backup data file, and remembers the
+ * offsets of each partition in that file.
  *
  * ```
  * object := (keyBytes:u16 recordBytes:u32 key record)*
  * ```
  *
- * A partition that the writer abandons stays in the object as unreferenced bytes. Writes wait while more than
- * QUEUED_BYTES are unread.
+ * If the writer abandons a partition, the bytes already written stay in the file, but nothing refers to them. `write`
+ * waits while more than QUEUED_BYTES are unread.
  */
 
 import type { DurableChange } from '../kernel/durable-store.ts'
@@ -153,8 +153,8 @@ export class PartStream implements SnapshotStore {
 }
 
 /**
- * Removes the tags and hashes from a summary, because they would reveal information about encrypted entries. The
- * encrypted summary inside the part still has them.
+ * Removes the tags and hashes from a partition's summary before it goes into the unencrypted metadata file, where they
+ * would reveal information about encrypted entries. The encrypted copy of the summary in the data file keeps them.
  */
 function withoutTagsAndHashes({ invalidations: _, ...rest }: PartitionSummary): PartitionSummary {
   return { ...rest, digest: [], described: [] }

@@ -52,7 +52,8 @@ export class PartView implements SnapshotStore {
       const key = (number: number): string => recordKey(record.name, partition, number)
       this.#byPartition.set(partition, one)
       this.#byKey.set(partitionKey(record.name, partition), [at, end])
-      // Register the range of the digest terms first. In a partition without entries, the terms begin at record 0.
+      // Register the byte ranges of the partition's entry hashes (`terms`) and of its entries. In a partition without
+      // entries, the hashes begin at record 0.
       this.#byKey.set(key(termsFrom), [terms, at])
       if (termsFrom > 0) this.#byKey.set(key(0), [begin, terms])
       this.#byKey.set(key(records), [at, at])
@@ -67,8 +68,8 @@ export class PartView implements SnapshotStore {
   }
 
   /**
-   * Yields the records of a key range. The range must begin at a partition's first record or at its digest terms, and
-   * end at the digest terms or at the partition's end.
+   * Yields the records from the key `from` up to the key `to`. A partition's records are its entries followed by their
+   * hashes, and the range must cover exactly one of these two sections, or both.
    */
   async *read(from: string, to: string): AsyncIterable<readonly [string, Uint8Array]> {
     const begin = this.#byKey.get(from)?.[0]
@@ -122,7 +123,10 @@ export class PartView implements SnapshotStore {
     yield bytes.subarray(from - window.from, to - window.from)
   }
 
-  /** Returns a read window that covers the whole partition from `begin` to `end`, and possibly some following bytes. */
+  /**
+   * Returns a buffered section of the data file that contains the whole partition from byte `begin` to byte `end`, and
+   * possibly some following bytes.
+   */
   #windowOf(begin: number, end: number): Window {
     const covers = (window: Window | undefined): window is Window =>
       window !== undefined && window.from <= begin && end <= window.to

@@ -113,7 +113,7 @@ export class PartWorkers {
     await Promise.all([...this.#workers.values()].map((worker) => this.#ask(worker, nowMs)))
   }
 
-  /** Asks all nodes to stop. Settles even if they cannot be reached. */
+  /** Asks all nodes to stop writing the backup. The promise resolves even if some nodes cannot be reached. */
   async cancel(): Promise<void> {
     const workers = [...this.#workers.values()]
     this.#workers.clear()
@@ -139,7 +139,8 @@ export class PartWorkers {
     } catch (error) {
       this.lastError = toCacheError(error)
       worker.silentSinceMs ??= nowMs
-      // If the task never began, drop it without waiting for SILENCE_MS, so that its partitions can be requested again.
+      // Give up on the task if the node did not answer the very first request, or has been silent for SILENCE_MS. The
+      // task's partitions can then be requested again.
       if (isNew || nowMs - worker.silentSinceMs > SILENCE_MS) this.#endTask(worker, nowMs, true)
       return
     }
@@ -199,7 +200,7 @@ export class PartWorkers {
   }
 }
 
-/** Errors that affect every node and will persist. */
+/** The error codes that make the backup fail at once, because a retry on any node would fail in the same way. */
 const NOT_RETRIED: readonly string[] = [
   'CONFIGURATION',
   'PERMISSION_DENIED',

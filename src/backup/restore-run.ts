@@ -62,7 +62,10 @@ export type WriteResult = 'written' | 'kept' | 'expired'
 
 /** The cluster into which the backup is restored. */
 export interface RestoreTarget {
-  /** Waits until this process has memory for a large value, and reserves it until the signal fires. */
+  /**
+   * Waits until this process has `bytes` of memory for a large value, and reserves that memory until the signal `until`
+   * is aborted.
+   */
   readonly awaitMemory?: ((until: AbortSignal, bytes: number) => Promise<void>) | undefined
   readonly security: SecurityTarget
   regions(): readonly RegionRecord[]
@@ -256,8 +259,9 @@ export class RestoreRun {
         const bytes = entry.largeBytes ?? 0
         const transfer = new AbortController()
         try {
-          // Reserve memory only for a value that reaches IN_FLIGHT_BYTES_MAX, since that limit already covers smaller
-          // values. The reservation lasts until the write ends, because `#waitIfFull` waits for it.
+          // Reserve memory for a value of IN_FLIGHT_BYTES_MAX or more. Smaller values need no reservation, because that
+          // limit already bounds their total size. `#waitIfFull` below waits for the write, so the memory stays
+          // reserved until the write ends.
           if (bytes >= IN_FLIGHT_BYTES_MAX) await this.#target.awaitMemory?.(transfer.signal, bytes)
           const value = new Uint8Array(bytes)
           let at = 0

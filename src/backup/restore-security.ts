@@ -14,7 +14,10 @@ export type SavedSecurity = Pick<SecurityRecord, 'rules' | 'revoked'>
 export interface SecurityTarget {
   /** Returns the cluster's current access rules and revocations. */
   security(): SavedSecurity & { readonly clusterId: string }
-  /** Returns the reason why the cluster cannot accept rules or revocations, or undefined if it can. */
+  /**
+   * Returns the reason why access rules and revocations cannot be restored into this cluster, or undefined if they can
+   * be.
+   */
   obstacle(): string | undefined
   /** Adds the saved revocations, and applies the saved rules if the cluster has no rules. */
   secure(saved: SavedSecurity): Promise<void>

@@ -1,6 +1,7 @@
 /**
- * Parses options with several values: the option is repeated, or its values are separated by commas. Values separated
- * by spaces are not supported, because the option would swallow a following argument (`node info -a host:port node1`).
+ * Parses a command-line option with several values. Users either repeat the option or separate the values by commas.
+ * Spaces are not supported as separators, because the option would then swallow a following argument, such as `node1`
+ * in `node info -a host:port node1`.
  */
 
 export function listed(text: string, before: readonly string[] | undefined): readonly string[] {
