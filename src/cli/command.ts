@@ -67,14 +67,14 @@ class NarrowHelp extends Help {
     return `${super.optionDescription(option)}${option.mandatory ? ' (required)' : ''}`
   }
 
-  /** Lists of commands show only the first sentence of each description. */
+  /** Returns only the first sentence of a command's description, for the list of subcommands in the help. */
   override subcommandDescription(command: BaseCommand): string {
     return command.name() === 'help'
       ? 'Show the help of a command.'
       : command.description().replace(/\. .*/, '.')
   }
 
-  /** Puts the common options after the command's own. */
+  /** Lists the command's own options first in the help, followed by the common options. */
   override groupItems<T extends BaseCommand | Option>(
     _all: T[],
     visible: T[],

@@ -120,7 +120,8 @@ function ruleCommand(name: string): ClusterCommand {
 
 async function warnOfRegions(api: Pick<AdminApi, 'listRegions'>, names: readonly string[]): Promise<void> {
   if (names.length === 0) return
-  // Ignore a failure here, because the command has already succeeded, and the new rule may deny this call.
+  // Ignore a failure to list the regions, which are needed only for a warning. The new access rule may even have taken
+  // away the caller's permission to list them.
   const known = await api.listRegions({}).catch(() => undefined)
   for (const name of new Set(names))
     if (known?.regions.every((region) => region.name !== name) === true)

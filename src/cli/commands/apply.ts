@@ -37,8 +37,8 @@ async function apply(options: ApplyOptions): Promise<void> {
         ? 'there is nothing to apply'
         : [...steps.map(stepText), dryRun ? 'nothing was changed' : 'applied'].join('\n'),
     )
-  // Do not contact the cluster if the file has no relevant edits, so that an upgrade meant to repair a broken cluster
-  // does not fail here.
+  // Do not contact the cluster if the file's rules, regions and groups are unchanged. This command may run as part of
+  // an upgrade, and must not block an upgrade that is meant to repair an unreachable cluster.
   if (earlier !== undefined && isUnedited(wanted, earlier)) return show([])
   await withCluster(options, async (api) => {
     const used = await usedBy(api)

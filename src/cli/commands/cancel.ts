@@ -1,6 +1,7 @@
 /**
- * `ringcache cluster cancel`: undoes the last change of the hash ring. If that change's rebalance has already finished,
- * the result may be unexpected, so the command asks or warns first.
+ * `ringcache cluster cancel`: undoes the last change of the hash ring, such as a node joining. The change is undone
+ * even if its rebalance has already finished, which may surprise the user. In that case, the command first asks for
+ * confirmation or prints a warning.
  */
 
 import { toCacheError } from '../../kernel/errors.ts'
@@ -36,14 +37,15 @@ export function cancelCommand(): Command {
 export async function mayBeOver(api: AdminApi): Promise<boolean> {
   try {
     const { progress, changeRunning } = await api.rebalance({ action: 'SHOW', includeDrained: false })
-    // Nodes of earlier releases omit `changeRunning`, so fall back to the pending removals. `progress.state` would not
-    // do, because it is also `running` during a repair, which has no copies to remove.
+    // Nodes of earlier releases omit `changeRunning`. For these nodes, assume that a rebalance is running if there are
+    // copies left to remove. `progress.state` cannot be used, because it is also `running` during a repair, which
+    // removes no copies.
     const isRunning = changeRunning ?? progress.removalsLeft > 0
     // No warning is needed if nothing has ever moved, because the node then refuses to cancel.
     return !isRunning && progress.copiesTotal > 0
   } catch (error) {
-    // Assume that the rebalance may be over if the caller cannot check. Cancelling needs only the permission `admin`,
-    // which does not include `monitor`.
+    // If the caller may not query the rebalance, assume that it may have finished. Such a caller may still cancel,
+    // because cancelling needs the permission `admin`, whereas the query needs `monitor`.
     if (toCacheError(error).code === 'PERMISSION_DENIED') return true
     throw error
   }

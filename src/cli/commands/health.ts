@@ -63,9 +63,11 @@ async function healthOf(address: string, { live, member, timeout }: HealthOption
 }
 
 /**
- * Returns whether the node has formed a cluster on its own, while most configured nodes belong to a larger cluster. The
- * node cannot detect this itself if it was started with a file that lists no other nodes. The check is skipped for
- * addresses that do not come from a configuration file, because they may belong to different clusters on purpose.
+ * Returns whether the node has formed a single-node cluster, while most configured nodes belong to another cluster. A
+ * node that was started with a file that lists no other nodes cannot detect this mistake itself.
+ *
+ * The check is skipped if the addresses do not come from a configuration file, because such addresses may belong to
+ * different clusters on purpose.
  */
 async function isStray(address: string, options: HealthOptions): Promise<boolean> {
   if (options.live || (options.address ?? process.env['RINGCACHE_ADDRESS']) !== undefined) return false

@@ -63,8 +63,8 @@ function clusterNameOf(config: string): string {
 }
 
 function configText({ config, nodes, port }: InitOptions): string {
-  // Give a non-default configuration file its own data directories, because two clusters in one folder must not share
-  // them.
+  // If the configuration file has a non-default name, include that name in the data directories. Two clusters that are
+  // configured in one folder must not share their data directories.
   const { base, name } = parse(config)
   const dataDir = (id: string): string =>
     base === DEFAULT_CONFIG ? '' : `, dataDir: ${JSON.stringify(`data/${name}/${id}`)}`

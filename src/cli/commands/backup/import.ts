@@ -156,8 +156,8 @@ async function regionPreparer(
 }
 
 /**
- * Applies the exported settings to a region that this import has already created, when the header line comes after the
- * region's entries.
+ * Applies a region's exported settings after this import has already created the region. This is needed if the file's
+ * header line, which holds the settings, comes after the region's entries.
  */
 async function applyExportedSettings(api: AdminApi, name: string, exported: RegionMessage): Promise<void> {
   const { region } = await api.alterRegion({ name, settings: settingsOf(exported) })

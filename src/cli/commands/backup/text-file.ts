@@ -75,7 +75,7 @@ class FileTarget implements TextTarget {
   }
 
   async write(text: string): Promise<void> {
-    // writeFile continues at the handle's position until everything is written.
+    // On a file handle, `writeFile` does not replace the file. It writes the whole text at the current position.
     await this.#handle.writeFile(text).catch((cause) => fail(this.#path, cause))
   }
 

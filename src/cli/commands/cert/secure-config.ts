@@ -17,7 +17,10 @@ export interface SecureConfig {
   readonly config: ClusterConfig & { readonly tls: TlsConfig }
   /** The text of the `tls` section to add, if the file lacks that section. */
   readonly section?: string
-  /** Adds the section to the file. @returns false when that has to be done by hand */
+  /**
+   * Appends the `tls` section to the configuration file.
+   * @returns false if the file could not be edited, so that the user must add the section by hand
+   */
   readonly addSection?: () => Promise<boolean>
 }
 
