@@ -53,7 +53,10 @@ const AMOUNTS = {
   count: { argument: '<count>', example: '', parse: integer },
 }
 
-/** The limit settings, which are always the first setting columns in a table of regions. */
+/**
+ * The settings that limit a region's entry count, size and time to live. Tables of regions show these settings before
+ * all other settings.
+ */
 const LIMITS: readonly SettingName[] = ['maxEntries', 'sizeBytes', 'ttlMs']
 const OTHERS = REGION_SETTINGS.filter((name) => !LIMITS.includes(name))
 const OTHER_COLUMNS: readonly Column[] = [

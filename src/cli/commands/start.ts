@@ -18,7 +18,7 @@ export function startCommand(): Command {
     .option('-c, --config <file>', 'configuration file of the cluster', 'cluster.yaml')
     .action(async ({ node: nodeId, config }: { node: string; config: string }) => {
       sizeHeapForNode()
-      // Import the node lazily, because it takes longer to load than everything that the other commands need.
+      // Import the node's code only here, so that the other commands do not pay for its long load time.
       const { CacheNode } = await import('../../node/cache-node.ts')
       optimizeSooner()
       const run = new NodeRun({

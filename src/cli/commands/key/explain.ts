@@ -64,7 +64,7 @@ export function explainCommand(): Command {
 async function explain(access: CacheAccess, placement: KeyPlacement, key: string): Promise<Explanation> {
   const { client } = access
   const [primary, copies, counted] = await Promise.all([
-    // Do not read from a blocked partition, because the read would only time out.
+    // Skip the read if no node may serve the key's partition, because the read would only time out.
     placement.isBlocked
       ? { entry: undefined, problem: 'no node may serve it' }
       : read(() => client.getEntry(key)),

@@ -22,7 +22,10 @@ export class RegionCommand extends ClusterCommand {
     this.option('-r, --region <name>', 'region to use', 'default')
   }
 
-  /** Sets an action that receives a client of the region, the options and then the arguments of the command. */
+  /**
+   * Sets the command's handler. `run` is called with a cache client for the selected region, the parsed options, and
+   * the command's arguments.
+   */
   cacheAction<Options extends KeyOptions, Args extends unknown[]>(
     run: (access: CacheAccess, options: Options, ...args: Args) => Promise<void>,
   ): this {

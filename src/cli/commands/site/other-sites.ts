@@ -35,8 +35,9 @@ export interface SilentSite {
 /** Time limit for clearing one partition, retries included. */
 const CLEAR_MS = 30_000
 /**
- * The groups of environment variables that can be overridden per site. If a site overrides any variable of a group, it
- * uses none of that group's common values.
+ * The groups of credential variables that can be overridden for each remote site. If one variable of a group is set for
+ * a site, such as RINGCACHE_SITE_US_CA, all general variables of that group, such as RINGCACHE_CERT, are ignored for
+ * that site.
  */
 const VARIABLES = [
   ['TOKEN', 'TOKEN_FILE'],
@@ -78,7 +79,10 @@ function optionsFor({ name, address }: SiteAddress, options: SharedOptions): Sha
   return { ...options, address: [address], variables }
 }
 
-/** Builds the connection settings that the `direct` bus needs for each peer site, with that site's own credentials. */
+/**
+ * Builds the settings for connecting directly to each peer site, without a message broker. Each site gets its own
+ * credentials.
+ */
 export async function directSites(
   peers: readonly SiteAddress[],
   options: SharedOptions,
@@ -129,7 +133,8 @@ export async function withSites<T>(
 
 /**
  * Works like `withSites`, but leaves out the sites that do not answer.
- * @param mayFail returns whether a site is also left out if it answers with an error
+ * @param mayFail returns true for a site that should also be left out when it answers with an error. Errors from the
+ * other sites are thrown.
  */
 export function withAnsweringSites<T>(
   addresses: readonly SiteAddress[],

@@ -1,4 +1,7 @@
-/** `ringcache site sync`: runs a synchronizer for each linked region until a signal stops it. */
+/**
+ * `ringcache site sync`: replicates the changes of each linked region to the other clusters (sites), until a signal
+ * stops the command.
+ */
 
 import { Option } from 'commander'
 import { systemClock } from '../../../adapters/system/clock.ts'
@@ -70,8 +73,8 @@ async function run({ client, topology }: CacheAccess, bus: Bus, options: SyncOpt
     const onError = (error: unknown): void => log.failure(name, error)
     try {
       const sync = running.get(name)
-      // Start a synchronizer if the region has none. Its state is logged at the next poll, once the active synchronizer
-      // has been elected.
+      // Start a synchronizer, which sends the region's changes to the other sites, if none is running here yet. Do not
+      // log its state until the next poll, because the site's synchronizers must first elect the active one.
       if (sync === undefined)
         return void running.set(name, await synchronizer(client.region(name), { bus, onError }))
       if (!isLinked(sites)) return log.state(name, '', 'waits for `ringcache site add`')
@@ -124,8 +127,8 @@ function busOf(options: SyncOptions): Bus {
     })
   if ((topic ?? tls ?? mechanism) !== undefined)
     throw invalidArgument('--topic, --kafka-tls and --kafka-sasl need the brokers: add --kafka')
-  // Resolve the peer sites each time the bus opens, because the members may change while the command runs, and each
-  // member has its own credentials.
+  // Look up the peer sites and their credentials each time the connections are opened, because sites may be added or
+  // removed while the command runs.
   return {
     async open(context) {
       return direct(await directSites(context.peers, options, CALL_MS)).open(context)
@@ -152,8 +155,8 @@ class SyncLog {
   }
 
   /**
-   * Logs a state if it has changed.
-   * @param isUsual whether this is the normal state, which is not logged when it is the first state seen
+   * Logs `message` if it differs from the last state of this region and subject.
+   * @param isUsual whether `message` describes the healthy state, which is logged only after a different state
    */
   state(region: string, subject: string, message: string, isUsual = false): void {
     const key = `${region} ${subject}`

@@ -78,8 +78,8 @@ async function warm(
 }
 
 /**
- * Returns a callback that shows the progress. If nothing has advanced since the last report, the callback also looks up
- * the cause.
+ * Returns a callback that shows the progress of copying a region. If no key was processed since the last report, the
+ * callback also looks up what is blocking the copy.
  */
 function reporterOf(region: string, copies: Copies, options: WarmOptions): (progress: WarmProgress) => void {
   const show = progressReporter(options, (progress: WarmProgress) => `${region}: ${progressText(progress)}`)
