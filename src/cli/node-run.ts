@@ -1,6 +1,6 @@
 /**
- * Keeps a node running until it is stopped. Restarts the node when its cluster has declared it dead although it was
- * running.
+ * Keeps a node running until it is told to stop. If the cluster wrongly declares the running node dead, the node is
+ * restarted.
  */
 
 import type { CacheError } from '../kernel/errors.ts'
@@ -46,15 +46,15 @@ export class NodeRun {
       this.#node = node
       const failure = await node.failed
       if (this.#stopping) return
-      // Exit unless the cluster has declared the node dead, because a restart does not fix a broken disk or
-      // configuration.
+      // Restart only if the cluster has declared the node dead (CLOSED). Exit after any other failure, because a
+      // restart would not fix a broken disk or configuration.
       if (failure.code !== 'CLOSED') {
         report(failure.message)
         exit(failure.code === 'CONFIGURATION' ? EXIT.usage : EXIT.failed)
         return
       }
-      // A failed shutdown is only reported, because the restarted node copies its data from the other nodes, with or
-      // without a snapshot.
+      // If the shutdown fails, print the error and restart anyway. The restarted node does not need the final snapshot,
+      // because it copies its data from the other nodes.
       await node.close().catch(report)
       if (this.#stopping) return
       this.#node = undefined

@@ -138,8 +138,8 @@ export function nodeTable(nodes: ClusterStatus['members']): string {
 }
 
 /**
- * Returns the state to display for a node. Liveness can override the recorded state, because the topology records a
- * failure only when a majority of the voters agrees.
+ * Returns the state to display for a node. A node that is seen as dead is shown as `down` even if the topology still
+ * lists it as active, because the topology records a failure only once a majority of the voters agrees.
  */
 function stateOf({ state, liveness, drained }: NodeViewMessage): string {
   if (state !== 'failed' && state !== 'gone' && (liveness === 'dead' || liveness === 'left')) return 'down'

@@ -36,8 +36,8 @@ const DEFAULT_CONFIG = 'cluster.yaml'
 const DEFAULT_ADDRESS = '127.0.0.1:7401'
 const TIMEOUT_MS = 5_000
 /**
- * The error codes whose cause may lie elsewhere in the cluster, and the time that a command spends looking for that
- * cause.
+ * If a command fails with one of these error codes, it asks the cluster for problems that may explain the error, and
+ * waits up to EXPLAIN_MS for the answer.
  */
 const UNEXPLAINED: readonly ErrorCode[] = ['TIMEOUT', 'UNAVAILABLE', 'OUTCOME_UNKNOWN', 'NOT_READY']
 const EXPLAIN_MS = 1500
@@ -58,7 +58,7 @@ export class ClusterCommand extends Command {
   }
 
   /**
-   * Sets an action that receives the client of `ringcache/admin`, the options and then the arguments of the command.
+   * Sets the command's handler. `run` is called with an admin client, the parsed options, and the command's arguments.
    */
   clientAction<Options extends SharedOptions, Args extends unknown[]>(
     run: (admin: Admin, options: Options, ...args: Args) => Promise<void>,
@@ -142,8 +142,9 @@ export function pause(delayMs: number): Promise<void> {
 }
 
 /**
- * Returns the cluster that the command is meant for, or undefined if any cluster is acceptable. `--address` overrides
- * any configuration file, and RINGCACHE_ADDRESS overrides the default file in the current folder.
+ * Returns the cluster name that the configuration file gives, so that the command can refuse a different cluster.
+ * Returns undefined if any cluster is acceptable. The file is ignored if `--address` is given, and the default file is
+ * also ignored if RINGCACHE_ADDRESS is set.
  */
 export async function expectedClusterOf({
   address,

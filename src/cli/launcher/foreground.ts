@@ -42,8 +42,8 @@ export async function runInForeground(cluster: LocalCluster, options: Foreground
   } catch (error) {
     if (!signal.aborted || toCacheError(error).code !== 'ABORTED') throw error
   }
-  // Stop the nodes only after a signal. Otherwise this command's nodes have all exited, and any running nodes belong to
-  // another `ringcache up`.
+  // Stop the nodes only if a signal has arrived. Without a signal, this point is reached only when all nodes started
+  // here have exited, so any running nodes belong to another `ringcache up`.
   if (signal.aborted) await stopCluster(options.file)
   console.log('stopped')
 }
@@ -60,8 +60,8 @@ export function stopSignal(): AbortSignal {
 }
 
 /**
- * Starts the cluster. If the nodes need a recovery, they keep running, and this function waits for the operator to run
- * the recovery elsewhere.
+ * Starts the cluster. If the cluster cannot serve without `ringcache cluster recover`, the nodes keep running, and this
+ * function waits until the operator has run that command in another terminal.
  * @returns false if all nodes have exited during that wait
  */
 async function start(cluster: LocalCluster, signal: AbortSignal): Promise<boolean> {
@@ -93,7 +93,8 @@ async function watch(cluster: LocalCluster, signal: AbortSignal): Promise<void> 
       for (const [i, { id }] of cluster.nodes.entries())
         if (states[i] !== before[i]) console.log(`${id} is ${states[i]}`)
     }
-    // Leave only if all nodes were stopped in two consecutive polls, because they may just be restarting.
+    // Stop watching only if two consecutive polls find all nodes stopped. After one such poll, the nodes may just be
+    // restarting.
     if ([...before, ...states].every((state) => state === 'stopped')) break
     before = states
   }

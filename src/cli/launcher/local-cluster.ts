@@ -30,8 +30,8 @@ export interface LocalNode extends NodeConfig {
 /** The time limit for stopping a node that takes no snapshots. */
 const STOP_MS = 10_000
 /**
- * The time that a stop may take in addition to the snapshot's time limit. An overdue snapshot may also go without
- * progress for this long before the node is killed.
+ * The extra time that a node gets to shut down, on top of the time limit for its final snapshot. After that, the node
+ * is killed once its snapshot has made no progress for this same length of time.
  */
 const STOP_MARGIN_MS = 30_000
 /** The snapshot time limit that is assumed if the configuration cannot be read. */
@@ -143,7 +143,7 @@ export class LocalCluster {
 
   /**
    * Checks that the node's ports are free by binding them, which detects any process that holds a port. A health check
-   * could mistake another cluster's node for this node.
+   * is not used for this, because it could mistake another cluster's node for this node.
    */
   async #checkPorts({ id, address, host, port, listen, http }: LocalNode): Promise<void> {
     const main = listen ?? { host, port, text: address }
@@ -196,8 +196,8 @@ function startingNode(node: LocalNode): StartingNode {
       if (process.pid() !== undefined) return state
       throw new CacheError('INTERNAL', `${id} ended while it started:\n${process.lastLines(5)}`)
     },
-    // Until the process listens, its CPU time shows progress, because it has no timers yet and uses the CPU only for
-    // starting.
+    // Until the process listens, treat growing CPU time as progress. The process has no timers yet, so all its CPU time
+    // goes into starting up.
     progress: (state) =>
       state === 'starting' && !process.hasListened() ? process.cpuTime() : process.lastStep(),
     obstacle: (state) => (state === 'starting' ? silenceOf(node) : process.obstacle()),

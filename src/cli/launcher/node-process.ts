@@ -35,8 +35,8 @@ export interface StopLimits {
   /** The node is killed after this time, unless it is still writing its snapshot. */
   readonly limitMs: number
   /**
-   * The snapshot counts as stalled once the result of `saved` has not changed for this long. Both fields are absent for
-   * a node without snapshots.
+   * `saved` returns a string that changes while the node writes its shutdown snapshot. The snapshot counts as stalled
+   * if that string stays the same for `stillMs`. Both fields are absent for a node without snapshots.
    */
   readonly stillMs?: number
   readonly saved?: () => string
@@ -104,8 +104,8 @@ export class NodeProcess {
     }
     const command = (Number.isInteger(pid) && pid > 0 && commandOf(pid)) || ''
     const [, file = '', id] = STARTED.exec(command) ?? []
-    // Also accept a file in the launcher's folder, which holds the derived configurations with a different number of
-    // nodes.
+    // The process is this node if it was started with this node's id and configuration file. Also accept any file in
+    // the launcher's folder, where the launcher writes copies of the configuration with a different number of nodes.
     const isOwn = id === this.id && (file === this.#home.file || dirname(file) === this.#home.folder)
     return isOwn ? pid : undefined
   }
@@ -175,7 +175,8 @@ export class NodeProcess {
       const child = spawn(process.execPath, args, {
         cwd: this.#home.base,
         env: { ...process.env, [LAUNCHED_VARIABLE]: String(nodeCount) },
-        // Give a tied node an IPC channel. The node stops when that channel closes.
+        // If the node must stop with this process (`isTied`), give it an IPC channel. The node stops when that channel
+        // closes.
         stdio: ['ignore', log, log, ...(isTied ? (['ipc'] as const) : [])],
         // Put the node in its own process group, so that it does not get the terminal's Ctrl-C in addition to the
         // launcher's signal.
@@ -208,8 +209,8 @@ export class NodeProcess {
       const still = stillMs === undefined ? '' : `, saved nothing for ${stillMs / 1000} s,`
       return `${this.id} did not stop within ${limitMs / 1000} s${still} and was killed. ${unsaved}`
     }
-    // Look for a failure in the log, because only the parent process can get the exit code. A failing node prints the
-    // reason as plain text between its JSON lines.
+    // Search the log for a shutdown failure. The exit code is not available, because this process may not be the node's
+    // parent. A failing node prints the reason as plain text between its JSON lines.
     const lines = this.#linesFrom(logBytes)
     const reason = lines.find((line) => !/^\{|\}$/.test(line))
     if (reason !== undefined) return `${this.id} stopped with an error: ${reason}\nSee ${this.logFile}.`
@@ -263,7 +264,7 @@ export class NodeProcess {
   }
 }
 
-/** Returns a function that checks whether a stop that begins now has run out of time. */
+/** Returns a function that reports whether a node's shutdown, timed from now, has taken too long. */
 function newOverdueCheck({ limitMs, stillMs = 0, saved = () => '' }: StopLimits): () => boolean {
   const begunMs = systemClock.monotonicMs()
   let seen = { state: saved(), sinceMs: begunMs, atMs: begunMs }

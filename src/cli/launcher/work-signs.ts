@@ -1,6 +1,6 @@
 /**
- * Detects that another process is working without asking that process. Each indicator is a string that changes as the
- * work proceeds.
+ * Detects from the outside whether another process is making progress, by its CPU time or its file writes. Each
+ * indicator is a string that changes as the work proceeds.
  */
 
 import { spawnSync } from 'node:child_process'

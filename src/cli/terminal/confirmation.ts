@@ -1,4 +1,7 @@
-/** Asks for confirmation before a command whose effects go beyond what its arguments name. */
+/**
+ * Asks the operator to confirm a command that affects more than its arguments show, such as deleting all keys that
+ * match a pattern.
+ */
 
 import { createInterface } from 'node:readline/promises'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'

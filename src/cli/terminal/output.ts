@@ -22,7 +22,7 @@ export function print(options: OutputOptions, answer: object, text: () => string
   console.log(options.output === 'json' ? shownJson(answer, 2) : escapeExceptNewlines(text()))
 }
 
-/** Prints progress, a warning or an error to stderr, apart from the command's result. */
+/** Prints progress, a warning or an error to stderr, so that stdout carries only the command's result. */
 export function report(text: string): void {
   console.error(escapeExceptNewlines(text))
 }

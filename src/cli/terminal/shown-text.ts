@@ -5,7 +5,10 @@
 
 import { escapedCharacter } from '../../kernel/one-line.ts'
 
-/** Control, format and private characters, lone surrogates, and white space other than the two usual spaces. */
+/**
+ * Matches characters that must be escaped for display: control, format and private-use characters, lone surrogates, and
+ * all white space except the ASCII space and the ideographic space.
+ */
 const HIDDEN = /(?![ \u3000])[\p{C}\p{Z}]/u
 const HIDDEN_ALL = new RegExp(HIDDEN, 'gu')
 const WIDE =

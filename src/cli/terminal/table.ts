@@ -13,8 +13,8 @@ type Cell = string | number
 export interface Column {
   readonly title: string
   /**
-   * If space is short, the column is dropped when all its cells equal this value. With undefined, the column may be
-   * dropped whatever it contains.
+   * The value that this column normally holds. If the table is too wide, the column is dropped when all its cells have
+   * this value. If `usual` is undefined, the column may be dropped whatever it contains.
    */
   readonly usual: Cell | undefined
 }
