@@ -31,8 +31,8 @@ export interface AlertsConfig {
 }
 
 /**
- * The default alert of each metric, which has the same name as the metric. The memory threshold allows for a backup,
- * which takes a full cache up to 4 % above its watermark of 0.9.
+ * The default alert of each metric, which has the same name as the metric. The memory threshold is set so that a backup
+ * does not trigger the alert: a full cache uses 90 % of its memory limit, and a backup adds up to 4 %.
  */
 const DEFAULTS: Readonly<Record<AlertMetric, Pick<AlertRule, 'threshold' | 'forMs'>>> = {
   memory: { threshold: 0.95, forMs: 30_000 },

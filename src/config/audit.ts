@@ -65,8 +65,7 @@ export function auditOf(file: ProtectedFile): AuditConfig | undefined {
 }
 
 /**
- * Returns whether clients or nodes must authenticate, either now or once the cluster has finished introducing
- * authentication.
+ * Returns whether authentication is configured for clients or nodes, even if it is still optional during a migration.
  */
 function isProtected({ auth, tls }: ProtectedFile): boolean {
   return needsTokens(auth) || auth.secret !== undefined || (tls !== undefined && tls.clients !== 'optional')

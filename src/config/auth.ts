@@ -162,7 +162,7 @@ export function withAuthPaths(config: AuthConfig, change: (path: string) => stri
   return { ...config, jwt: { ...signed, keys: { ...signed.keys, path: change(signed.keys.path) } } }
 }
 
-/** Whether clients need credentials, other than a certificate. */
+/** Returns whether clients can authenticate with tokens, either static tokens or JWTs. */
 export function needsTokens({ tokens, jwt: signed }: AuthSection): boolean {
   return tokens !== undefined || signed !== undefined
 }

@@ -105,11 +105,11 @@ function portContradictions(file: ClusterFile): Problem[] {
       const path = ['nodes', index, option]
       if (exposed !== undefined && !isLoopback(socket.host))
         return [conflict(path, socket.text, unprotected(exposed))]
-      // Compare wildcard and loopback ports per machine, because nodes on different machines may all listen on
-      // 127.0.0.1 or 0.0.0.0.
+      // A port on a wildcard or loopback address conflicts only with other ports on the same machine, because nodes on
+      // different machines may all listen on 127.0.0.1 or 0.0.0.0.
       const isOwn = isWildcard(socket.host) || (isLoopback(socket.host) && !isLoopback(node.address.host))
-      // Treat a node with `listen` as a machine of its own, because containers behind one host's mapped ports may all
-      // listen on the same port.
+      // Treat each node that sets `listen` as a separate machine. Such nodes may run in containers on one host, where
+      // they can all listen on the same internal port.
       const machine = node.listen === undefined ? node.address.host : node.address.text
       const port = key(isOwn ? { host: machine, port: socket.port } : socket)
       if (taken.has(port))

@@ -1,9 +1,12 @@
-/** Finds what was probably meant by a value or name that is not allowed. */
+/** Suggests what the user probably meant by an invalid value or option name in the configuration. */
 
 import { misleadingCharacter } from './characters.ts'
 import { AMBIGUOUS_NUMBER, type Kind } from './kinds.ts'
 
-/** A name is suggested when at most this many letters, and fewer than half of them, differ. */
+/**
+ * A known name is suggested for a misspelled word only if the two differ in at most this many letters, and in fewer
+ * than half of the word's letters.
+ */
 const EDITS_MAX = 3
 
 const UNITS: readonly (readonly [RegExp, string])[] = [
@@ -38,8 +41,8 @@ export function correctionOf(kind: Kind<unknown>, value: unknown): string | unde
 }
 
 /**
- * Works like `correctionOf`, for a value that should be a map or a list but is not. The option's `name` is checked too,
- * because the cause may be there, such as a no-break space after the colon.
+ * Returns a hint for an option whose value should be a map or a list, but is something else. The option's `name` is
+ * examined too, because the typo may have ended up in the name, such as a no-break space after the colon.
  */
 export function structureCorrection(value: unknown, name: string | number | undefined): string | undefined {
   const isText = typeof value === 'string'

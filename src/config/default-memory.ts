@@ -1,9 +1,9 @@
 /**
- * The default of `memory.limit` is 1 GB, or less if the node's machine or container has less memory.
+ * Chooses the default of `memory.limit`, which is 1 GB, or less if the node's machine or container has less memory.
  *
- * A file is always validated against 1 GB, so its validity does not depend on the machine. The default is lowered only
- * in a node's own process, which also caps the backlog at half of the lowered limit. The backlog can still hold any
- * value, because the largest allowed `limits.value` is half of the smallest memory limit.
+ * Validation always assumes the default of 1 GB, so that a file's validity does not depend on the machine. Only a
+ * node's own process lowers the default, and then also caps the replication backlog at half of the lowered limit. The
+ * capped backlog can still hold any value, because `limits.value` is never more than half of the smallest memory limit.
  */
 
 import type { ClusterFile } from './schema.ts'
@@ -23,8 +23,8 @@ const MIB = 1024 * 1024
 const DEFAULT_BYTES = 1024 * MIB
 export const LIMIT_BYTES_MIN: number = 128 * MIB
 /**
- * The memory that is left free for a health check, one further command, and the code of Node.js. The Helm chart
- * reserves the same amount.
+ * The memory that is kept out of the default limit. It leaves room for a health check process, one other `ringcache`
+ * command, and the Node.js binary. The Helm chart reserves the same amount.
  */
 const RESERVED_BYTES = 128 * MIB
 

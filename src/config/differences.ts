@@ -90,8 +90,8 @@ export function edits(config: ClusterConfig, started: ClusterConfig, nodeId: str
 }
 
 /**
- * Blanks `streamsMax` if it is the default derived from the memory limit, so that a change of that limit is not also
- * reported as an edit of `limits`.
+ * Sets `streamsMax` to 0 if it has the default value that follows from `memory.limit`. Otherwise an edit of
+ * `memory.limit` would also be reported as an edit of the `limits` section.
  */
 function withoutDerivedDefaults(config: ClusterConfig): ClusterConfig {
   const { limits, memory } = config
@@ -164,8 +164,8 @@ function regionDifferences(region: RegionConfig, { regions }: Topology): Differe
   const { name } = region
   const used = regions.find((one) => one.name === name)
   if (used === undefined) {
-    // Always suggest an explicit `minInSync` for a region with `write`, because its default depends on the replication
-    // factor.
+    // For a database-backed region (one with `write`), always include `minInSync` in the suggested command, because the
+    // default of `minInSync` then depends on the replication factor.
     const usual = region.write === undefined ? DEFAULT_SETTINGS : { ...DEFAULT_SETTINGS, minInSync: 0 }
     return [missing('region', name, [...fixedFlags(region), ...flagsFrom(usual, region)])]
   }

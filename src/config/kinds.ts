@@ -6,11 +6,14 @@ import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
 import { parseBytes, parseDurationMs } from '../kernel/units.ts'
 
 export interface Kind<T> {
-  /** A description of the allowed values, which completes an error message such as "… is 9; allowed: ". */
+  /** A description of the allowed values. Error messages print it after the word "allowed:". */
   readonly allowed: string
   /** An example value, which error messages show after `allowed`. */
   readonly example?: string
-  /** Whether the option expects a string, so that a bare number or `true` probably just lacks quotes. */
+  /**
+   * Whether the option expects a string. If so, and the file has a number or a boolean, the error message suggests
+   * adding quotes.
+   */
   readonly text: boolean
   /** Whether the value is a secret, which error messages must never show. */
   readonly isSecret?: true

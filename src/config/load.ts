@@ -20,7 +20,7 @@ import { objectSource, type Source, yamlSource } from './source.ts'
 import type { Variables } from './variables.ts'
 import { warningsOf } from './warnings.ts'
 
-/** The facts about the reading process and its machine on which a configuration depends. */
+/** The details of this process and its machine that affect how a configuration is read. */
 export interface Surroundings {
   /** Environment variables. */
   readonly variables: Variables
@@ -77,8 +77,8 @@ export function parseClusterConfig(
 }
 
 /**
- * Validates an object with the same structure as the file; messages call it `name`. Its strings are taken literally:
- * `${NAME}` is not substituted.
+ * Validates a configuration object that has the same structure as cluster.yaml. Error messages use `name` in place of a
+ * file name. Strings are taken literally, so `${NAME}` is not substituted.
  * @throws CacheError CONFIGURATION naming each mistake.
  */
 export function resolveClusterConfig(

@@ -11,7 +11,7 @@ import { type OptionPath, type Problem, unknownOption } from './problems.ts'
 export interface OptionDoc {
   /** A description of what the option does, in one or two sentences. */
   readonly description: string
-  /** A description of the allowed values, which completes an error message such as "… is 9; allowed: ". */
+  /** A description of the allowed values. Error messages print it after the word "allowed:". */
   readonly allowed: string
   /** The default, as a literal or as a phrase. */
   readonly default: string
