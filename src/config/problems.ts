@@ -15,7 +15,10 @@ export interface Problem {
   readonly path: OptionPath
   /** Whether the mistake is the key itself, not its value. */
   readonly atKey?: boolean
-  /** The other option of a conflict, whose position is reported when `path` does not occur in the file. */
+  /**
+   * The other option involved in a conflict between two options. If `path` does not occur in the file, the error points
+   * at this option instead.
+   */
   readonly related?: OptionPath
   /** The value, if the message needs it. */
   readonly found?: unknown
@@ -42,8 +45,8 @@ export interface WrittenOption {
 
 const FOUND_LENGTH_MAX = 60
 /**
- * A message counts as quoting a string if it contains PART_LENGTH consecutive characters from the string's first
- * PARTS_END characters.
+ * `quotesPartOf` detects a leaked secret by searching a message for any PART_LENGTH consecutive characters of the
+ * secret. Only the secret's first PARTS_END characters are considered.
  */
 const PART_LENGTH = 8
 const PARTS_END = 1024
@@ -54,7 +57,9 @@ const PARTS_END = 1024
 const REST_OF_VALUE = /^[\d*]/
 /** A user name and password, as in `http://me:secret@host`. */
 const CREDENTIALS = /^((?:[a-z][a-z\d+.-]*:\/\/)?).*:.*@/i
-/** Sections in which a misplaced text may be a secret. */
+/**
+ * The configuration sections in which an invalid string may be a misplaced secret, which error messages must not show.
+ */
 const WITH_SECRETS: readonly unknown[] = ['auth', 'encryption', 'tls']
 
 export function problemText(problem: Problem, written: WrittenOption): string {
@@ -96,7 +101,10 @@ function foundText(value: unknown): string {
   return text.length > FOUND_LENGTH_MAX ? `${text.slice(0, FOUND_LENGTH_MAX)}…` : text
 }
 
-/** A value that is valid by itself but conflicts with another option. `reason` completes "… is 9, but ". */
+/**
+ * Builds the problem for a value that is valid by itself but conflicts with another option. The message has the form
+ * "<option> is <found>, but <reason>".
+ */
 export function conflict(path: OptionPath, found: unknown, reason: string): Problem {
   return { path, found, message: `, but ${reason}` }
 }

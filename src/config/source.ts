@@ -148,8 +148,8 @@ function unreadable(document: Document.Parsed): SyntaxMistake[] {
 }
 
 /**
- * Substitutes environment variables in scalar values, so that a variable can never change the document's structure.
- * `original` receives each text as it was before substitution.
+ * Substitutes environment variables in the parsed scalar values. Substituting after parsing ensures that a variable can
+ * never change the document's structure. `original` receives each text as it was before substitution.
  */
 function resolveScalars(
   document: Document.Parsed,

@@ -46,8 +46,8 @@ export class Acceptor {
   }
 
   /**
-   * The highest epoch that this voter has learned or has accepted a value for. An accepted epoch counts, because
-   * another node may already know that it is decided.
+   * The highest topology epoch that this voter knows to be decided, or for which it has accepted a value. An epoch with
+   * an accepted value is included, because it may already be decided without this voter knowing.
    */
   get highestAccepted(): number {
     const { slot, accepted } = this.#state
@@ -75,7 +75,9 @@ export class Acceptor {
     return { vote: { kind: 'accepted', slot, ballot, voter: this.voter }, persist: !repeated }
   }
 
-  /** Records that the node has learned `epoch`, which closes that epoch's slot and all earlier slots. */
+  /**
+   * Records that the topology of `epoch` is decided. The acceptor no longer votes on that epoch or any earlier epoch.
+   */
   learned(epoch: number): void {
     if (epoch >= this.#state.slot) this.#state = open(epoch + 1)
   }

@@ -1,24 +1,25 @@
 /**
- * Delays topology changes that are not urgent, so that they share a commit. Each commit costs every node and every
- * client some time, and moving data takes thousands of steps. The coordinator therefore collects non-urgent steps for a
- * short time after each commit. The time is kept short, because many small commits disturb clients less than a few
- * commits that change hundreds of partitions.
+ * Delays topology changes that are not urgent, so that several of them can be committed together. Each commit costs
+ * every node and every client some time, and a rebalance consists of thousands of changes. The coordinator therefore
+ * collects non-urgent changes for a short time after each commit. The time is kept short, because many small commits
+ * disturb clients less than a few commits that change hundreds of partitions.
  *
- * Changes that end an outage never wait. Handovers of primaries, which block writes, wait only a few milliseconds.
+ * Changes that end an outage never wait. A planned handover of the primary role blocks writes, so it waits only a few
+ * milliseconds.
  */
 
 import type { PartitionAt, TopologyChange } from '../topology/changes.ts'
 import type { Topology } from '../topology/topology.ts'
 
 /**
- * The batching delay for the steps of copying a partition. The delay grows with the number of partitions, up to a
- * maximum.
+ * How long the topology changes that are part of copying a partition may wait to be committed together. The delay grows
+ * with the number of partitions, up to a maximum.
  */
 const STEP_PAUSE_PER_PARTITION_MS = 0.2
 const STEP_PAUSE_MAX_MS = 200
 /**
- * The batching delay for handovers of primaries. The handovers of several nodes become due together, and can then share
- * a commit.
+ * How long a handover of the primary role may wait to be committed together with other handovers. Several nodes tend to
+ * request their handovers at about the same time.
  */
 const HANDOVER_PAUSE_PER_PARTITION_MS = 0.04
 const HANDOVER_PAUSE_MAX_MS = 40
@@ -29,17 +30,19 @@ const HANDOVER_PAUSE_MAX_MS = 40
  */
 export function pauseMs(topology: Topology, change: TopologyChange): number {
   const { length } = topology.partitions
-  // Delay a handover only if its partitions are settled. A handover with unsettled earlier replica sets is part of a
-  // takeover, which ends an outage and must not wait.
+  // Delay a change of primary only if the current replicas are known to have all acknowledged writes (`isSettled`).
+  // Otherwise the change is part of a failover, which ends an outage and must not wait.
   if (change.kind === 'PrimaryMoved' && change.moves.every((move) => isSettled(topology, move)))
     return Math.min(HANDOVER_PAUSE_MAX_MS, HANDOVER_PAUSE_PER_PARTITION_MS * length)
   return isStep(change) ? Math.min(STEP_PAUSE_MAX_MS, STEP_PAUSE_PER_PARTITION_MS * length) : 0
 }
 
 /**
- * Returns whether nodes may apply the change one after another instead of all at once. This requires that the new state
- * is not urgent, and that a request to a node which has not applied the change yet is retried. A handover does not
- * qualify, because once the old primary has applied it, the partition is blocked until the new primary applies it too.
+ * Returns whether the nodes may apply the change at different times instead of all at once. Such a change must not be
+ * urgent, and requests that reach a node before it has applied the change must be retried.
+ *
+ * A handover of the primary role does not qualify, because the partition is unavailable from when the old primary
+ * applies the change until the new primary does.
  */
 export function canApplyGradually(change: TopologyChange): boolean {
   return change.kind === 'RingChanged' || isStep(change)

@@ -1,10 +1,11 @@
 /**
- * The durable consensus state of a node: the id of its disk, the last topology record that it knows, and its promise
- * and accepted value as a voter.
+ * The durable consensus state of a node: the id of its disk, the last topology record that it knows, and its Paxos
+ * promise and accepted value.
  *
- * A decided record is written without waiting, because a majority of the voters already stores it as an accepted value.
- * If that write is not confirmed yet, the record is written again together with the acceptor's state for the next slot.
- * A disk therefore never holds a later slot without the preceding record.
+ * The node does not wait for a decided record to reach the disk, because a majority of the voters already stores the
+ * decision as an accepted value. If that write is still unconfirmed when the node votes on the next epoch, the record
+ * is written again together with the vote. A disk therefore never holds a vote without the record of the preceding
+ * epoch.
  *
  * From feature level 4 on, a commit that changes only partitions is stored under its own key, as a delta on top of the
  * last full record. After a number of deltas, a full record is written again. The old deltas are removed only once that
@@ -127,7 +128,9 @@ export class ConsensusStore {
     await this.#store.write([{ key: TRIAL_KEY, value: undefined }], { sync: true })
   }
 
-  /** Schedules the deltas that the full record of `epoch` already includes for removal with the next write. */
+  /**
+   * Marks the deltas up to `epoch` for removal, because the full record now includes them. The next write removes them.
+   */
   async #dropChanges(epoch: number): Promise<void> {
     // Ignore a failure to list the old deltas. They do no harm, and are removed after the next full record.
     const kept = await this.#store.entries(CHANGE_PREFIX).catch(() => [])
@@ -170,9 +173,9 @@ function changeKey(epoch: number): string {
 }
 
 /**
- * Rebuilds the topology from a full record and its deltas.
- * @param changes the deltas in epoch order. Deltas up to the record's epoch are outdated. A missing delta means that
- * its write failed, so no vote was sent that relies on that delta or on any later delta.
+ * Rebuilds the topology from a full record and its deltas. If a delta is missing because its write failed, all later
+ * deltas are ignored. That is safe, because the node has sent no vote that depends on these deltas.
+ * @param changes the deltas in epoch order. Deltas up to the record's epoch are outdated.
  */
 function decodeRecord(
   record: Uint8Array,

@@ -32,8 +32,8 @@ export interface Draft {
 const FORMAT = 1
 
 /**
- * Builds the value for the epoch after `topology` from the changes that apply.
- * @param hash hashes the resulting record
+ * Builds the Paxos value to propose for the next epoch. Changes that cannot be applied to `topology` are left out.
+ * @param hash hashes the resulting topology record
  */
 export function draftValue(
   topology: Topology,
@@ -41,8 +41,9 @@ export function draftValue(
   hash: (record: Topology) => string = (record) => new RecordHasher().hash(record),
 ): Draft {
   const first = changes.slice(0, CHANGE_LIST_MAX)
-  // Refuse disallowed voter removals here, before they are proposed. `applyChange` cannot refuse them, because earlier
-  // releases commit such changes, and all nodes must compute the same record.
+  // Filter out the voter removals that `mayLoseVote` forbids, before they are proposed. This check cannot be in
+  // `applyChange`: nodes of earlier releases may commit such a removal, and every node must then apply it to reach the
+  // same topology.
   const refused: TopologyChange[] = first.filter(
     (change) => change.kind === 'VoterRemoved' && !mayLoseVote(topology, change),
   )
@@ -62,8 +63,8 @@ export function draftValue(
 }
 
 /**
- * Returns whether the change is refused even when it is applied alone. A change that conflicts only with another change
- * of the same commit is tried again after that commit.
+ * Returns whether the change would be refused even without the other changes of its commit. If not, the change only
+ * conflicts with one of those changes, and is tried again after the commit.
  */
 function isRefusedAlone(topology: Topology, change: TopologyChange): boolean {
   return isRefused(applyChange(topology, change))

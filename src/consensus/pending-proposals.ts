@@ -95,7 +95,8 @@ export class PendingProposals {
   }
 
   /**
-   * Ends the proposals that a newly adopted topology has committed or no longer allows.
+   * Resolves pending proposals after this node has adopted a new topology. A proposal ends as committed if `decided`
+   * contains it, and as refused if it no longer applies to the topology.
    * @param decided the changes of the commit that led to this topology, or undefined if they are not known
    */
   adopted(topology: Topology, decided: readonly TopologyChange[] | undefined): void {

@@ -26,7 +26,10 @@ export type ProposerStep =
       readonly value: Uint8Array
     }
   | { readonly kind: 'decided'; readonly slot: number; readonly value: Uint8Array }
-  /** The proposer has stopped, because no promise carried an accepted value and it has no value of its own. */
+  /**
+   * The proposer has stopped because there is nothing to propose: it has no value of its own, and no voter reported an
+   * accepted value.
+   */
   | { readonly kind: 'idle'; readonly slot: number }
 
 type Phase = 'preparing' | 'accepting' | 'over'
@@ -42,7 +45,10 @@ export class Proposer {
   /** Whether a voter has promised a higher ballot to another proposer. */
   #contested = false
   #answered = new Set<string>()
-  /** The accepted value of the highest ballot among the promises. */
+  /**
+   * Among the previously accepted values that the voters have reported in their promises, the value with the highest
+   * ballot.
+   */
   #found: AcceptedValue | undefined
   #value: Uint8Array | undefined
 
