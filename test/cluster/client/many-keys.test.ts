@@ -11,7 +11,7 @@ const keys: readonly string[] = Array.from({ length: COUNT }, (_, i) => `user:${
 const pairs = keys.map((key, i) => [key, i] as const)
 
 describe('very long lists of keys', () => {
-  it('are written, read and deleted despite a smaller maxPending, without blocking other calls', async () => {
+  it('can exceed maxPending in mset, mget and mdelete without blocking other calls', async () => {
     const { cache, run, time } = await open({ maxPending: 2500 })
     const before = await run(cache.stats())
     const others: Promise<unknown>[] = []
@@ -72,7 +72,7 @@ describe('very long lists of keys', () => {
 })
 
 describe('a short list of keys', () => {
-  it('is read in order, written with an outcome for each key, and deleted with a count', async () => {
+  it('makes mget return values in order, mset return an outcome per key, and mdelete return a count', async () => {
     const { cache, run } = await open()
     const outcomes = await run(
       cache.mset([
@@ -96,7 +96,7 @@ describe('a short list of keys', () => {
     expect(await run(cache.mdelete([]))).toBe(0)
   })
 
-  it('is sent at once, so later calls do not overtake it and later changes to its values have no effect', async () => {
+  it('is sent immediately, so neither later calls nor later mutations of the values affect the call', async () => {
     const { cache, run } = await open()
     const value = { n: 1 }
     const all = [cache.mset({ a: value, b: value }), cache.set('a', 'later')]
@@ -122,10 +122,10 @@ describe('a short list of keys', () => {
   })
 })
 
-describe('a multi-key call', () => {
+describe('in a multi-key call,', () => {
   const wrong = [...keys, 'half \ud800']
 
-  it('sends nothing if any key in its list is invalid', async () => {
+  it('nothing is sent if any key in the list is invalid', async () => {
     const { cache, run, failure, requests, time } = await open()
     for (const list of [wrong, wrong.slice(-10)]) {
       for (const call of [() => cache.mget(list), () => cache.mdelete(list)])
@@ -137,7 +137,7 @@ describe('a multi-key call', () => {
     await run(cache.set('k', 1))
   })
 
-  it('that fails on one node fails completely for mget, and only for the keys of that node for mset', async () => {
+  it('an error from one node fails the whole mget, but fails an mset only for the keys of that node', async () => {
     const { cache, run, failure, cluster } = await openBench()
     const node = cluster.node(0)
     node.behave = () => 'VALUE_TOO_LARGE'
@@ -150,7 +150,7 @@ describe('a multi-key call', () => {
     expect(await failure(cache.mget(keys))).toMatchObject({ code: 'VALUE_TOO_LARGE' })
   })
 
-  it('stops sending after a failure, and mdelete reports how many entries it has deleted', async () => {
+  it('no more keys are sent after a failure, and mdelete reports how many entries it has deleted', async () => {
     const { cache, run, failure, cluster, time } = await openBench()
     await run(cache.mset(pairs))
     for (const node of cluster.nodes) {
@@ -185,7 +185,7 @@ describe('a multi-key call', () => {
     expect(cluster.received).toHaveLength(asked)
   })
 
-  it('to mset stops after an error that is not specific to one entry, and gives every entry an outcome', async () => {
+  it('mset stops after a general error such as PERMISSION_DENIED, and reports the unsent entries as failed', async () => {
     const { cache, run, cluster } = await openBench()
     for (const node of cluster.nodes)
       node.behave = (op) => (op.key === 'user:2000' ? 'PERMISSION_DENIED' : undefined)
@@ -203,7 +203,7 @@ describe('a multi-key call', () => {
     })
   })
 
-  it('stops when its signal is aborted', async () => {
+  it('no more keys are sent once the signal is aborted', async () => {
     const { cache, run, failure, cluster, time } = await openBench()
     const aborted = async (call: (signal: AbortSignal) => Promise<unknown>): Promise<unknown> => {
       const controller = new AbortController()
@@ -224,7 +224,7 @@ describe('a multi-key call', () => {
     })
   })
 
-  it('reports an error of its iterator as the cause, and closes the iterator after an invalid key', async () => {
+  it('an error thrown by the key iterator becomes the cause, and an invalid key closes the iterator', async () => {
     const { cache, failure } = await open()
     const cause = new Error('no more')
     const broken = function* (): Iterable<string> {

@@ -1,6 +1,6 @@
 /**
- * Tests that every part of the client that holds the application's values or errors limits their size in bytes, and
- * releases them for garbage collection.
+ * Tests the client's memory use. Wherever the client holds values or errors of the application, it must limit their
+ * total size and release them for garbage collection.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -45,8 +45,8 @@ beforeEach(() => {
   garbage = new Garbage()
 })
 
-describe('a codec frees', () => {
-  it('a large value that was refused', async () => {
+describe('a value codec releases for garbage collection', () => {
+  it('a value that was rejected as too large', async () => {
     const { cache, run } = await openOwnCluster({ compression: false }, SINGLE_NODE)
     const refused = cache.publish('c', garbage.watch(Buffer.alloc(MIB))).catch(({ code }) => code)
     expect(await run(refused)).toBe('VALUE_TOO_LARGE')
@@ -93,7 +93,7 @@ describe('a codec frees', () => {
     [5, true],
     [24, false],
   ] as const)(
-    'the buffer of msgpackr only if it has grown very large, tested with a value of %i MiB',
+    'the msgpackr buffer only if that buffer has grown very large (value of %i MiB)',
     async ([mib, isKept]) => {
       const write = (): void => {
         const range = { bytes: new Uint8Array(0), start: 0, end: 0 }
@@ -106,8 +106,8 @@ describe('a codec frees', () => {
   )
 })
 
-describe('messages', () => {
-  it('are rejected with OVERLOADED above the byte limit of the publisher, until earlier messages settle', async () => {
+describe('published messages', () => {
+  it('are rejected with OVERLOADED while the pending messages fill the byte limit of the publisher', async () => {
     const time = new VirtualTime()
     const services = {
       clock: { nowMs: () => time.monotonicMs() },
@@ -142,7 +142,7 @@ describe('messages', () => {
     expect(await garbage.kept()).toEqual([false])
   })
 
-  it('that are buffered for an iterator count against its limit with their uncompressed size', async () => {
+  it('count towards the buffer limit of a subscription with their uncompressed size', async () => {
     const { cache, run } = await openOwnCluster({}, SINGLE_NODE)
     const subscription = await run(cache.subscribe('c'))
     for (let i = 0; i < 20; i++) await run(cache.publish('c', PAGE))
@@ -164,7 +164,7 @@ describe('messages', () => {
     ['count', 0, BUFFERED_MAX + 5, BUFFERED_MAX],
     ['bytes', PAGE, 20, 16],
   ] as const)(
-    'that wait for an encryption key are limited by %s, and keep their order',
+    'are buffered in order up to a limit (%s) while the subscriber fetches a decryption key',
     async ([, message, sent, kept]) => {
       let keys = Promise.resolve([keyNamed('old')])
       const { cache, connect, run, time } = await openOwnCluster(
@@ -206,7 +206,7 @@ describe('a watch', () => {
     for (let i = 0; i < 20; i++) expect((await run(changes.next())).value).toMatchObject({ type: 'set' })
   })
 
-  it('frees unread changes when it is closed, and its cursor stays before them', async () => {
+  it('frees its unread changes when it is closed, without advancing its cursor past them', async () => {
     const { cache, run, time } = await openOwnCluster({ serializer }, SINGLE_NODE)
     const watch = await run(cache.watch('k'))
     await run(cache.set('k', 1))
@@ -248,7 +248,7 @@ describe('a near cache', () => {
   })
 })
 
-describe('loading', () => {
+describe('the code that runs loaders', () => {
   it('frees the error of a failed load once all waiting callers have received it', async () => {
     const { cache, run, time } = await openOwnCluster({}, SINGLE_NODE)
     const slow = cache.getOrSet('slow', () => sleep(time, 10_000))
@@ -274,7 +274,7 @@ describe('loading', () => {
     breaker.admit()
   })
 
-  it('does not retain the receiver or the arguments of the first call to a wrapped function', async () => {
+  it('does not retain the "this" value or the arguments of the first call to a wrapped function', async () => {
     const { cache, run } = await openOwnCluster({}, SINGLE_NODE)
     const wrapped = cache.wrap((_: object) => 1, { key: 'k' })
     await run(wrapped.call(garbage.watch({}), garbage.watch({})))
@@ -305,7 +305,7 @@ it('a stopped warming job frees its queued events', async () => {
   expect(job.dropped).toBe(0)
 })
 
-it('the error of an outage is freed when a node answers', async () => {
+it('the client frees its cached "cluster unreachable" error once a node answers again', async () => {
   const time = new VirtualTime()
   const options = {
     clock: { nowMs: () => 0 },
@@ -321,7 +321,7 @@ it('the error of an outage is freed when a node answers', async () => {
   reachability.onConnectionLost()
 })
 
-it('the error of a flush in the background is freed', async () => {
+it('the client frees the error of a failed background flush to the database', async () => {
   const { users, store, errors, run, time } = await openStored({ region: { write: 'behind' } })
   let isAsked = false
   store.write = async () => {

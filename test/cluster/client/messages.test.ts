@@ -144,7 +144,7 @@ describe('a subscription', () => {
     expect(kept.map(({ message }) => message)).toEqual(Array.from({ length: BUFFERED_MAX }, (_, i) => i))
   })
 
-  it('calls onMissed only after its iterator has read the messages that precede the gap', async () => {
+  it('calls onMissed only after the application has read all messages that came before the dropped message', async () => {
     const copies = new Map<string, number>()
     const store = (id: string, price: number): Promise<number> =>
       cluster.run(cache.publish('prices', [id, price]))
@@ -169,7 +169,7 @@ describe('a subscription', () => {
     expect([...copies]).toEqual([['c', 3]])
   })
 
-  it('calls onMissed once for the losses of one event-loop turn, and again for a later loss', () => {
+  it('calls onMissed only once per event-loop turn, however many messages are dropped', () => {
     const ends: (() => void)[] = []
     const scheduler = {
       after: () => ({ cancel() {} }),
@@ -202,7 +202,7 @@ describe('a subscription', () => {
       return inbox
     }
 
-    it('buffers a limited number of messages, and calls onMissed after delivering them', async () => {
+    it('buffers messages up to a limit, and reports the overflow to onMissed after delivering the buffer', async () => {
       const events: unknown[] = []
       const inbox = held(
         (n) => events.push(n),
@@ -218,7 +218,7 @@ describe('a subscription', () => {
       expect(inbox.dropped).toBe(2)
     })
 
-    it('keeps a message that is decrypted while subscribe resolves', async () => {
+    it('still delivers a message whose decryption finishes just as the subscribe call resolves', async () => {
       const events: unknown[] = []
       const inbox = held(
         (n) => events.push(n),
@@ -231,7 +231,7 @@ describe('a subscription', () => {
       expect(events).toEqual([1])
     })
 
-    it('invokes no more callbacks once its handler has closed it', async () => {
+    it('delivers no further buffered events once the handler has closed the subscription', async () => {
       const events: unknown[] = []
       const inbox = held(
         (n, own) => {
@@ -341,7 +341,7 @@ describe('a message', () => {
     expect(seen).toEqual(['once'])
   })
 
-  it('that waits for an unreachable cluster fails at its own timeout', async () => {
+  it('fails within the timeout of its own publish call while the cluster is unreachable', async () => {
     const own = await cluster.connect({}, 'own')
     cluster.network.cut('own', 'node-1')
     cluster.network.reset('own', 'node-1')

@@ -54,7 +54,7 @@ describe.concurrent('self-deadlock detection', () => {
     )
   })
 
-  it('allows waiting for the slow loader of another request, or for a lock that the caller has since released', async () => {
+  it('does not reject waiting for the loader of an unrelated call, or for a lock that the caller later releases', async () => {
     await using one = await own()
     const slow = one.getOrSet('k', () => sleep(700, 1))
     expect(await one.getOrSet('outer', () => one.getOrSet('k', () => 2))).toBe(await slow)
@@ -66,7 +66,7 @@ describe.concurrent('self-deadlock detection', () => {
   })
 })
 
-it('loaders run in the async context of their caller, while handlers and listeners run in no context', async () => {
+it('loaders inherit the AsyncLocalStorage context of their caller, but message handlers and listeners do not', async () => {
   const request = new AsyncLocalStorage<string>()
   const seen: Record<string, string | undefined> = {}
   const note = (name: string) => (): string => {
@@ -93,7 +93,7 @@ it('loaders run in the async context of their caller, while handlers and listene
   })
 })
 
-it('callbacks do not inherit the async context of the request in which an integration created the client', async () => {
+it('message handlers do not inherit the async context of the request during which the client was created', async () => {
   vi.resetModules()
   const { CacheSource } = await import('../../../src/integrations/cache-source.ts')
   const request = new AsyncLocalStorage<string>()
@@ -142,8 +142,8 @@ it('a near cache allocates no memory for unused capacity, and enforces maxEntrie
   expect(['a', 'b', 'c'].map((key) => small.peek(key))).toEqual([undefined, 2, 3])
 })
 
-describe('close with drain', () => {
-  it('waits for writes, loads, locks and calls of several steps', async () => {
+describe('close({ drain: true })', () => {
+  it('waits for running writes, loaders, withLock callbacks and multi-step calls', async () => {
     const entries = Array.from({ length: 3000 }, (_, i) => [`k${i}`, i] as const)
     const calls = Promise.all([
       cache.set('k', 1),
@@ -157,7 +157,7 @@ describe('close with drain', () => {
     expect(cache.status).toBe('closed')
   })
 
-  it('waits for a loader whose caller got the stale entry', async () => {
+  it('waits for a loader that continues in the background after its caller got a stale value', async () => {
     await cache.set('k', 'old', { grace: '1h' })
     await cache.delete('k', { mode: 'stale' })
     const load = vi.fn(() => sleep(300, 'new'))

@@ -45,7 +45,7 @@ describe('reads', () => {
     expect(requests).toEqual([primary, primary, primary])
   })
 
-  it("with 'replica' go to the followers in turn", async () => {
+  it("with 'replica' are spread evenly over the followers", async () => {
     const { cache, run, requests, followers } = await writeAndFindReplicas(await open())
     for (let i = 0; i < 4; i++) expect(await run(cache.get('k', { read: 'replica' }))).toBe('v')
     expect(requests.sort()).toEqual([...followers, ...followers].sort())
@@ -93,7 +93,7 @@ describe('reads', () => {
 })
 
 describe('writes', () => {
-  it('wait for the followers required by the durability passed to connect, unless the call overrides it', async () => {
+  it('use the durability passed to connect, unless the call sets its own durability', async () => {
     const { cache, run, cluster, time, primary, followers } = await writeAndFindReplicas(
       await open({ durability: 'all' }),
     )

@@ -55,7 +55,7 @@ describe('a scan', () => {
 })
 
 describe('a key prefix', () => {
-  it('limits scans to its keys, even if it looks like a pattern', async () => {
+  it('limits scans to the keys with that prefix, even if the prefix contains a wildcard', async () => {
     const { cache, run, connect } = await open({ keyPrefix: 'a*:' })
     const plain = await connect()
     await run(cache.mset({ one: 1, two: 2 }))
@@ -64,7 +64,7 @@ describe('a key prefix', () => {
     expect((await run(cache.keys())).sort()).toEqual(['one', 'two'])
   })
 
-  it('limits clear to its keys', async () => {
+  it('limits clear() to the keys with that prefix', async () => {
     const { cache, run, connect } = await open({ keyPrefix: 'a*:' })
     const plain = await connect()
     await run(cache.mset({ one: 1, two: 2 }))

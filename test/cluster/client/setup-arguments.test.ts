@@ -1,6 +1,7 @@
 /**
- * Passes generated mistakes to the options of `connect`, a warmer, a synchronizer and a test cluster. A call may fail
- * only with INVALID_ARGUMENT, and must not accept a promise without a warning. The effects of calls are not compared.
+ * Passes automatically generated wrong arguments to `connect`, a warmer, a synchronizer and a test cluster. If a call
+ * fails, the error must be INVALID_ARGUMENT. If a call accepts an unawaited promise as an argument, it must warn. The
+ * effects of the calls are not checked.
  */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
@@ -55,7 +56,7 @@ const WARM = {
   signal: new AbortController().signal,
 }
 
-it('the calls that set up an application or a test refuse wrong arguments with a reason', async () => {
+it('setup calls such as connect and new Warmer fail only with INVALID_ARGUMENT when given wrong arguments', async () => {
   const warn = vi.spyOn(IgnoredArguments.prototype, 'warn').mockImplementation(ignore)
   const cluster = await createTestCluster({ nodes: 1 })
   onTestFinished(() => {
@@ -67,7 +68,8 @@ it('the calls that set up an application or a test refuse wrong arguments with a
   const newWarmer = (...args: unknown[]): unknown => Reflect.construct(Warmer, args)
   const node = cluster.addNode()
   const rows: [object, string, ...unknown[]][] = [
-    // This row opens no connection. `connect` itself refuses missing options before it resolves them.
+    // Test only how `connect` resolves its options, so that no connection is opened. Missing options are replaced by
+    // `{}`, because the real `connect` rejects them before this step.
     [{ connect: (options: object) => resolveSettings(options ?? {}) }, 'connect', CONNECT],
     [{ newWarmer }, 'newWarmer', cache, { onError: ignore, stateRegion: 'default' }],
     [warmer, 'warm', ['key'], WARM],
@@ -93,7 +95,7 @@ it('the calls that set up an application or a test refuse wrong arguments with a
       warn.mockClear()
       const error = await errorOf(given)
       if (error instanceof CacheError && error.code === 'INVALID_ARGUMENT') continue
-      // A warmer passes on the error that its source throws.
+      // This case may fail with another error, because a warmer rethrows whatever its iterator of keys throws.
       if (title === 'argument 1 is an iterator that throws') continue
       if (error !== undefined || (wrong instanceof Promise && warn.mock.calls.length === 0))
         faults.push(`${method}: ${title}: ${error ?? 'succeeded'}`)

@@ -3,7 +3,7 @@ import { connect } from '../../../../src/client/connect.ts'
 import { WatchedStore } from '../../../support/databases/watched-store.ts'
 import { PATIENT } from '../../../support/runner/patience.ts'
 
-it('warns if the process of an embedded cache exits with unflushed writes', async () => {
+it('an embedded cache prints a warning if the process exits with unflushed write-behind writes', async () => {
   const before = process.listeners('exit')
   const added = () => process.listeners('exit').filter((listener) => !before.includes(listener))
   const cache = await connect({ ...PATIENT, embedded: { regions: [{ name: 'users', write: 'behind' }] } })

@@ -1,6 +1,6 @@
 /**
- * Tests the flush passes of write-behind: how they batch rows, and how they handle a failing store or a concurrent
- * newer write.
+ * Tests how write-behind flushes pending writes to the database: how rows are batched, and what happens if the database
+ * fails or a key is written again during the flush.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -18,7 +18,7 @@ const region = { write: 'behind' } as const
 const entries = (count: number, value: unknown = 1) =>
   Array.from({ length: count }, (_, i) => [`k${i}`, value] as const)
 
-describe('a pass of the flusher', () => {
+describe('a write-behind flush', () => {
   it('sends no empty batch after the last full batch', async () => {
     const { users, store, run } = await openStored({ region, options: { batchSize: 5 } })
     await run(users.mset(entries(10)))
@@ -33,7 +33,7 @@ describe('a pass of the flusher', () => {
     expect(store.writes.map(({ length }) => length).sort()).toEqual([2, 4])
   })
 
-  it('begins no more batches once the store has failed', async () => {
+  it('starts no further batches after a database write has failed', async () => {
     const { users, store, run, failure } = await openStored({ region, options: { batchSize: 1 } })
     await run(users.mset(entries(20)))
     store.beforeWrite = () => Promise.reject(new Error('connection lost'))
@@ -44,7 +44,7 @@ describe('a pass of the flusher', () => {
     expect(store.rows.size).toBe(20)
   })
 
-  it('is repeated before the next interval if the store has failed', async () => {
+  it('is retried after a database failure without waiting for the next flushInterval', async () => {
     const { users, store, run, time, errors } = await openStored({
       region,
       options: { flushInterval: '10s' },
@@ -58,7 +58,7 @@ describe('a pass of the flusher', () => {
     expect(store.rows.get('a')).toBe(1)
   })
 
-  it('keeps the cached copy of a key that was written again meanwhile', async () => {
+  it('keeps the newer cached value of a key that is written again during the flush', async () => {
     const { users, copies, store, run, cluster } = await openStored({ region })
     await run(users.set('a', 'old'))
     const release = store.hold('beforeWrite')
@@ -85,7 +85,7 @@ describe('a pass of the flusher', () => {
     await run(lazy.close())
   })
 
-  it('reports a missing permission only once', async () => {
+  it('emits only one storeError event if the client keeps lacking write permission', async () => {
     const guarded = await GuardedCluster.open({ regions: [{}, { name: 'users', ...region }] })
     onTestFinished(() => guarded.cluster.close())
     await guarded.allow({ pattern: '*', permissions: ['read'], roles: ['reader'] })

@@ -1,4 +1,4 @@
-/** Tests that no method or option of a region with a store changes a database row unexpectedly. */
+/** Tests that no method or option changes a database row unexpectedly, in a region that is backed by a database. */
 
 import { describe, expect, it } from 'vitest'
 import type { StoredCache } from '../../../../src/client/cache.ts'
@@ -19,7 +19,8 @@ const versionOf = async (users: StoredCache) => ((await users.getEntry('a')) ?? 
 const orThrow = (outcome: unknown) => (outcome instanceof Error ? Promise.reject(outcome) : outcome)
 
 /**
- * The client members that need no test case, because they neither change nor drop an entry, or are meant for operators.
+ * The client members that need no test case. Each member either leaves entries unchanged or is meant only for
+ * operators.
  */
 const UNRELATED =
   `constructor region regionName status on close handle core metrics locks pendingWrites inspect generateKey
@@ -183,7 +184,7 @@ it('the table of test cases covers every method of the client', () => {
 })
 
 describe.each(['behind', 'through'] as const)('a region with write-%s', (mode) => {
-  it('gives each method and option its expected effect on row and cache, or rejects the call without changes', async () => {
+  it('changes the database row and the cached copy only as expected, for every method and option', async () => {
     const { users, copies, table, run, records } = await openTable(mode, { connect: { nearCache: true } })
     for (const [name, effect, call] of allCases()) {
       await run(users.set('a', ADA, { tags: ['tag'] }).then(() => users.flush()))

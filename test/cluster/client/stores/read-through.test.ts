@@ -4,7 +4,7 @@ import { openStored } from './stored-cluster.ts'
 
 const keys = (count: number) => Array.from({ length: count }, (_, i) => `k${i}`)
 
-describe('a region with a store', () => {
+describe('a region backed by a data store', () => {
   it('loads a missing row once, for get, has, getEntry and mget', async () => {
     const { users, store, run } = await openStored({ rows: { a: 1, b: 2, c: 3, d: 4 } })
     expect(await run(users.get('a'))).toBe(1)
@@ -15,7 +15,7 @@ describe('a region with a store', () => {
     expect(await run(users.get('none', { fallback: 0 }))).toBe(0)
   })
 
-  it('shares queries among concurrent misses, up to batchSize', async () => {
+  it('combines concurrent misses into queries of at most batchSize keys', async () => {
     const all = keys(1200)
     const { users, store, run } = await openStored({ rows: Object.fromEntries(all.map((key) => [key, key])) })
     expect(await run(Promise.all(all.map((key) => users.get(key))))).toEqual(all)
@@ -67,7 +67,7 @@ describe('a region with a store', () => {
     expect((await run(users.stats())).mismatches).toBe(1)
   })
 
-  it('but no write mode rejects set, and only drops the cached copy on delete', async () => {
+  it('rejects set and makes delete drop only the cached copy, if no write mode is configured', async () => {
     const { users, store, run, failure } = await openStored({ rows: { a: 1 } })
     expect(await failure(users.set('a', 2))).toMatchObject({
       message: expect.stringContaining('created without `write`'),

@@ -7,8 +7,8 @@ const options = { flushInterval: 1000 }
 const rowsOf = (prefix: string, count: number) =>
   Array.from({ length: count }, (_, i) => [`${prefix}${i}`, ADA] as const)
 
-describe('a write-behind row that the table refuses', () => {
-  it('for a missing parent row is retried silently, then marked as failed, and still stored once it is accepted', async () => {
+describe('when the database refuses a write-behind row,', () => {
+  it('a row without its parent row is marked as failed after some retries, but is stored once the parent exists', async () => {
     const { users, table, run, time, errors, records } = await openTable('behind', { options })
     table.refusesForNow = ({ key }) => key === 'child'
     await run(users.mset({ child: ADA, good: ADA }))
@@ -22,7 +22,7 @@ describe('a write-behind row that the table refuses', () => {
     expect([table.rows.get('child'), await records('failed')]).toEqual([ADA, []])
   })
 
-  it('for a missing parent row is stored by the same flush that stores the parent', async () => {
+  it('a row without its parent row is stored by the same flush that stores the parent', async () => {
     const { users, table, run, time } = await openTable('behind')
     table.refusesForNow = ({ key }) => key === 'child' && !table.rows.has('parent')
     await run(users.set('child', ADA))
@@ -34,7 +34,7 @@ describe('a write-behind row that the table refuses', () => {
   it.each([
     ['refuses', 'Ada'],
     ['refusesForNow', 'Eve'],
-  ] as const)('is merged into the next write only if the refusal is temporary (%s)', async (kind, name) => {
+  ] as const)('the refused fields are merged into the next write of the key only if the refusal was temporary (%s)', async (kind, name) => {
     const { users, table, run, failure } = await openTable('behind')
     table[kind] = () => true
     await run(users.set('a', { name: 'Eve' }))
@@ -44,7 +44,7 @@ describe('a write-behind row that the table refuses', () => {
     expect(table.rows.get('a')).toEqual({ name, city: 'Rome', role: 'admin' })
   })
 
-  it('because of an unknown column is merged into the next write without that field', async () => {
+  it('the next write of the key drops the field that has no column, and keeps the other refused fields', async () => {
     const { users, table, run, failure } = await openTable('behind')
     await run(users.set('a', { name: 'Eve', ctiy: 'Rome' }))
     await failure(users.flush())
@@ -52,7 +52,7 @@ describe('a write-behind row that the table refuses', () => {
     expect(table.rows.get('a')).toEqual({ name: 'Eve', city: 'Rome', role: 'admin' })
   })
 
-  it('keeps an unknown field if the database is down, because the column may have been added', async () => {
+  it('a field without a column is kept while the database is down, because the column may have been added', async () => {
     const { users, table, run, failure } = await openTable('behind')
     await run(users.set('a', { email: 'ada@example.com' }))
     await failure(users.flush())
@@ -64,12 +64,12 @@ describe('a write-behind row that the table refuses', () => {
     expect(table.rows.get('a')).toEqual({ ...ADA, city: 'Rome', email: 'ada@example.com' })
   })
 
-  it('causes no valid row to fail when its retry time runs out during a flush', async () => {
+  it('valid rows do not fail if the retry period of refused rows ends in the middle of a flush', async () => {
     const { users, table, run, time, errors } = await openTable('behind', { options })
     table.refusesForNow = ({ key }) => key.startsWith('bad')
     await run(users.mset([...rowsOf('bad', 200), ...rowsOf('good', 50)]))
-    // Delay a write, so that the rows exceed their retry time only after the first flush pass has given up searching
-    // for the refused rows.
+    // Slow down one database write, so that the retry period ends in the middle of the first flush. By then, that flush
+    // has stopped searching for the rows that caused the refusal.
     table.beforeWrite = () =>
       sleep(time, table.writes.length > 2 && table.writes.at(-1)?.length === 125 ? 1500 : 0)
     await time.advance(10_000)
@@ -77,7 +77,7 @@ describe('a write-behind row that the table refuses', () => {
     expect(table.rows.size).toBe(51)
   })
 
-  it('causes only a bounded number of store calls, even if hundreds of rows are refused', async () => {
+  it('the number of database calls stays bounded, even if hundreds of rows are refused', async () => {
     const { users, table, run, time, records } = await openTable('behind', { options })
     table.refusesForNow = ({ key }) => key.startsWith('bad')
     await run(users.mset([...rowsOf('bad', 400), ...rowsOf('good', 100)]))
@@ -92,12 +92,12 @@ describe('a write-behind row that the table refuses', () => {
   })
 })
 
-describe('a write that the table rolls back because of a lock', () => {
+describe('a write that the database rolls back because of a lock', () => {
   it.each([
     ['the locked rows', (keys: string[]) => keys, 2],
     ['no row', () => undefined, 16],
     ['an empty list', () => [], 16],
-  ])('stays pending without delaying other rows if the error identifies %s', async (_, blames, callsMax) => {
+  ])('stays pending while the other rows are stored (the database error names %s)', async (_, blames, callsMax) => {
     const { users, table, run, time, errors, records } = await openTable('behind', { options })
     table.locked.add('a')
     table.blames = (keys) => (table.writes.length > 1000 ? 'table' : blames(keys))
@@ -118,7 +118,7 @@ describe('a write that the table rolls back because of a lock', () => {
     [undefined, 70],
     ['table', 10],
   ] as const)(
-    'causes a bounded number of store calls if 500 rows are locked and the reported cause is %s',
+    'causes a bounded number of database calls even if 500 rows are locked (reported lock scope: %s)',
     async (of, callsMax) => {
       const { users, table, run, time, records } = await openTable('behind', { options })
       const rows = rowsOf('k', 500)
@@ -131,7 +131,7 @@ describe('a write that the table rolls back because of a lock', () => {
     },
   )
 
-  it('is retried by flush, which fails with the key of the row if the lock persists', async () => {
+  it('is retried by flush(), which fails and names the key if the row stays locked', async () => {
     const { users, table, run, time, failure } = await openTable('behind', {
       options: { flushInterval: '1h' },
     })
@@ -144,7 +144,7 @@ describe('a write that the table rolls back because of a lock', () => {
   })
 
   it.each([(keys: string[]) => keys, () => undefined])(
-    'fails with a definite outcome in write-through, and does not block later writes of its key',
+    'fails as "not applied" in write-through mode, and does not block later writes of the key',
     async (blames) => {
       const { users, table, run, records } = await openTable('through')
       table.locked.add('a')
