@@ -91,7 +91,7 @@ describe('the diagnostics channel', () => {
 })
 
 describe('spans', () => {
-  it('of getOrSet, its node requests and its loader are nested under the right one of two concurrent requests', async () => {
+  it('of two concurrent getOrSet calls are each nested under the span of their own caller', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced()
     const request = (name: string): Promise<unknown> =>
@@ -109,7 +109,7 @@ describe('spans', () => {
     )
   })
 
-  it('record how long a node waited for its replicas, and for the load of another caller', async () => {
+  it('record how long a node waited for its replicas, or for another client to load the key', async () => {
     const [cache, other] = [await openObserved(cluster), await openObserved(cluster)]
     const slow = other.getOrSet('slow', () => sleep(cluster.time, 300).then(() => 1))
     await cluster.time.advance(100)
@@ -165,7 +165,7 @@ describe('spans', () => {
   })
 
   it.each(['get', 'getEntry', 'has'] as const)(
-    'show a %s that loads from the store as a miss',
+    'record a miss when %s() has to load the value from the database',
     async (method) => {
       const store = { load: async (keys: readonly string[]) => new Map(keys.map((key) => [key, 1])) }
       const rows = (await openObserved(cluster)).region('default', { store })
@@ -230,7 +230,7 @@ describe('spans', () => {
     expect(spans().at(-1)?.attributes['ringcache.key']).toBe('user:1')
   })
 
-  it('do not corrupt the other operations of a frame if a traced call is aborted before it is sent', async () => {
+  it('do not corrupt other calls in the same request frame when a traced call is aborted before it is sent', async () => {
     const cache = await openObserved(cluster)
     await traced()
     const abort = new AbortController()
@@ -254,7 +254,7 @@ describe('startTracing', () => {
     await expect(startTracing(options as TracingOptions)).rejects.toThrow(message)
   })
 
-  it('refuses an endpoint in a process that has set up OpenTelemetry', async () => {
+  it('rejects the endpoint option if the application has already set up OpenTelemetry', async () => {
     await traced()
     await expect(startTracing({ endpoint, serviceName: 'shop' })).rejects.toMatchObject({
       code: 'CONFIGURATION',

@@ -33,7 +33,7 @@ async function read(changes: AsyncIterable<Change>, count: number): Promise<Chan
 
 const withoutCursors = (changes: Change[]): object[] => changes.map(({ cursor: _, ...rest }) => rest)
 
-it('a watch on a key reports its changes in order, and no changes of other keys or regions', async () => {
+it('a watch on a key reports the changes of that key in order, and ignores other keys and regions', async () => {
   await cluster.run(cache.set('a', 'before'))
   const watch = await cluster.run(cache.watch('a'))
   await cluster.run(cache.set('b', 1))
@@ -54,7 +54,7 @@ it('a watch on a key reports its changes in order, and no changes of other keys 
   ])
 })
 
-it('a watch on a pattern reports all matching keys, without the keyPrefix of the client', async () => {
+it('a watch on a pattern reports changes to all matching keys, and strips the keyPrefix from the keys', async () => {
   const own = await cluster.connect({ keyPrefix: 'app:' })
   const watch = await cluster.run(own.watch({ pattern: 'user:*' }))
   await cluster.run(cache.set('user:0', 'of others'))
@@ -94,7 +94,7 @@ it('a watch resumes from the cursor of a change or of an earlier watch', async (
   expect(await values(start, 51)).toHaveLength(51)
 })
 
-it('a watch rejects a malformed cursor, and reports missed if the changes after a cursor are unavailable', async () => {
+it('a watch rejects a malformed cursor, and emits a "missed" event if it cannot resume from a valid cursor', async () => {
   const code = (promise: Promise<unknown>): Promise<string> =>
     cluster.run(
       promise.then(
@@ -131,7 +131,7 @@ it('a watch ends when its for await loop exits, its signal is aborted, or its cl
   expect([three?.closed, (await cluster.run(last)).done]).toEqual([true, true])
 })
 
-it('a watch with a cursor of another region reports missed, and then continues with new changes', async () => {
+it('a watch that is given a cursor from another region emits a "missed" event, and then reports new changes', async () => {
   const other = cache.region('other')
   const watch = await cluster.run(other.watch({ pattern: '*' }))
   await cluster.run(other.set('a', 1))
@@ -140,7 +140,7 @@ it('a watch with a cursor of another region reports missed, and then continues w
   const again = await cluster.run(cache.watch({ pattern: '*' }, { from: cursor }))
   expect(withoutCursors(await read(again, 1))).toEqual([{ type: 'missed' }])
   await cluster.run(cache.set('b', 2))
-  // Skip further `missed` events, because each partition reports its own.
+  // Skip further `missed` events, because each partition sends a separate event.
   for (;;) {
     const [change] = withoutCursors(await read(again, 1))
     if ((change as Change).type === 'missed') continue

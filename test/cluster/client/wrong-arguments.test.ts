@@ -1,5 +1,5 @@
 /**
- * Calls every method of the client with generated argument mistakes. Each call must either be refused with
+ * Calls every method of the client with automatically generated wrong arguments. Each call must either fail with
  * INVALID_ARGUMENT and change nothing, or have the same result and effect as the call that the user intended.
  */
 
@@ -31,8 +31,8 @@ const LIMIT = { limit: 3, window: '5h' }
 const load = (): string => VALUE
 
 /**
- * The correct arguments of each method. A method of a batch or an atomic group uses the entry of the client method with
- * the same name.
+ * The correct arguments for each method. Unless they are listed separately, the methods of batches and atomic groups
+ * use the arguments of the client method with the same name.
  */
 const VALID_ARGUMENTS: Record<string, readonly unknown[]> = {
   get: [KEY, {}],
@@ -327,7 +327,8 @@ describe.each(SETUPS)('with near cache $nearCache, store $hasStore and key prefi
           outcome.error === 'INVALID_ARGUMENT' ||
           (outcome.error === 'SERIALIZATION' && args[position] === VALUE)
         if (isRefused && outcome.change === undefined) continue
-        // Not every argument has an effect that this test can see, so a promise must at least cause a warning.
+        // If a call accepts an unawaited promise as an argument, require a warning. Comparing results is not enough,
+        // because some arguments have no effect that this test can see.
         const isUnnoticed = wrong instanceof Promise && warn.mock.calls.length === 0
         let isMeant = false
         if (outcome.error === undefined && !isUnnoticed)

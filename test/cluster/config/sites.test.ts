@@ -12,7 +12,7 @@ const configWith = (region: string) =>
     'cluster.yaml',
   )
 
-it('the configuration check suggests the site add command for a region with sites that is not linked yet', async () => {
+it('the configuration check suggests "site add" if a region has the sites option but no site is linked yet', async () => {
   const config = configWith('{ sites: { source: eu } }')
   expect(config.regions[1]?.sites).toEqual({ mode: 'copy', source: 'eu', onGap: 'clear' })
   const cluster = await createTestCluster({ nodes: 1, regions: config.regions })
@@ -23,6 +23,6 @@ it('the configuration check suggests the site add command for a region with site
   )
 })
 
-it('a region cannot both have sites and write to a database', () => {
+it('the configuration rejects a region that both replicates to other sites and writes to a database', () => {
   expect(() => configWith('{ sites: {}, write: behind }')).toThrow('cannot write to a database')
 })

@@ -16,12 +16,12 @@ const NEW = user(
   { name: 'email', type: ['null', 'string'], default: null },
 )
 
-it('writes the Avro single-object encoding, with the fingerprint of the canonical schema', () => {
+it('the Avro serializer writes the single-object encoding, with the fingerprint of the canonical schema', () => {
   const bytes = Buffer.from(avro({ type: 'int', doc: 'ignored' }).encode(1))
   expect(bytes.toString('hex')).toBe('c3018f5c393f1ad5757202')
 })
 
-it('reads values written with an older or a newer schema, as in a rolling deploy', async () => {
+it('the Avro serializer reads values written with an older or a newer schema, as in a rolling deploy', async () => {
   const { cache, run, connect } = await open({ nearCache: true })
   const present = cache.region('default', { serializer: avro(NEW, { alsoReads: [OLD] }) })
   const old = await connect({ serializer: avro(OLD, { alsoReads: [NEW] }) })
@@ -37,7 +37,7 @@ it.for([
   ['unknown', avro(user(NAME)), 'add it to alsoReads'],
   ['unresolvable', avro(user(NAME, { name: 'id', type: 'int' }), { alsoReads: [OLD] }), 'User.id'],
 ] as const)(
-  'treats a value with an %s schema as a miss, and counts a mismatch',
+  'a value written with an %s Avro schema is read as a miss, and counted as a mismatch',
   async ([, serializer, reason]) => {
     const { cache, run } = await open({ serializer })
     const reasons: string[] = []
@@ -73,7 +73,7 @@ it.for<[string, AvroSchema, AvroSchema, unknown, unknown]>([
     { n: 1, next: { n: null, next: null } },
   ],
 ])(
-  'fails to decode only the values that use a %s which the reader schema lacks',
+  'Avro decoding fails only for values that use something the reader schema lacks (%s)',
   ([, writer, reader, hit, miss]) => {
     const { encode } = avro(writer)
     const { decode } = avro(reader, { alsoReads: [writer] })
@@ -82,7 +82,7 @@ it.for<[string, AvroSchema, AvroSchema, unknown, unknown]>([
   },
 )
 
-it('applies aliases, defaults and promotions between partly compatible schemas, and ignores namespaces', () => {
+it('the Avro serializer resolves partly compatible schemas with aliases, defaults and type promotions', () => {
   const id = { name: 'id', type: { type: 'fixed', name: 'Id', size: 1 } }
   const writer = user(
     NAME,
@@ -119,7 +119,7 @@ it('applies aliases, defaults and promotions between partly compatible schemas, 
   })
 })
 
-it('rejects a value that does not match the schema, with the path of the invalid field', async () => {
+it('the Avro serializer rejects a value that violates the schema, and names the invalid field', async () => {
   const { cache, failure } = await open()
   const users = cache.region('default', { serializer: avro({ type: 'array', items: OLD }) })
   expect(await failure(users.set('a', [{ name: 'Ada', age: '36' }]))).toMatchObject({
@@ -129,7 +129,7 @@ it('rejects a value that does not match the schema, with the path of the invalid
   expect(() => avro({ type: 'map', values: 'int' }).encode(new Map([['a', 1]]))).toThrow('not a Map')
 })
 
-it('preserves every long exactly, even in a union, and accepts a Uint8Array for bytes', () => {
+it('the Avro serializer preserves every long exactly, even in a union, and accepts a Uint8Array for bytes', () => {
   const { encode, decode } = avro(user({ name: 'n', type: ['null', 'long'] }, { name: 'b', type: 'bytes' }))
   const long = fc.oneof(fc.bigInt(-(2n ** 63n), 2n ** 63n - 1n), fc.maxSafeInteger(), fc.constant(null))
   fc.assert(
@@ -143,7 +143,7 @@ it('preserves every long exactly, even in a union, and accepts a Uint8Array for 
     expect(() => encode({ n, b: Buffer.alloc(0) })).toThrow('value.n')
 })
 
-it('promotes an int to a long, and fills in a default long', () => {
+it('the Avro serializer promotes an int to a long, and fills in the default of a missing long field', () => {
   const wider = user(
     NAME,
     { name: 'age', type: 'long' },
@@ -153,12 +153,12 @@ it('promotes an int to a long, and fills in a default long', () => {
   expect(avro(wider, { alsoReads: [OLD] }).decode(bytes)).toEqual({ name: 'Ada', age: 36, visits: 5 })
 })
 
-it('preserves a long exactly when its type is written as an object with a logicalType', () => {
+it('the Avro serializer preserves a long exactly when the schema gives it a logicalType', () => {
   const { encode, decode } = avro({ type: 'array', items: { type: 'long', logicalType: 'timestamp-micros' } })
   expect(decode(encode([-(2 ** 52) - 3, 2n ** 62n]))).toEqual([-(2 ** 52) - 3, 2n ** 62n])
 })
 
-it('rejects invalid schemas and unknown options', () => {
+it('avro() rejects invalid schemas and unknown options', () => {
   expect(() => avro({ type: 'rekord' })).toThrow('the schema is no valid Avro schema')
   expect(() => avro(OLD, { alsoReads: ['integer'] })).toThrow('alsoReads[0] is no valid Avro schema')
   expect(() => avro(OLD, { previous: [] } as never)).toThrow('there are: alsoReads')

@@ -26,20 +26,20 @@ beforeAll(async () => {
 afterAll(() => cache.close())
 
 describe('ringcacheDriver', () => {
-  it('throws an error that names the cache option if that option is missing', () => {
+  it('throws an explanatory error if the "cache" option is missing', () => {
     for (const wrong of [undefined, cache, { nodes: ['127.0.0.1:7401'] }])
       expect(() => ringcacheDriver(wrong as unknown as RingcacheDriverOptions)).toThrow(
         /needs the option cache/,
       )
   })
 
-  it('returns a value to only one of several concurrent pulls', async () => {
+  it('returns a value to only one of several concurrent pull() calls', async () => {
     await driver.set('k', 'value')
     const pulled = await Promise.all(Array.from({ length: 20 }, () => driver.pull('k')))
     expect(pulled.filter((value) => value !== undefined)).toEqual(['value'])
   })
 
-  it('pulls atomically, so a concurrent write is either returned or left in the cache', async () => {
+  it('reads and deletes atomically in pull(), so a concurrently written value is never lost', async () => {
     for (let round = 0; round < 20; round++) {
       await driver.set('k', 'old')
       const [pulled] = await Promise.all([driver.pull('k'), driver.set('k', 'new')])
@@ -49,7 +49,7 @@ describe('ringcacheDriver', () => {
     }
   })
 
-  it('stores an entry without a time to live permanently, even if the region has a default ttl', async () => {
+  it('never expires an entry that was set without a ttl, even if the region has a default ttl', async () => {
     await driver.set('for-ever', 'value')
     expect((await cache.getEntry('p:for-ever'))?.expiresAt).toBeUndefined()
     await driver.set('brief', 'value', 5000)
@@ -117,7 +117,7 @@ describe('ringcacheBus', () => {
     expect(await cache.publish(CHANNEL, {})).toBe(0)
   })
 
-  it('empties the memory layers when changes may have been missed', async () => {
+  it('tells BentoCache to clear its in-memory layer when bus messages may have been missed', async () => {
     const received: unknown[] = []
     let missed = (): void => {}
     const source = {

@@ -9,7 +9,7 @@ import { PATIENT } from '../../support/runner/patience.ts'
 const EMBEDDED = { ...PATIENT, embedded: { memory: '16mb' } }
 
 describe('CacheSource', () => {
-  it('leaves a cache open that the application has opened', async () => {
+  it('does not close a cache that the application has passed in', async () => {
     const cache = await connect(EMBEDDED)
     const source = new CacheSource(cache, 'test')
     expect(await source.cache()).toBe(cache)

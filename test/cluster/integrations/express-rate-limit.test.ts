@@ -22,7 +22,7 @@ describe('RingcacheRateLimitStore', () => {
     expect(totals.sort((a, b) => a - b)).toEqual(Array.from({ length: 40 }, (_, index) => index + 1))
   })
 
-  it('ends a window windowMs after its first hit, and reports that time as resetTime', async () => {
+  it('ends a rate-limit window when windowMs has passed since the first hit, and reports that time as resetTime', async () => {
     const { cache, run, time } = await open()
     const store = storeOn(cache)
     await run(store.increment('ada'))

@@ -31,14 +31,14 @@ async function hoursLeft(sid: string): Promise<number> {
 }
 
 describe('RingcacheStore', () => {
-  it('keeps a session as long as its cookie, or for the default time', async () => {
+  it('keeps a session until its cookie expires, or for the default ttl if the cookie has no expiry', async () => {
     const store = new RingcacheStore({ cache })
     expect(await hoursLeft(await create(store))).toBe(24)
     expect(await hoursLeft(await create(store, 3 * HOUR_MS))).toBe(3)
     expect(await hoursLeft(await create(new RingcacheStore({ cache, ttl: '2h' })))).toBe(2)
   })
 
-  it('renews a session that a request has only touched', async () => {
+  it('extends the lifetime of a session on touch(), without changing its data', async () => {
     const store = new RingcacheStore({ cache })
     const sid = await create(store, 3 * HOUR_MS, { user: 1 })
     await cache.expire(`sess:${sid}`, '1h')
@@ -49,7 +49,7 @@ describe('RingcacheStore', () => {
     expect(await stored(store, sid)).toEqual({ user: 1 })
   })
 
-  it('stores a cookie lifetime that one request has changed, and concurrent requests do not revert it', async () => {
+  it('keeps a changed cookie lifetime even if a concurrent request saves the session with the old lifetime', async () => {
     const store = new RingcacheStore({ cache })
     const sid = await create(store, HOUR_MS)
     const other = (await load(store, sid)) as OpenSession
@@ -65,7 +65,7 @@ describe('RingcacheStore', () => {
     expect((await load(store, sid))?.cookie.originalMaxAge).toBe(48 * HOUR_MS)
   })
 
-  it('ends a session whose cookie a request has expired', async () => {
+  it('deletes a session that is saved with an expired cookie', async () => {
     const store = new RingcacheStore({ cache })
     const sid = await create(store, HOUR_MS)
     const session = (await load(store, sid)) as OpenSession
@@ -106,7 +106,7 @@ describe('RingcacheStore', () => {
     }
   })
 
-  it('emits disconnect and connect events to express-session only if whenDisconnected is skip', () => {
+  it("emits disconnect and connect events to express-session only with whenDisconnected: 'skip'", () => {
     const listeners = new Map<ConnectionEvent, () => void>()
     const on = (event: ConnectionEvent, listener: () => void): (() => void) => {
       listeners.set(event, listener)
@@ -134,7 +134,7 @@ describe('RingcacheStore', () => {
       )
   })
 
-  it('explains a missing cache option, and lists the valid options for an unknown option', () => {
+  it('throws explanatory errors for a missing "cache" option and for unknown options', () => {
     for (const wrong of [undefined, cache, { nodes: ['127.0.0.1:7401'] }, { client: cache }])
       expect(() => new RingcacheStore(wrong as unknown as RingcacheStoreOptions)).toThrow(
         /needs the option cache, .* such as \{ cache: \{ nodes/,

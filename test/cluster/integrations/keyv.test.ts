@@ -18,7 +18,7 @@ afterEach(() => cache.clear())
 afterAll(() => cache.close())
 
 describe('KeyvRingcache', () => {
-  it('stores an entry without a time to live permanently, even if the region has a default ttl', async () => {
+  it('never expires an entry that was set without a ttl, even if the region has a default ttl', async () => {
     const region = cache.region('short')
     const store = new KeyvRingcache(region)
     await store.set('none', 1)
@@ -84,7 +84,7 @@ describe('KeyvRingcache', () => {
     expect(await cache.keys('*')).toEqual(['other'])
   })
 
-  it('returns one boolean from deleteMany, or a boolean per key once Keyv 6 has read its capabilities', async () => {
+  it('switches deleteMany from one boolean to a boolean per key once Keyv 6 has read the capabilities property', async () => {
     const store = new KeyvRingcache(cache)
     await store.set('a', 1)
     expect(await store.deleteMany(['a', 'b'])).toBe(false)

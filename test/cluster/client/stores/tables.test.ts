@@ -19,7 +19,7 @@ async function expectRow({ users, table, run }: StoredTable, row: Row, key = 'a'
   expect([table.rows.get(key), await run(users.get(key))]).toEqual([row, row])
 }
 
-describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) => {
+describe.each(['behind', 'through'] as const)('a region with write-%s to a database table', (mode) => {
   it('merges the partial writes of two processes, and reads return the merged row at once', async () => {
     const own = await openTable(mode)
     const { users, run } = own
@@ -31,7 +31,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     await expectRow(own, sum)
   })
 
-  it('keeps the order of writes that are not awaited, and of a repeated key in mset', async () => {
+  it('applies writes to a key in call order, even if they are not awaited or are in the same mset', async () => {
     const own = await openTable(mode)
     const { users, run } = own
     const calls = [users.set('a', { name: 1 }), users.delete('a'), users.set('a', { city: 2 })]
@@ -46,7 +46,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     await expectRow(own, { name: null, city: 5, role: 6 })
   })
 
-  it('reports the failure of a repeated key in mset, although its later write succeeds', async () => {
+  it('reports an error for a key that occurs twice in an mset if the first write fails and the second succeeds', async () => {
     const { users, run } = await openTable(mode)
     const outcomes = await run(
       users.mset([
@@ -75,7 +75,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     expect(table.loads.flat().length).toBe(mode === 'through' ? 0 : 2)
   })
 
-  it('keeps the cached copy of a row that was stored unchanged, and drops it if the row cannot be read back', async () => {
+  it('keeps the cached copy after a write, unless the stored row cannot be read back from the database', async () => {
     const { users, copies, table, run } = await openTable(mode)
     await run(users.set('a', ADA).then(() => users.flush()))
     expect(await run(copies.get('a'))).toEqual(ADA)
@@ -103,7 +103,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     await expectRow(own, { name: 'secret', city: 'Rome', role: 'admin' })
   })
 
-  it('merges the partial writes of clients with different value versions', async () => {
+  it('merges partial writes from clients that use different versions of the value format', async () => {
     const own = await openTable(mode, { options: { version: 'v2' } })
     const older = await own.other({ version: 'v1' })
     await own.run(own.users.set('a', { name: 'Eve' }))
@@ -128,7 +128,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     await expectRow(own, value)
   })
 
-  it('caches one copy for all spellings of a key, and rejects a key that is invalid for the table', async () => {
+  it('treats keys that name the same row ("a" and "A") as one entry, and rejects keys the table cannot hold', async () => {
     const own = await openTable(mode)
     const { users, run, failure } = own
     await run(users.get('a'))
@@ -137,7 +137,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     await expectRow(own, { ...ADA, name: 'Eve' })
   })
 
-  it('makes close wait for writes that are still waiting for the column layout', async () => {
+  it('completes writes before closing, even if the client is still fetching the column definitions', async () => {
     const { users, cache, table, run, time } = await openTable(mode)
     table.beforeDescribe = () => sleep(time, 500)
     await run(
@@ -167,7 +167,7 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
     expect(table.rows.get('a')).toEqual(row)
   })
 
-  it('returns a local Date as the same calendar day in another time zone', async () => {
+  it('keeps the calendar day of a Date in a local-time column when the reader is in another time zone', async () => {
     const own = await openTable(mode)
     onTestFinished(() => void vi.unstubAllEnvs())
     own.table.local = ['name']
@@ -185,8 +185,8 @@ describe.each(['behind', 'through'] as const)('a table with write-%s', (mode) =>
   })
 })
 
-describe('a pending write to a table', () => {
-  it('is replaced in a single request by a write of the same fields', async () => {
+describe('a write-behind write that has not yet reached the database table', () => {
+  it('can be overwritten with a single request if the new write sets the same fields', async () => {
     const { users, run, requests } = await openTable('behind')
     await run(users.set('a', { name: 1, city: 1 }))
     requests.length = 0
@@ -202,7 +202,7 @@ describe('a pending write to a table', () => {
     expect(results[2]).toEqual({ ok: true, value: { name: 'Eve', city: 'Rome', role: 'admin' } })
   })
 
-  it('is flushed by close, even if it is still waiting for an earlier write', async () => {
+  it('is flushed by close(), even if the write is still queued behind an earlier write', async () => {
     const { users, cache, table, run, time } = await openTable('behind')
     table.createsRows = false
     await run(users.has('b'))
@@ -212,7 +212,7 @@ describe('a pending write to a table', () => {
     expect(table.rows.get('a')).toEqual({ name: 'Eve', city: 'Rome', role: 'admin' })
   })
 
-  it('of some fields is not mistaken for the whole row by a near cache', async () => {
+  it('is not mistaken for the whole row by a near cache if it sets only some fields', async () => {
     const { users, run, time } = await openTable('behind', { connect: { nearCache: true } })
     await run(users.get('a').then(() => users.get('a')))
     expect(users.peek('a')).toEqual(ADA)
@@ -223,7 +223,7 @@ describe('a pending write to a table', () => {
     expect(users.peek('a')).not.toEqual({ name: 'Eve' })
   })
 
-  it('is not filled in with the defaults of a schema, even while the database is down', async () => {
+  it('does not get schema defaults for the fields that it omits, even while the database is down', async () => {
     const schema = z.object({
       name: z.string(),
       city: z.string().default(''),
@@ -249,7 +249,7 @@ describe('a pending write to a table', () => {
     await expectRow(own, { name: 'Eve', city: 'Rome', role: 2 })
   })
 
-  it('that follows a delete still replaces the whole row when an earlier flush finishes late', async () => {
+  it('does not bring back the fields of a deleted row, even if an earlier flush finishes late', async () => {
     const own = await openTable('behind')
     const { users, table, run, time } = own
     const other = await own.other()
@@ -263,7 +263,7 @@ describe('a pending write to a table', () => {
     await expectRow(own, { name: 'Eve', city: 'Rome', role: 'guest' })
   })
 
-  it('does not delete the row if its migration returns undefined', async () => {
+  it('does not delete the row if converting its value to a newer format version returns undefined', async () => {
     const own = await openTable('behind', { options: { version: 'v2', migrate: { v1: () => undefined } } })
     const older = await own.other({ version: 'v1', migrate: {} })
     await own.run(older.set('a', { name: 'Eve' }))
@@ -281,7 +281,7 @@ describe('a pending write to a table', () => {
   })
 
   it.each(['after', 'during'])(
-    'is replaced, not merged, by a write %s a restart of all nodes from snapshots',
+    'is replaced instead of merged if a new write comes %s a restart of all nodes from snapshots',
     async (when) => {
       const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
       const node = { snapshots, onMajorityLoss: 'serve', partitionCount: 1 } as const
@@ -290,8 +290,8 @@ describe('a pending write to a table', () => {
       await run(users.set('a', { name: 'in the snapshot' }))
       await time.advance(4000)
       const write = () => users.set('a', { city: 'Rome' }, { timeout: '30s' })
-      // Suspend the writer after it has found the pending record, so that it reads the record only after all nodes have
-      // restarted.
+      // Suspend the new write after it has learned that the key has an unflushed write. The client then reads that
+      // unflushed write only after all nodes have restarted.
       const read = vi.spyOn(PendingRecords.prototype, 'read')
       onTestFinished(() => read.mockRestore())
       let resume = () => {}

@@ -16,7 +16,7 @@ const entries = (count: number, value: (i: number) => unknown = (i) => i) =>
   Array.from({ length: count }, (_, i) => [`k${i}`, value(i)] as const)
 
 describe('write-behind', () => {
-  it('stores the last value of each key after the interval, in batches', async () => {
+  it('writes the last value of each key to the database in batches once flushInterval has passed', async () => {
     const { users, store, run, time, cluster } = await open({
       rows: { gone: 1 },
       options: { batchSize: 40 },
@@ -40,7 +40,7 @@ describe('write-behind', () => {
     expect(store.loads).toEqual([])
   })
 
-  it('returns and stores a value above maxEntryBytes, but does not cache it after the flush', async () => {
+  it('writes a value larger than maxEntryBytes to the database, but does not keep it cached after the flush', async () => {
     const { users, copies, store, run } = await open({ region: { maxEntryBytes: 4096 } })
     const large = randomBytes(6000).toString('base64')
     await run(users.set('k', large))
@@ -77,7 +77,7 @@ describe('write-behind', () => {
     expect(store.rows).toEqual(new Map([['a', 'new']]))
   })
 
-  it('is flushed by another process after both the writing process and a node have died', async () => {
+  it('flushes pending writes from another process after both the writing process and a node have died', async () => {
     const { users, store, run, cluster, time } = await open({ cluster: { nodes: 3 } })
     const writer = await cluster.connect({}, 'writer')
     await run(writer.region('users', { store }).mset(entries(50)))
@@ -88,7 +88,7 @@ describe('write-behind', () => {
     expect(await run(listPendingRecords(users, 'pending'))).toEqual([])
   })
 
-  it('is flushed once per interval, however many processes there are', async () => {
+  it('flushes only once per interval, however many client processes there are', async () => {
     const { users, store, run, time, connect } = await open({ options: { flushInterval: '1s' } })
     for (let i = 0; i < 4; i++) {
       await time.advance(200)
@@ -102,7 +102,7 @@ describe('write-behind', () => {
     expect(store.writes.length).toBeLessThanOrEqual(12)
   })
 
-  it('is flushed by close', async () => {
+  it('flushes pending writes when the client closes', async () => {
     const { users, store, run, cache } = await open()
     await run(users.set('a', 1))
     await run(cache.close())
@@ -110,7 +110,7 @@ describe('write-behind', () => {
     await expect(users.set('a', 2)).rejects.toMatchObject({ code: 'CLOSED' })
   })
 
-  it('stores values of several MiB, also after a refusal and a failover', async () => {
+  it('preserves a value of several MiB through a refused database write and a failover', async () => {
     const { users, copies, store, run, failure, cluster } = await open({ cluster: { nodes: 3 } })
     const value = randomBytes(2 * MIB)
     await run(users.set('large', value))
@@ -131,7 +131,7 @@ describe('write-behind', () => {
     expect(store.rows.get('large')).toEqual(value)
   })
 
-  it('pages through a partition that holds many writes', async () => {
+  it('flushes all pending writes of a partition, even if listing them takes several pages', async () => {
     const { users, store, run } = await open()
     await run(users.mset(entries(400).map(([key]) => [`{one}${key}`, randomBytes(1000)] as const)))
     await run(users.flush())
@@ -169,7 +169,7 @@ describe('write-behind', () => {
   })
 
   it.for(['own', 'other'])(
-    'flushes again early if maxPendingBytes is reached during a flush by the %s process',
+    'starts the next flush early if maxPendingBytes is reached during a flush (writer: %s process)',
     async (whose) => {
       const { users, store, run, time, connect } = await open({
         region: { maxPendingBytes: 64 * 1024 },
@@ -192,7 +192,7 @@ describe('write-behind', () => {
     },
   )
 
-  it('marks refused rows as failed, and stores the other rows', async () => {
+  it('marks the rows that the database refuses as failed, and stores the other rows', async () => {
     const { users, copies, store, run, errors, failure } = await open({ rows: { k3: 'old' } })
     store.refuses = ({ value }) => value === 3 || value === 17
     await run(users.mset(entries(40)))
@@ -210,14 +210,13 @@ describe('write-behind', () => {
     expect(await run(users.mget(['k3', 'k17']))).toEqual(['old', 'mended'])
   })
 
-  it('makes a running flush store a new write that replaces a refused row', async () => {
+  it('stores a corrected value that replaces a refused row while a flush is already running', async () => {
     const { users, store, run, failure, cluster, time } = await open()
     const other = (await cluster.connect({}, 'other')).region('users', { store })
     store.refuses = ({ value }) => value === 'refused'
     await run(users.set('k', 'refused'))
     expect(await failure(users.flush())).toMatchObject({ key: 'k' })
-    // Hold back the answers of the nodes to the first request of the flush, so that those answers are outdated when
-    // they arrive.
+    // Delay the nodes' answers to the flush's first request, so that the answers are outdated by the time they arrive.
     const release = cluster.network.hold(({ to }) => to === 'app')
     const flushed = users.flush()
     await time.advance(50)
@@ -271,14 +270,14 @@ describe('write-behind', () => {
       expect(await failure(refused()), String(refused)).toMatchObject({ code: 'INVALID_ARGUMENT' })
   })
 
-  it('gives every cached copy an expiry, even if its ttl is never', async () => {
+  it("gives every cached copy an expiry time, even with ttl: 'never'", async () => {
     const { users, copies, run } = await open()
     await run(users.set('a', 1, { ttl: 'never' }))
     await run(copies.getOrSet('b', () => 1, { ttl: 'never' }))
     for (const key of ['a', 'b']) expect(await run(users.ttl(key))).toBeCloseTo(3_600_000, -3)
   })
 
-  it('encrypts unflushed values, strips the key prefix, and keeps near caches current', async () => {
+  it('works together with encryption, a keyPrefix and near caches', async () => {
     const connect = {
       keyPrefix: 'shop:',
       nearCache: true,
@@ -307,7 +306,7 @@ describe('write-behind', () => {
     expect(store.rows.get('a')).toBe('one')
   })
 
-  it('stores the fields that the Avro schema of the flushing process lacks', async () => {
+  it('stores all fields of a value, even if the flushing process has an older Avro schema that lacks some', async () => {
     const { store, run, connect } = await open()
     const name = { name: 'name', type: 'string' }
     const first = { type: 'record', name: 'User', fields: [name] }
@@ -330,7 +329,7 @@ describe('write-behind', () => {
       expect(() => cache.region('users', { store, ...options })).toThrow('another version or serializer')
   })
 
-  it('leaves a write that this process cannot decrypt pending for a process that has the key', async () => {
+  it('skips a write that the flushing process cannot decrypt, so that a process with the key can flush it', async () => {
     const { users, store, run, failure, connect } = await open()
     const other = await connect({ encryption: { keys: [{ id: 'k1', key: randomBytes(32) }] } })
     const encrypted = other.region('users', { store })
@@ -342,7 +341,7 @@ describe('write-behind', () => {
     expect(store.rows.get('a')).toBe(1)
   })
 
-  it('does not flush writes restored from a snapshot if the store has no stamps to detect that they are outdated', async () => {
+  it('does not flush writes restored from a snapshot if the database cannot tell whether they are outdated', async () => {
     const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
     const { cache, store, run, cluster, time, failure } = await open({
       region: { name: 'carts' },

@@ -6,7 +6,7 @@ const open = (setup: Parameters<typeof openStored>[0] = {}) =>
   openStored({ ...setup, region: { write: 'through' } })
 
 describe('write-through', () => {
-  it('has updated both the database row and the cached copy when a call resolves', async () => {
+  it('updates both the database row and the cached copy before a call resolves', async () => {
     const { users, copies, store, run } = await open({ rows: { gone: 1 } })
     const value = { name: 'Ada' }
     const writing = users.set('a', value, { ttl: '1m', tags: ['t'] })
@@ -21,7 +21,7 @@ describe('write-through', () => {
     expect(store.rows.get('a')).toBe(2)
   })
 
-  it('returns a new value to no reader before the store has it', async () => {
+  it('does not show a new value to readers until the database has stored it', async () => {
     const { users, store, run, time, connect } = await open({ rows: { a: 'old' } })
     const others = (await connect()).region('users', { store })
     const release = store.hold('beforeWrite')
@@ -61,7 +61,7 @@ describe('write-through', () => {
     expect(store.writes.flat().map(({ value }) => value)).toEqual([0, 1, 2, 3, 4, 5, 6, 7, undefined])
   })
 
-  it('stores a large value, which the next read loads', async () => {
+  it('writes large values to the database, and returns the stored value on the next read', async () => {
     const { users, store, run } = await open()
     const [first, second] = [randomBytes(1_500_000), randomBytes(1_500_000)]
     await run(Promise.all([users.set('large', first), users.set('large', second)]))
@@ -69,7 +69,7 @@ describe('write-through', () => {
     expect(await run(users.get('large'))).toEqual(store.rows.get('large'))
   })
 
-  it('reports a refused row, and changes nothing', async () => {
+  it('fails the call and keeps the old value if the database refuses the row', async () => {
     const { users, store, run, failure } = await open({ rows: { a: 'old' } })
     store.refuses = ({ value }) => value === 'bad'
     const good = users.set('b', 'good')
@@ -82,7 +82,7 @@ describe('write-through', () => {
     expect(await run(users.mget(['a', 'b']))).toEqual(['old', 'good'])
   })
 
-  it('completes a write later if the store is down', async () => {
+  it('reports OUTCOME_UNKNOWN while the database is down, and completes the write when the database is back', async () => {
     const { users, store, run, failure, time } = await open()
     await run(users.set('a', 1))
     store.isDown = true
