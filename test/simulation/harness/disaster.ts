@@ -1,7 +1,7 @@
 /**
  * Simulates a cluster whose processes all crash at once, repeatedly. A crash can happen at any moment: while snapshots
- * are written, loaded or removed, or while partitions start over. The disks lose unsynced data, and may hang or be full
- * for a while. The seed determines the whole run.
+ * are written, loaded or removed, or while partitions recover from the previous crash. The disks lose unsynced data,
+ * and may hang or be full for a while. The seed determines the whole run.
  *
  * Although all memory is lost each time, these invariants must hold:
  * - A key has a value that it had at some moment since the last snapshots before the crash, never an older or unknown
@@ -61,8 +61,8 @@ const KEYS_PER_WRITER = 25
 const WRITERS = 3
 const NOTHING: Written = { value: undefined, expiresAtMs: 0, version: undefined, calledMs: 0, doneMs: 0 }
 /**
- * The time limit for healing. In this time, the first restarted node waits for the other nodes, loads its snapshot and
- * takes over.
+ * The time within which the cluster must recover from a crash. The limit allows the first restarted node to wait for
+ * the other nodes, load its snapshot and take over the partitions.
  */
 const HEAL_MS_MAX = 120_000
 /** The longest that writing a snapshot takes with a rate limit. `WRITING_MS` is the bound without a rate limit. */
@@ -207,8 +207,8 @@ class Disaster {
     const ill = this.#chance(0.3) ? nodes[this.#between(0, nodes.length - 1)] : undefined
     const illness = this.#chance(0.5) ? 'full' : 'hangs'
     const disk = ill?.snapshotDisk
-    // The disk fault is injected only half of the time. It must not prevent recovery, because the other nodes have
-    // newer snapshots, or this node has older ones.
+    // Inject the disk fault only half of the time. The cluster must recover even with the fault, from the snapshots of
+    // the other nodes or from this node's older snapshots.
     const isHarmless = this.#chance(0.5)
     if (disk !== undefined && !isHarmless) {
       this.#log.say(`the snapshot disk of ${ill?.nodeId} ${illness}`)
@@ -230,7 +230,8 @@ class Disaster {
     await time.advance(this.#between(0, 6000))
     for (const node of nodes) {
       time.after(this.#between(0, 3000), () => this.#start(node))
-      // Sometimes kill the node a second time, while it loads its snapshot, joins, or starts its partitions over.
+      // Sometimes kill the node a second time, while it loads its snapshot, rejoins the cluster, or recovers its
+      // partitions.
       if (!this.#chance(0.3)) continue
       time.after(this.#between(3000, 7000), () => {
         this.#kill(node)
@@ -272,8 +273,8 @@ class Disaster {
   }
 
   /**
-   * Reads all keys while the writers are paused. Each key must have a value that it had since `floorMs`, the earliest
-   * time at which the last snapshots before the crash can have begun.
+   * Reads all keys while the writers are paused. Each key must have one of the values that it had at or after
+   * `floorMs`. That time is the earliest possible start of the last snapshots before the crash.
    */
   async #checkAllKeys(): Promise<void> {
     const { time } = this.#cluster

@@ -240,7 +240,7 @@ export class Faults {
 
   #diskLost = false
 
-  /** Lets a new node join, and a while later proposes to move its share of the data to it. */
+  /** Adds a node to the cluster. A while later, proposes a rebalance that gives the new node its share of the data. */
   #join(): void {
     const { cluster, say } = this.#ports
     if (cluster.nodes.length > this.#founders + 1) return
@@ -360,7 +360,7 @@ export class Faults {
     }
   }
 
-  /** Pauses the coordinator, so that a node that wants a primary replaced has to ask another voter. */
+  /** Pauses the coordinator, so that requests to replace a primary have to go to another voter. */
   #pauseCoordinator(): void {
     const [first] = (this.#ports.watch.newest?.voters ?? []).map(({ nodeId }) => nodeId as string).sort()
     const node = this.#ports.cluster.nodes.find(({ nodeId }) => nodeId === first)
@@ -382,8 +382,9 @@ export class Faults {
   }
 
   /**
-   * Cuts a primary off and declares it dead prematurely. This must cause nothing worse than a takeover, although the
-   * old primary's lease may still be valid, its frames are still in flight, and some clients can reach no other node.
+   * Cuts a primary off from the other nodes, and declares it dead too early. The resulting failover must be safe even
+   * though the old primary may still hold a valid lease, have frames in flight, and be the only node that some clients
+   * can reach.
    */
   #isolateDeclaredDead(): void {
     const primary = this.#nodeAt(this.#anyPartition()?.primary)
@@ -426,7 +427,9 @@ export class Faults {
     this.#isolate(primary, false, ms + this.#between(50, 1000))
   }
 
-  /** Makes other nodes propose several times that the node's process has failed, although it is alive. */
+  /**
+   * Makes other nodes falsely declare `node` dead, by proposing `NodeFailed` several times while the node still runs.
+   */
   #declareDead(node: TestNode): boolean {
     const { cluster, say, watch } = this.#ports
     const { nodeId, core } = node

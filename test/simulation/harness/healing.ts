@@ -1,6 +1,6 @@
 /**
- * Checks whether a cluster has healed: every partition is fully replicated, settled and served, and all nodes have the
- * same topology.
+ * Checks whether a cluster has healed. All nodes must have the same topology, and every partition must be served and
+ * fully replicated, with no change of its replicas in progress.
  */
 
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'

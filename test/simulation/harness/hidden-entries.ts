@@ -1,6 +1,7 @@
 /**
- * Describes in a string which entries of a partition are hidden by tag invalidations and clears. Replicas whose logs
- * end with the same record must hide the same entries, regardless of which hidden entries have already been removed.
+ * Builds a string that lists the entries of a partition which were invalidated by a tag or a clear, and so are hidden
+ * from reads. Replicas at the same log position must produce the same string, however many of these entries they have
+ * physically removed.
  */
 
 import type { Engine, EntryIndex } from '../../../src/engine/engine.ts'

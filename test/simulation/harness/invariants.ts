@@ -31,8 +31,8 @@ export class Invariants {
   readonly #watch: TopologyWatch
   readonly #coverage: Coverage
   /**
-   * The digest of the first replica seen at each log position, and that replica's name. The key consists of the
-   * partition and the epoch and sequence number of the last log record.
+   * Maps each log position to the data digest and name of the first replica that was seen at that position. A position
+   * consists of the partition, and the epoch and sequence number of the last log record.
    */
   readonly #digests = new Map<
     string,
@@ -62,7 +62,10 @@ export class Invariants {
     }
   }
 
-  /** Checks that all replicas, including learners, hold the same content for the same version of an entry. */
+  /**
+   * Checks that all replicas, including those that are still catching up, hold the same content for the same version of
+   * an entry.
+   */
   #checkStoredEntries(): void {
     for (const { nodeId, core } of this.#cluster.nodes) {
       for (const { message } of core?.observer.events.list({ kinds: ['node.disbelieved'] }) ?? [])

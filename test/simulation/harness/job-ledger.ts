@@ -152,7 +152,8 @@ export class JobLedger {
   }
 
   /**
-   * Returns the scheduled times between `fromMs` and `untilMs` that were not run or reported as missed exactly once.
+   * Returns the scheduled times between `fromMs` and `untilMs` that are not accounted for correctly. Each time must
+   * either have exactly one run, or be reported as missed exactly once.
    */
   unaccounted(job: string, expression: string, fromMs: number, untilMs: number): string[] {
     const wrong: string[] = []

@@ -24,7 +24,10 @@ export interface LoadingPorts {
   readonly witness: ChangeWitness
   readonly timeoutMs: number
   readonly thinkMaxMs: number
-  /** Returns whether the key's partition has started over and lost acknowledged writes. */
+  /**
+   * Returns whether the key's partition was recovered after losing its in-sync replicas, and so may have lost
+   * acknowledged writes.
+   */
   isLost(key: string): boolean
   /** Returns whether a lease may have lasted too long, because a machine was suspended and its clocks stopped. */
   areLeasesDoubtful(): boolean
@@ -43,19 +46,23 @@ export const TAGS: ReadonlyMap<string, readonly string[]> = new Map([
   ['load-2', ['all', 'even']],
 ])
 const KEYS = [...TAGS.keys()]
-/** Many keys in one partition, enough that their entries are not all removed at once after an invalidation. */
+/**
+ * Keys that all belong to one partition. There are so many that a node cannot remove their entries in a single step
+ * after an invalidation.
+ */
 const CROWD = Array.from({ length: 50 }, (_, i) => `{load-0}:${i}`)
 /** The single key under which the `ChangeWitness` tracks all keys of `CROWD`. */
 const CROWDED = 'crowd'
 /** A tag that no entry has, but that some reads pass in their `tags` option. */
 const PAGE = 'page'
 /**
- * The error of a failed query. Its `cause` is a value from the `ChangeWitness`, which identifies when the query ran.
+ * The error of a failed database query. Its `cause` is the unique value that the query would have returned, from which
+ * the checks can look up when the query ran.
  */
 class DatabaseError extends Error {}
 const ANSWER_DELAY_MAX_MS = 40
 const LOAD_MAX_MS = 300
-/** How long after its time limit a call may still end. */
+/** The maximum time by which a call may overrun its time limit. */
 const LATE_MS = 100
 
 export class LoadingApplication {
@@ -116,8 +123,8 @@ export class LoadingApplication {
       await sleep(this.#ports.host, 200)
       return value
     }
-    // Use long timeouts, because some messages are slow, and a client that gets no answer in time loads without the
-    // cluster.
+    // Use long timeouts, because some messages are slow. A client that timed out waiting for the cluster would run its
+    // own loader and cause an extra load.
     const options = { ttl: 60_000, timeout: 10_000, cacheTimeout: 10_000 }
     return Promise.all([1, 2, 3].map(() => cache.getOrSet(key, load, options)))
   }
@@ -190,7 +197,8 @@ export class LoadingApplication {
   }
 
   /**
-   * Runs a `touch` or `expire` call, and checks that the call treats an entry hidden by an earlier change as absent.
+   * Runs a `touch` or `expire` call, and checks that the call does not find an entry that was already deleted or
+   * invalidated.
    */
   async #touch(key: string, call: () => Promise<boolean>): Promise<void> {
     const { name, witness, isLost, violation } = this.#ports
@@ -261,8 +269,8 @@ export class LoadingApplication {
   }
 
   /**
-   * Runs while the node confirms the end of a load that stored nothing. Another client deletes the key and begins to
-   * load it, and then this client asks for the key again.
+   * Provokes a race with the end of a load that stored nothing. While this client waits for the node to confirm the end
+   * of that load, another client deletes the key and starts loading it. This client then requests the key again.
    */
   async #raceConfirmation(key: string): Promise<void> {
     const { applications, host, random } = this.#ports
@@ -282,8 +290,9 @@ export class LoadingApplication {
   }
 
   /**
+   * Makes a reading call, and reports a violation if its result is outdated or if it takes longer than `limitMs`.
    * @param names the key, followed by any extra tags that the call passes
-   * @param isAlwaysCurrent whether the result must be current even if clocks have stopped
+   * @param isAlwaysCurrent whether the result must be up to date even if a machine was suspended and its clocks stopped
    */
   async #checked(
     names: readonly string[],
@@ -331,7 +340,10 @@ export class LoadingApplication {
     return endedMs !== undefined && endedMs >= startedMs && this.#ports.cache.status !== 'connected'
   }
 
-  /** @returns whether the outcome is final, so that no request of the change can still take effect */
+  /**
+   * Makes a call that changes `keys`, and records the change once it is acknowledged.
+   * @returns true if the call certainly succeeded or certainly failed, and false if it may still take effect
+   */
   async #change(
     what: string,
     keys: readonly string[],

@@ -1,7 +1,7 @@
 /**
- * Simulates an application that uses locks, and provides a witness that tracks which client believes that it holds
- * which lock. At most one client at a time may hold a lock, each judging by its own clock. Each holder must get a
- * higher fencing token than the previous holder.
+ * Simulates an application that uses locks. `LockWitness` tracks the holders across all applications and checks two
+ * invariants. First, no two clients may believe at the same time that they hold the same lock. Second, each holder must
+ * get a higher fencing token than the previous holder.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -16,8 +16,8 @@ const KEYS = ['lock-0', 'lock-1', 'lock-2']
 /** The longest time to live that the application requests for a lock. */
 export const LOCK_TTL_MS = 3000
 /**
- * How long to wait for a lock after the cluster has healed. The wait is long because a partition that has started over
- * grants no locks for 30 s.
+ * How long to wait for a lock after the cluster has healed. The wait is long because a partition grants no locks for 30
+ * s after it has recovered from a data loss.
  */
 const FREE_AGAIN_MS = 60_000
 /** The minimum interval between the lock requests of two clients when the queue order is checked. */

@@ -45,8 +45,8 @@ export class LostMajority {
   readonly #ports: LostMajorityPorts
   readonly #founders: number
   /**
-   * The keys that must stay readable, each with a timestamp. A key is exempt if its partition starts over after that
-   * timestamp.
+   * Maps each key that must stay readable to the time since which that is required. A key may still be missing if its
+   * partition loses its in-sync replicas after that time.
    */
   readonly #kept = new Map<string, number>()
   /** The disks of the nodes that were lost. */
@@ -106,8 +106,8 @@ export class LostMajority {
 
   async #strike(): Promise<void> {
     const { cluster, watch, log } = this.#ports
-    // First let the cluster recover from earlier faults. The survivors must know the topology, and the end of an
-    // earlier fault must not resume a lost node.
+    // First let the cluster recover from earlier faults, so that all survivors know the current topology. Waiting also
+    // ensures that no timer of an earlier fault resumes a node that is meant to stay lost.
     await this.#pause(CALM_MS)
     for (const node of cluster.nodes.filter(({ core }) => core === undefined || core.failure !== undefined)) {
       cluster.killNode(node)
@@ -281,7 +281,7 @@ export class LostMajority {
 
 /**
  * Returns the last log position of the node's complete copy of the partition as a single number, or −1 if the node has
- * no complete copy. A learner that has caught up counts as complete (R46).
+ * no complete copy. A new replica (learner) that has caught up counts as complete (R46).
  */
 function logEnd({ core }: TestNode, partition: number): number {
   const replica = core?.dataPlane?.replicator.replica(partition)

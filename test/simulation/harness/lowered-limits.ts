@@ -6,8 +6,8 @@ export function loweredLimits(seed: number): Partial<NodeOptions> {
   return {
     // In two of three runs, even a partition with few entries is cleared over several event-loop turns.
     clearedPerTurn: seed % 3 === 0 ? undefined : 1,
-    // Depending on the seed, the bigger values of a run count as medium values, travel on the bulk streams, or are a
-    // mix of both.
+    // Vary the size up to which values are sent on the normal streams. Depending on the seed, all, some or none of the
+    // run's bigger values then use the separate bulk streams.
     mediumBytesMax: [undefined, 0, 100_000, undefined][seed % 4],
   }
 }
