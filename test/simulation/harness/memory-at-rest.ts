@@ -20,8 +20,8 @@ import { departed } from './departed.ts'
 type Check = (plane: DataPlane, core: NodeCore) => string[]
 
 /**
- * How long uploads may remain. This allows the last frames to arrive and streams over cut routes to be reset, but is
- * well below the 30 s after which a node drops stalled uploads.
+ * How long unfinished uploads may remain on a node after the last call. This is enough for the last frames to arrive
+ * and for cut streams to be reset. It is well below the node's own upload timeout of 30 s, which would hide a leak.
  */
 const TRANSFERS_MS_MAX = 10_000
 /**

@@ -4,8 +4,11 @@
  *
  * - No region within its budget loses an entry, and no write or copy is refused for lack of memory.
  * - Pages are evicted only after a node was nearly full of live data.
- * - Once the cluster has healed and all pages have been replaced, the newest pages exist, no node exceeds its memory
- *   for entries, and each primary that evicts has its fair share of a full node.
+ *
+ * Once the cluster has healed and all pages have been replaced, these checks also apply:
+ *
+ * - The newest pages exist, and no node exceeds its memory limit for entries.
+ * - A primary evicts only if it already uses its fair share of the memory on some full node.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -36,13 +39,13 @@ const NEWEST = 12
 const FILLS_MAX = 3
 const UNEVEN = 1.25
 /**
- * The duration of two heartbeats, after which each node has divided its memory among the primaries and each primary has
- * evicted.
+ * How long to wait for evictions to finish. Within these two heartbeat intervals, each node divides its memory among
+ * the primaries whose data it holds, and each primary evicts its excess entries.
  */
 const SETTLE_MS = 600
 /**
- * How far live data may be below the high watermark on a nearly full node. The margin covers the node's tables and
- * spare segments, and the inaccuracy of a memory quota that is in flight.
+ * A node counts as nearly full if its live data is within this margin of the memory level at which eviction starts. The
+ * margin allows for the node's tables and spare segments, and for memory quotas that are slightly out of date.
  */
 const OTHER_BYTES_MAX = 3 * MIB
 
@@ -64,7 +67,7 @@ export class MemoryPressure {
     return [...this.#evictions.values()].reduce((sum, count) => sum + count, 0)
   }
 
-  /** Writes until as many pages were evicted as the cluster holds. */
+  /** Writes filler entries until this call has caused more evictions than the cluster has filler entries. */
   async fill(): Promise<void> {
     const before = this.evictions
     const held = (): number => this.#planes().reduce((sum, one) => sum + pagesOf(one).entries, 0)
@@ -160,8 +163,8 @@ function pagesOf({ engine, topology }: DataPlane): { readonly entries: number } 
 }
 
 /**
- * Returns the violations of max-min fairness. Each primary that evicts must have data on a full node, and must use
- * about as much memory per partition there as any other primary.
+ * Returns the violations of max-min fairness in memory use. A primary may evict only if one of the nodes that hold its
+ * data is full. On that node, the primary must use about as much memory per partition as the largest user.
  */
 function unfairShares(planes: readonly DataPlane[], evicting: readonly DataPlane[]): string[] {
   const problems: string[] = []

@@ -1,10 +1,10 @@
 /**
- * Simulates an application that publishes and subscribes to channels, and provides a witness that records the messages
- * of all such applications.
+ * Simulates an application that publishes and subscribes to channels. `MessageWitness` records the messages that all
+ * such applications publish.
  *
  * A subscriber must get each message at most once, in the order in which its publisher sent it, and only from
- * subscribed channels. If a message published during the subscription does not arrive, the subscriber must be notified
- * later.
+ * subscribed channels. If a message published during the subscription does not arrive, the subscriber must later be
+ * notified that it has missed messages.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -19,7 +19,7 @@ const PATTERN = 'news-*'
 const SUBSCRIPTIONS_MAX = 6
 /** The longest that a client takes to notice that it is cut off from a node. */
 const NOTIFICATION_MS_MAX = 10_000
-/** How long after its timeout a call may still end. */
+/** The maximum time by which a call may overrun its timeout. */
 const LATE_MS = 100
 
 interface Published {
@@ -28,8 +28,8 @@ interface Published {
   readonly n: number
   readonly beganMs: number
   /**
-   * The state of the `publish` call. `doubtful` means that the message was sent while a lease may have lasted too long
-   * because a clock had stopped.
+   * The state of the `publish` call. `doubtful` means that the call succeeded shortly after a machine was suspended. An
+   * outdated primary may then have accepted the message, so its delivery is not checked.
    */
   outcome: 'open' | 'done' | 'failed' | 'unknown' | 'doubtful'
 }
@@ -208,8 +208,8 @@ export class MessagingApplication {
     const subscription = seen.subscription()
     const gaps = subscription?.gaps ?? 0
     const closed = subscription?.close()
-    // Count a gap that `close` reveals as a notification. This happens if the subscription ends before delivery has
-    // resumed.
+    // If `close` has increased the gap count, treat that as a notification of missed messages. This happens when a
+    // subscription is closed while its delivery is interrupted.
     if ((subscription?.gaps ?? 0) > gaps) seen.missedMs.push(witness.nowMs)
     await closed
   }

@@ -19,7 +19,10 @@ export interface NearReaderPorts {
   readonly random: SeededRandom
   readonly witness: ChangeWitness
   readonly stalenessMs: number
-  /** Returns whether the key's partition has started over and lost acknowledged writes. */
+  /**
+   * Returns whether the key's partition was recovered after losing its in-sync replicas, and so may have lost
+   * acknowledged writes.
+   */
   isLost(key: string): boolean
   /** Returns whether this machine or a node was suspended, so that its clocks stopped. */
   areClocksDoubtful(): boolean

@@ -65,8 +65,9 @@ export async function addRemovedNode(cluster: TestCluster, end: 'crash' | 'stop'
 }
 
 /**
- * Checks the memory of the idle nodes. The check lasts until the nodes have forgotten all sessions, so it also serves
- * as a long idle period for a client with many earlier writes. That client then writes during a failover.
+ * Checks the idle nodes for memory leaks, which takes until they have forgotten all client sessions. If `earlierWrites`
+ * is not 0, also checks that a client with that many earlier writes can write during a failover after this long idle
+ * period.
  * @returns the problems found
  */
 export async function checkRest(cluster: TestCluster, earlierWrites: number): Promise<string[]> {

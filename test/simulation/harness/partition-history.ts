@@ -1,6 +1,6 @@
 /**
- * Helpers that cut off the history of a partition's keys at the time when the partition started over and may have lost
- * data.
+ * Helpers that truncate the recorded history of a partition's keys. The history ends when the partition was recovered
+ * after losing its in-sync replicas, because acknowledged writes may be lost at that point.
  */
 
 import { encodeKey, partitionOf } from '../../../src/kernel/key.ts'

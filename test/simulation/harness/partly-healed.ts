@@ -1,7 +1,9 @@
 /**
  * Keeps a cluster partly healed for minutes: nodes become unavailable and return, some stay unavailable, and one link
- * may stay cut. A partition's writes and reads must succeed within `SERVES_WITHIN_MS` whenever a majority of the voters
- * is available with their disks, and the partition has the in-sync copies that its region requires.
+ * may stay cut.
+ *
+ * A partition's writes and reads must succeed within `SERVES_WITHIN_MS` whenever two conditions hold. A majority of the
+ * voters is available with their disks, and the partition has as many in-sync replicas as its region requires.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -17,8 +19,8 @@ import type { RunLog } from './run-log.ts'
 import type { Slowness } from './slowness.ts'
 
 /**
- * How soon after the last fault or repair a partition must serve again. The limit also applies on the slowest machines,
- * and to a partition that has to start over.
+ * How soon after the last fault or repair a partition must serve again. The limit applies even on the slowest machines,
+ * and even if the partition has lost all its replicas.
  */
 const SERVES_WITHIN_MS = 40_000
 export const PARTLY_HEALED_MS_MAX = 600_000
@@ -51,7 +53,9 @@ export class PartlyHealed {
   readonly #parts: PartlyHealedParts
   /** The unavailable nodes, each with the function that brings it back. */
   readonly #away = new Map<TestNode, () => void>()
-  /** Maps each partition to the time since which it has been required to serve but has not answered. */
+  /**
+   * Maps each partition that should be serving, but has not answered a probe yet, to the time at which that wait began.
+   */
   readonly #owedSinceMs = new Map<number, number>()
   readonly #cuts = new Set<readonly (readonly [string, string])[]>()
   /** The cut link between two nodes, if there is one. The cluster is allowed to exclude either of the two nodes. */
@@ -66,8 +70,8 @@ export class PartlyHealed {
   /** Runs the faults and probes, and finally brings all nodes back. The caller must advance the virtual time. */
   async run(): Promise<void> {
     const { time } = this.#parts.cluster
-    // Apply the pauses and cuts again once the earlier faults have ended, because their end may heal a route or resume
-    // a node.
+    // Apply this phase's pauses and cuts again once the faults of the previous phase have expired. An expiring fault
+    // may have healed one of the cut routes or resumed one of the paused nodes.
     time.after(EARLIER_FAULTS_MS, () => {
       for (const node of this.#parts.slowness.spared) node.host.pause()
       for (const route of [...this.#cuts].flat()) this.#parts.cluster.network.cut(...route)
@@ -88,7 +92,10 @@ export class PartlyHealed {
     await Promise.all(probing)
   }
 
-  /** @param isLate whether this is one of the last steps, after which a majority of the voters should be available */
+  /**
+   * Makes one random change: takes a node away, brings a node back, or cuts a link.
+   * @param isLate whether this is one of the last steps, which bring nodes back if the voters have no majority
+   */
   async #change(isLate: boolean): Promise<void> {
     const { nodes, random } = this.#parts
     const away = [...this.#away.keys()]
@@ -209,8 +216,8 @@ export class PartlyHealed {
   }
 
   /**
-   * Returns whether the available processes pass `test`. If a link is cut, they must pass whichever end of that link is
-   * left out.
+   * Returns whether the list of available nodes passes `test`. If a link between two nodes is cut, `test` runs twice,
+   * each time without one of these nodes, and must pass both times.
    */
   #suffice(test: (cores: readonly NodeCore[]) => boolean): boolean {
     const here = this.#parts.nodes.filter((node) => !this.#away.has(node))
@@ -229,8 +236,8 @@ export class PartlyHealed {
   }
 
   /**
-   * Returns whether the partition is required to serve now. A partition that has lost all its copies counts as having
-   * one, because it starts over with one copy.
+   * Returns whether the partition is required to serve now. A partition that has lost all its replicas counts as having
+   * one replica, because the cluster recreates the partition on one node.
    */
   #mustServe(partition: number): boolean {
     const { nodes, partitions } = this.#topology

@@ -5,8 +5,8 @@ import type { Topology } from '../../../src/topology/topology.ts'
 import { setsToHold, validInSync } from '../../../src/topology/validity.ts'
 
 /**
- * Returns whether every partition keeps a valid in-sync set if this process loses its memory, in addition to the
- * processes that are already dead.
+ * Returns whether this process can lose its memory without any acknowledged write being lost. The remaining live
+ * replicas of every partition must be certain to hold all such writes.
  */
 export function mayLose(cluster: TestCluster, topology: Topology | undefined, incarnation: string): boolean {
   if (topology === undefined) return false

@@ -1,8 +1,10 @@
 /**
  * Simulates an application that uses operations which both change an entry and return data: `getAndDelete`,
- * `getAndTouch`, `count` and `rateLimit`. Each operation takes effect exactly once despite faults, so they are recorded
- * in the history as deletes, reads and increments. A rate limit that refuses an atomic group counts the refusal once,
- * and the rest of the group has no effect.
+ * `getAndTouch`, `count` and `rateLimit`. Each operation must take effect exactly once despite faults. To check this,
+ * the operations are recorded in the history as plain deletes, reads and increments.
+ *
+ * If a rate limit refuses an atomic group, the refusal must be counted once, and the rest of the group must have no
+ * effect.
  */
 
 import type { RateLimitResult } from '../../../src/client/operations/rate-limit.ts'

@@ -30,8 +30,8 @@ export interface RegroupingPorts {
    */
   readonly sizeBytes: number
   /**
-   * Returns whether changes must pause because a majority of the voters is about to be lost. Changes known only to that
-   * majority would be lost too.
+   * Returns whether the simulated operator must make no changes now, because the run is about to destroy a majority of
+   * the voters. A change that only these voters knew would be lost with them.
    */
   isHeld(): boolean
   say(line: string): void

@@ -7,11 +7,10 @@
  * - Every stop ends without an error.
  * - With snapshots, nodes that return within the documented time bring back every acknowledged write. Until then, a
  *   read returns either the correct value, or an error that names the stopped node and the command that ends the wait.
- * - Every key is served once that time has passed or the operator has run such a command, and also if there are no
- *   snapshots.
- * - The data of a node that returns later changes no entry, not even at the next restart.
- * - If all nodes crash after a partition has started over, no entry reappears that was lost by starting over. Another
- *   crash then changes nothing.
+ * - Once that time has passed or the operator has run that command, the partitions resume without the stopped nodes'
+ *   data, and every key is served. Without snapshots, they resume without waiting.
+ * - A node that returns after that point changes no entry with its old data, not even at the next restart.
+ * - If all nodes crash after that point, none of the lost entries reappears. Another crash then changes nothing.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -41,7 +40,10 @@ export interface RestartPlan {
   readonly end: 'return' | 'time' | 'recover' | 'remove'
   /** The time from the first stop until the nodes return or the operator runs a command. */
   readonly awayMs: number
-  /** Whether the running nodes crash after the partitions have started over, just before the stopped nodes return. */
+  /**
+   * Whether the running nodes crash just before the stopped nodes return. By then, the partitions have resumed without
+   * the stopped nodes' data.
+   */
   readonly othersCrash: boolean
 }
 
@@ -51,8 +53,8 @@ const REMAINDER = 5
 /** How long partitions wait for a stopped node to return, as documented in docs/reference/storage.md. */
 const WAIT_MS = 300_000
 /**
- * The time allowed for a partition to start over. Even if it does not wait for a stopped node, it may still wait 10 s
- * for the copies of an absent node.
+ * The time allowed for a partition to resume without the data of its lost replicas. Even after the long wait for a
+ * stopped node is over, the partition may wait another 10 s for absent replicas.
  */
 const START_OVER_MS = 15_000
 const HEAL_MS = 120_000
@@ -288,7 +290,7 @@ class RestartRun {
 
   async #checkLateReturn(cache: Cache, stopped: readonly TestNode[]): Promise<void> {
     const cluster = this.#cluster
-    // Change only a few keys, so that some partitions remain unchanged since they started over.
+    // Change only a few keys, so that some partitions get no write after resuming without the stopped nodes' data.
     const changed = KEYS.filter(() => integerBetween(this.#random, 0, 9) === 0)
     await cluster.run(Promise.all(changed.map((key, i) => (i % 3 ? cache.delete(key) : cache.set(key, 2)))))
     const expected = await this.#read(cache)
@@ -298,8 +300,8 @@ class RestartRun {
       if (at >= 0) this.#log.violation(`${KEYS[at]} is ${values[at]} ${when}, not ${expected[at]}`)
     }
     if (this.#plan.hasSnapshots && integerBetween(this.#random, 0, 1) === 0) {
-      // Restart the whole cluster, so that the outdated snapshots compete with the snapshots taken after the partitions
-      // started over.
+      // Restart the whole cluster, so that it has to choose between the stopped nodes' outdated snapshots and the newer
+      // snapshots of the other nodes.
       await cluster.run(this.#stop(cluster.nodes.filter(({ core }) => core !== undefined)), HEAL_MS)
       await this.#start(cluster.nodes)
     } else await this.#start(stopped)

@@ -65,16 +65,17 @@ export interface Scenario {
   /** Whether nodes suspect each other after a tenth of a second. */
   readonly hasty: boolean
   /**
-   * Whether a client also writes to a small region whose entries are evicted and expire. These writes have no history.
+   * Whether a client also writes to a small region whose entries are evicted and expire. These writes are not checked
+   * for linearizability.
    */
   readonly churn: boolean
-  /** How many further clients load and change entries. */
+  /** The number of additional clients that load entries with `getOrSet` and invalidate them. */
   readonly loaders: number
   /** How many further clients publish messages and subscribe to them. */
   readonly messengers: number
   /** How many further clients use locks. */
   readonly lockers: number
-  /** How many clients with near caches read the entries that the `loaders` clients load. */
+  /** The number of clients with near caches. They read the entries that the loading clients (`loaders`) store. */
   readonly readers: number
   /** How many clients use a coherent region. */
   readonly coherent: number
@@ -99,7 +100,10 @@ export interface Scenario {
   readonly speeds: Speeds
   /** Whether some nodes stay unavailable for minutes after the faults. */
   readonly healsPartly: boolean
-  /** How many writes the clients with histories have made to each node before the run. */
+  /**
+   * The number of writes that each main client pretends to have sent to each node before the run, which simulates
+   * long-lived clients.
+   */
   readonly earlierWrites: number
   /** Whether a node crashed or stopped and was removed before the run begins, or undefined if no node was removed. */
   readonly removedNode: 'crash' | 'stop' | undefined
@@ -118,8 +122,8 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
     seed,
     nodes,
     replicationFactor,
-    // Some runs have more than 16 partitions. Above that number, clients combine invalidations and search the nodes
-    // before they clear.
+    // Give some runs more than 16 partitions, because clients then use other code paths: they combine invalidations,
+    // and search the nodes for matching entries before a clear.
     partitions: between(4, 8) + (seed % 16 === 9 ? 13 : 0),
     backlogBytes: chance(0.3) ? 4096 : MIB,
     minInSync: chance(0.2) ? 2 : 1,
@@ -164,8 +168,8 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
 }
 
 /**
- * A scenario that has only the clients whose calls are recorded in histories. Such runs are cheap, so many seeds can be
- * searched for a violation.
+ * A minimal scenario with only the main clients, whose calls are checked for linearizability. Such runs are cheap, so
+ * many seeds can be searched for a violation.
  */
 export const PLAIN: Partial<Scenario> = {
   loaders: 0,
@@ -192,7 +196,10 @@ export interface RunOptions {
   readonly brokenRules?: BrokenRules
   /** Overrides parts of the scenario that is generated from the seed. */
   readonly scenario?: Partial<Scenario>
-  /** Whether nodes keep using a database after a failed write without reopening it, which can lose data. */
+  /**
+   * Whether a node keeps using its on-disk database after a write has failed, instead of reopening the database. This
+   * is unsafe and can lose data.
+   */
   readonly trustsDisks?: boolean
   /** Receives one line of text for each event of the run. */
   readonly trace?: (line: string) => void
@@ -208,8 +215,8 @@ export function regionsOf({
 }: Scenario): NonNullable<TestClusterOptions['regions']> {
   const isFull = memoryLimitsBytes.length > 0
   const policy = PAGE_POLICIES[(seed % 7) % 3] ?? 'lru'
-  // Give the regions a budget in a run with full memory. Nothing is evicted from a region within its budget, so the
-  // histories stay valid.
+  // In a run with full memory, give the regions a memory budget, which protects their entries from eviction. The
+  // linearizability check would mistake an eviction for a lost write.
   const budget = isFull ? { sizeBytes: 4 * MIB } : {}
   const ofKeys = { minInSync: Math.min(minInSync, replicationFactor), ...budget }
   return [

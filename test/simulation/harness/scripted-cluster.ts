@@ -1,7 +1,7 @@
 /**
- * A cluster for scenarios: tests that say what happens, such as "hold this frame, kill that node, release it". The
- * invariants of the simulation are checked after every event, and the test fails if one was violated or a node logged
- * an internal error.
+ * A cluster for tests that script a specific sequence of events, such as holding a frame back, killing a node, and then
+ * delivering the frame. The invariants of the simulation are checked after every event. The test fails if an invariant
+ * is violated or a node logs an internal error.
  */
 
 import { expect, onTestFinished } from 'vitest'
@@ -112,8 +112,8 @@ export class ScriptedCluster extends TestCluster {
   }
 
   /**
-   * Holds back the topology changes of the given kind that the replicas on running nodes propose.
-   * @returns a function that proposes the held changes through a given node
+   * Intercepts all topology changes of the given kind that the running nodes try to propose.
+   * @returns a function that proposes the intercepted changes through a given node
    */
   withhold(kind: TopologyChange['kind']): (through: TestNode) => void {
     const held: TopologyChange[] = []
