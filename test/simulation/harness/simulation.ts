@@ -64,7 +64,10 @@ export interface SimulationReport {
 
 /** The virtual time after which fault injection ends, even if the clients have not made all their calls. */
 const RUN_MS_MAX = 60_000
-/** How soon after the last fault all partitions must be replicated, settled and served again. */
+/**
+ * How soon after the last fault all partitions must be served and fully replicated again, with no change of replicas in
+ * progress.
+ */
 const HEAL_MS_MAX = 60_000
 /** The longest time for which a fault cuts a network route. */
 const CUT_MS_MAX = 6000
@@ -611,8 +614,8 @@ class Run {
   }
 
   /**
-   * Checks invariant 7: all partitions are replicated, settled and served again within a time limit. Then reads each
-   * key once more.
+   * Checks that all partitions are served and fully replicated again within a time limit, with no change of replicas in
+   * progress (invariant 7). Then reads each key once more.
    */
   async #heal(): Promise<void> {
     const startMs = this.#cluster.time.monotonicMs()
@@ -643,8 +646,8 @@ class Run {
     const others =
       this.#loaders.length + this.#messengers.length + this.#lockers.length + this.#watchers.length
     if (problems.length > 0 || others === 0) return
-    // Wait until all earlier cuts have expired. The end of a cut may still reset a stream, which ends the fill leases
-    // granted on that stream.
+    // Wait until all earlier network cuts have expired. An expiring cut may reset a stream, and the client would then
+    // lose its exclusive permission to load a key (its fill lease).
     await this.#cluster.time.advance(CUT_MS_MAX)
     if (this.#loaders.length > 0) await this.#cluster.run(this.#checkSingleLoad(), 120_000)
     for (const one of this.#messengers) await this.#cluster.run(one.finish(this.#messengers), 120_000)
@@ -676,8 +679,8 @@ class Run {
 
   #checkHistory(): void {
     const { partitions } = this.#scenario
-    // Check each key's history only up to the time when its partition started over, because acknowledged writes may be
-    // lost at that point.
+    // If a key's partition was recovered after losing its in-sync replicas, check the key's history only up to that
+    // time. Such a recovery may lose acknowledged writes.
     const kept = this.#recorder.operations.flatMap((operation) => {
       const recoveredMs = this.#watch.recovered.get(partitionOfKey(operation.key, partitions))
       return recoveredMs === undefined ? [operation] : before(operation, recoveredMs * 1e6)

@@ -3,7 +3,8 @@
  * determines the number of nodes and copies, the order of the stops, the pauses between them, the speed of each disk,
  * and whether the nodes are full. Applications write all the time, and no faults are injected.
  *
- * Invariants: every node saves its data, every acknowledged write exists afterwards, and no site is emptied.
+ * Invariants: every node saves its data, and every acknowledged write exists afterwards. If the cluster replicates to a
+ * second site, neither site has to discard the entries of a partition.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -42,8 +43,8 @@ const STOP_TIMEOUT_MS = 600_000
  */
 const PAUSES_MAX_MS = [0, 30, 300, 3000, 12_000, 12_000, 45_000, 150_000]
 /**
- * The choices for the speed of a disk. None is slower, because a disk that needs more than 5 s for one write of up to
- * 700 kB may count as hanging.
+ * The possible disk speeds. Slower speeds are left out, because a single write of up to 700 kB would then take more
+ * than 5 s, and the node could consider the disk hung.
  */
 const BYTES_PER_SECOND = [150e3, 600e3, 4e6, 40e6, 500e6]
 const PAGE_BYTES = 16_000
@@ -245,8 +246,8 @@ class StopRun {
       return found
     }
     if (this.#other !== undefined) {
-      // Wait for the replication between the sites, because missing changes are only detected once its streams have
-      // resumed.
+      // Wait for the replication between the sites to resume, because only then can a site detect that it has missed
+      // changes.
       const untilMs = time.monotonicMs() + DELIVERY_MS
       do await time.advance(4000)
       while ((await problems()).length > 0 && time.monotonicMs() < untilMs)

@@ -35,8 +35,8 @@ const TTL_MS = 20_000
 const STORE_TIMEOUT_MS = 1500
 const LARGE_BYTES = 70_000
 /**
- * How long to wait for the faults to wear off. It is longer than any database statement, route cut or stream refusal
- * lasts.
+ * How long to wait for the faults to wear off. This exceeds the longest database statement, the longest network cut,
+ * and the longest period in which streams are refused.
  */
 const CALM_MS = 8500
 const EXPECTED = new Set(['INVALID_ARGUMENT', 'OUTCOME_UNKNOWN', 'UNKNOWN_REGION'])
@@ -122,7 +122,8 @@ class StoreRun {
       cluster.time.afterEvent = () => {
         const { recovered } = this.#coverage
         invariants.check()
-        // Allow unflushed writes to be lost when a partition starts over, which two simultaneous faults can cause.
+        // Allow unflushed writes to be lost when a partition has lost its in-sync replicas. Two simultaneous faults can
+        // cause such a loss.
         if (!this.#isThrough && (this.#isLosing || this.#coverage.recovered > recovered))
           this.#witness.allowLossOfAllWrites()
       }
@@ -230,8 +231,8 @@ class StoreRun {
     for (const { host } of this.#applications.values()) host.resume()
     await cluster.time.advance(CALM_MS)
     const { rows, copies } = this.#applications.get('app-0') as Application
-    // Waits until the pending records are flushed without an explicit `flush` call. This can be slow, because the
-    // flusher's lock is unavailable for 30 s after a data loss, and for 10 s after its holder has died.
+    // Waits until the background flush has written all pending writes to the database. This can be slow, because the
+    // flush needs a lock. That lock is unavailable for 30 s after a data loss, and for 10 s after its holder has died.
     const settle = async (): Promise<void> => {
       for (let waitedMs = 0; (await this.#records(copies, 'pending')).length > 0; waitedMs += 1000) {
         if (waitedMs > 50_000) throw new Error('a record is never flushed')
@@ -243,8 +244,8 @@ class StoreRun {
     await settle()
     const failed = new Set((await this.#records(copies, 'failed')).map(({ key }) => key))
     const hasLost = this.#hasLoss || this.#coverage.recovered > 0
-    // After a data loss, let the cached entries expire. A write whose pending record was lost may have reached the
-    // database without the cache knowing.
+    // After a data loss, let the cached entries expire, because they may be outdated. A write may have reached the
+    // database although the cluster has lost all record of it.
     await cluster.time.advance(hasLost ? TTL_MS : 100)
     for (const key of this.#keys) {
       const value = await cluster.run(rows.get(key))
@@ -259,7 +260,8 @@ class StoreRun {
           )
       }
     }
-    // Skip the check of refused writes after a data loss, which may bring back a pending record that had been dropped.
+    // Check that no refused write reached the database. Skip this check after a data loss, because the recovery may
+    // bring back a pending write that had been discarded.
     if (!hasLost) witness.finish()
   }
 
@@ -315,8 +317,8 @@ class StoreRun {
     else if (dice < 0.85) {
       const value = await rows.get(key)
       this.#count('reads', `${name} ${key} ${value?.id}`)
-      // Check the result only without a near cache, which may lag, and only if no node's clock has stopped, because
-      // leases rely on clocks.
+      // Check the result only if it has to be up to date. A near cache may lag behind. A primary may also serve stale
+      // data if its clock has stopped, because its lease then lasts too long.
       const spanMs = time.monotonicMs() - sinceMs + LEASE_MAX_MS
       if (name !== 'app-near' && !nodes.some(({ host }) => host.lostTimeWithin(spanMs)))
         witness.found('a read', key, value, sinceMs, this.#isThrough)

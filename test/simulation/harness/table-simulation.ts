@@ -31,8 +31,8 @@ const REGION = 'rows'
 const APPLICATIONS = ['app-0', 'app-1', 'app-near']
 const MEMBERS = ['a', 'b', 'c']
 /**
- * How long to wait for the faults to wear off. It is longer than any database statement, pause, route cut or stream
- * refusal lasts.
+ * How long to wait for the faults to wear off. This exceeds the longest database statement, process pause and network
+ * cut, and the longest period in which streams are refused.
  */
 const CALM_MS = 8500
 
@@ -169,8 +169,8 @@ class TableRun {
   }
 
   #checkObservedRow(what: string, key: string, row: Row | undefined, sinceMs: number): void {
-    // Skip the check once a partition has started over and may have lost writes. Two simultaneous faults can cause
-    // that.
+    // Skip the check once a partition has lost its in-sync replicas, because writes may then be missing. Two
+    // simultaneous faults can cause such a loss.
     if (this.#coverage.recovered > 0) return
     this.#count('checks')
     for (const member of MEMBERS) {
@@ -236,8 +236,10 @@ class TableRun {
     if (dice < 0.5) await this.#write(name, rows, key)
     else if (dice < 0.85) {
       const row = await rows.get(key)
-      // Skip the check in three cases: a near cache may lag, leases are unreliable after a clock has stopped, and a
-      // read that cannot reach the table returns only the members with pending writes.
+      // Skip the check if the read may be inexact:
+      // - The application has a near cache, which may lag behind.
+      // - A node's clock has stopped, which makes leases unreliable.
+      // - The read could not reach the table, and so returned only the fields that have pending writes.
       const spanMs = this.#nowMs() - sinceMs + LEASE_MAX_MS
       const isExact =
         name !== 'app-near' && !this.#cluster.nodes.some(({ host }) => host.lostTimeWithin(spanMs))

@@ -17,8 +17,8 @@ export class TopologyWatch {
   readonly #heldBy = new WeakMap<NodeCore, number>()
   #newest: Topology | undefined
   /**
-   * The time at which each partition first started over. Writes that the partition acknowledged before then may be
-   * lost.
+   * The time at which each partition was first recovered after losing its in-sync replicas. Writes that the partition
+   * acknowledged before then may be lost.
    */
   readonly recovered: Map<number, number> = new Map()
   readonly lastRecovered: Map<number, number> = new Map()

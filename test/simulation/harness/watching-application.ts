@@ -30,8 +30,8 @@ interface Written {
 }
 
 /**
- * The changes that one application receives for one key or for the pattern, through a series of watches that each
- * resume the previous one.
+ * The changes that one application has received for one key or for the pattern. The history spans several watches, each
+ * of which resumes from the cursor of the previous watch.
  */
 interface WatchHistory {
   /** The watched key, or undefined for a watch on `PATTERN`. */

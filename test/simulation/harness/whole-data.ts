@@ -3,8 +3,8 @@
  *
  * - Every cold (rarely written) entry matches the model in test/support/workloads/cold-entries.ts.
  * - Every replica equals its primary in all entries of all regions, byte for byte.
- * - Every replica can answer the retries of a client that has stopped sending.
- * - No partition is being copied, and no large value is staged for a copy.
+ * - Every replica still has the results of the writes that a silent client might retry.
+ * - No partition is being copied, and no large value is still buffered for such a copy.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -30,8 +30,8 @@ export const COLD_REGIONS: readonly Partial<BootstrapRegion>[] = [
 
 const REST_MS_MAX = 60_000
 /**
- * How long after the writes their stored results are still expected. Nodes keep the results of an idle session for
- * longer than this.
+ * How long after a write the check expects every replica to still have the write's result for retries. Nodes keep the
+ * results of an idle session for longer than this.
  */
 const OUTCOMES_MS = 50_000
 const SHOWN = 3
@@ -42,11 +42,11 @@ export class WholeData {
   readonly #entries: ColdEntries
   readonly #random: SeededRandom
   /**
-   * The `recoveredAt` of each partition at the previous check, which shows whether the partition has started over
-   * since.
+   * The `recoveredAt` epoch of each partition at the previous check. A different value now means that the partition has
+   * since been recovered after losing its in-sync replicas.
    */
   #recoveredAt: readonly number[] = []
-  /** The stored operation results of each partition whose receipt the writing client never confirmed. */
+  /** The write results that each partition must keep for retries, because the client never confirmed receiving them. */
   #outcomes: readonly (readonly string[])[] = []
   #writtenMs = 0
   #clients = 0
@@ -78,7 +78,8 @@ export class WholeData {
 
   /**
    * Waits until the cluster has healed, and checks all data.
-   * @param mayLose whether partitions that have started over since the last check may have lost writes
+   * @param mayLose whether writes may be missing from partitions that have lost their in-sync replicas since the last
+   * check
    * @returns the problems found
    */
   async check(mayLose = true): Promise<string[]> {
@@ -117,7 +118,10 @@ export class WholeData {
     return problems
   }
 
-  /** @returns the problems that remain if the cluster does not heal and finish its copies in time */
+  /**
+   * Waits until the cluster has healed and no partition is being copied.
+   * @returns the remaining problems if that takes too long, and otherwise an empty list
+   */
   async #waitUntilIdle(): Promise<string[]> {
     for (let waitedMs = 0; ; waitedMs += 100) {
       const nodes = this.#cluster.nodes.filter(({ core }) => core !== undefined)
