@@ -9,9 +9,9 @@ import {
 import { codeOf } from '../../support/clients/failures.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
-describe('the stored write results of a session', () => {
+describe("the write results that a node stores to deduplicate a client session's retries", () => {
   it.each(sized([1], [1, 2, 3, 4, 5, 6]))(
-    'match a model that keeps all results at or above the watermark (seed %i)',
+    'are kept for every write that the client may still retry, as in a reference model (seed %i)',
     (seed) => {
       const random = new SeededRandom(seed)
       const windowMax = [64, 100, 1000, 4096, 10_000, 131_072][seed - 1] as number
@@ -68,13 +68,14 @@ describe('the stored write results of a session', () => {
       }
       expect(applied).toBeGreaterThan(1000)
       expect(outcomes.slots).toBeLessThanOrEqual(2 * windowMax)
-      // Advancing the watermark frees the payloads.
+      // Advancing the watermark, which is the lowest counter that the client may still retry, frees the payloads of all
+      // earlier results.
       outcomes.advance(watermark + 10 * windowMax)
       expect(table.heldBytes).toBe(outcomes.slots * SLOT_BYTES)
     },
   )
 
-  it('can start at any logged counter while no watermark is known, but still have a limited window', () => {
+  it("can start at any replicated write counter if the client's oldest unfinished write is not known yet", () => {
     const outcomes = new OperationTable({ windowMax: 1000 }).session(1, 1)
     for (const counter of [50_004, 50_000]) {
       outcomes.reserve(counter)
@@ -85,7 +86,7 @@ describe('the stored write results of a session', () => {
       expect(codeOf(() => outcomes.reserve(counter))).toBe('PROTOCOL_ERROR')
   })
 
-  it('grow beyond the window for logged writes, but refuse counters that no primary would admit', () => {
+  it('may exceed `windowMax` for replicated writes, but only up to a limit', () => {
     const outcomes = new OperationTable({ windowMax: 1000 }).session(1, 1)
     outcomes.advance(1)
     outcomes.reserve(1500)
@@ -158,7 +159,7 @@ describe('OperationTable', () => {
     expect(session.outcomesOf(0).map(({ sequence }) => sequence)).toEqual([998, 999, 1000])
   })
 
-  it("forgets the results of one partition, and keeps that partition's later results", () => {
+  it('forgets the stored write results of one partition on request, and can then store new results for it', () => {
     const table = new OperationTable()
     const session = table.admit(1, 1)
     session.record(1, 5, 1, 10, 0, new Uint8Array(3))
@@ -170,7 +171,7 @@ describe('OperationTable', () => {
     expect(table.heldBytes).toBe(session.slots * SLOT_BYTES)
   })
 
-  it('forgets exactly the sessions that were idle for long enough', () => {
+  it('drops exactly the client sessions that have been idle for at least `idleMs`', () => {
     const table = new OperationTable({ idleMs: 100 })
     for (let i = 0; i < 50; i++) table.session(i % 5, i).lastWriteMs = i
     table.session(3, 48).record(1, 1, 1, 9, 0, undefined)

@@ -44,14 +44,14 @@ describe('a peer process', () => {
     expect(bench.isSilent).toBe(false)
   })
 
-  it('that was never silent may become a primary at once', () => {
+  it('may become a primary at once if it has never been silent', () => {
     const bench = new Bench()
     bench.nowMs = 1000
     bench.hear(0)
     expect(bench.isSteady).toBe(true)
   })
 
-  it('that was silent may become a primary after 5 s, which doubles with each silence up to 20 s', () => {
+  it('must wait 5 s after a silence before becoming a primary, and each further silence doubles the wait up to 20 s', () => {
     const bench = new Bench()
     for (const waitMs of [5_000, 10_000, 20_000, 20_000, 20_000]) {
       bench.nowMs += 1200
@@ -67,7 +67,7 @@ describe('a peer process', () => {
     expect(bench.isSteady).toBe(true)
   })
 
-  it('does not inherit the history of the previous incarnation', () => {
+  it('does not inherit the silences of its previous incarnation after a restart', () => {
     const bench = new Bench()
     bench.nowMs += 5000
     bench.hear(0)

@@ -1,6 +1,7 @@
 /**
- * Tests the transfers (stages) of large values that accompany the key ranges copied to a learner. Whatever happens to
- * the ranges, each stage must end exactly once, and not before its range is done.
+ * A primary copies a partition to a new replica (learner) in key ranges, and sends each large value in a separate
+ * transfer (stage). These tests check that each transfer ends exactly once, and never while its key range still needs
+ * the value.
  */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
@@ -35,7 +36,7 @@ afterEach(() => {
   expect(engine.stats.largeBytes).toBe(0)
 })
 
-/** Begins a range with `count` large values. */
+/** Begins copying a key range that contains `count` large values. */
 function begin(count: number, settled: () => void = () => {}): readonly LargeValue[] {
   const values = Array.from({ length: count }, () => {
     const value = engine.newLargeValue(VALUE_BYTES)
@@ -55,8 +56,8 @@ function confirmReceived(values: readonly LargeValue[]): void {
   }
 }
 
-describe('the large values of a copied key range', () => {
-  it('are reported as each arrives, and the range waits for the last value', () => {
+describe('the large values of a key range that is copied to a new replica', () => {
+  it('hold back the key range until the replica has confirmed each value', () => {
     let notified = 0
     const values = begin(3, () => notified++)
     expect([stages.waitingBytes / VALUE_BYTES, notified]).toEqual([3, 0])
@@ -66,7 +67,7 @@ describe('the large values of a copied key range', () => {
     expect([stages.waitingBytes / VALUE_BYTES, stages.range?.failed, notified]).toEqual([0, false, 3])
   })
 
-  it('are released when their own range is applied, not when another range is', () => {
+  it('are released only once the replica has applied the key range that contains them', () => {
     confirmReceived(begin(2))
     stages.onRangeSent(1)
     expect(stages.range).toBeUndefined()
@@ -76,13 +77,13 @@ describe('the large values of a copied key range', () => {
     expect(outbox.stageCount).toBe(0)
   })
 
-  it('are released when their range is abandoned for a later range', () => {
+  it('are released if their key range is abandoned and another key range begins', () => {
     begin(2)
     begin(1)
     expect([outbox.stageCount, stages.waitingBytes / VALUE_BYTES]).toEqual([1, 1])
   })
 
-  it('fail the range when the learner has no room for one of them', () => {
+  it('make the copy of the key range fail if the replica has no room for a value', () => {
     let notified = 0
     const values = begin(2, () => notified++)
     const stageId = stages.range?.stages.get(values[0] as LargeValue)
@@ -90,7 +91,7 @@ describe('the large values of a copied key range', () => {
     expect([stages.range?.failed, stages.waitingBytes / VALUE_BYTES, notified]).toEqual([true, 1, 1])
   })
 
-  it('fail the range when too many bytes are in flight, and its remaining values are not sent', () => {
+  it('make the copy of the key range fail if they would exceed the limit on bytes in flight', () => {
     begin(6)
     expect([stages.range?.failed, stages.waitingBytes / VALUE_BYTES, outbox.stageCount]).toEqual([true, 4, 4])
   })
@@ -101,7 +102,7 @@ describe('the large values of a copied key range', () => {
       const random = new SeededRandom(seed)
       let number = 0
       let waiting: readonly LargeValue[] = []
-      /** Maps the number of each sent range to its count of staged values. */
+      /** Maps the number of each sent key range to how many large values were transferred for that range. */
       const sent = new Map<number, number>()
       for (let step = 0; step < 600; step++) {
         const dice = uniform(random)

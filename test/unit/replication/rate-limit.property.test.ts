@@ -70,7 +70,7 @@ describe('a rate limit', () => {
     )
   })
 
-  it('with a sliding window never exceeds its limit in any period, and frees capacity at most one slot late', () => {
+  it('with a sliding window never exceeds its limit, and frees capacity at most 1/32 of a window late', () => {
     fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
@@ -88,7 +88,7 @@ describe('a rate limit', () => {
     )
   })
 
-  it('with a token bucket allows a burst of its limit, and refills that amount per window', () => {
+  it('with a token bucket allows a burst of `limit` calls, and refills `limit` tokens per window', () => {
     fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
@@ -108,7 +108,7 @@ describe('a rate limit', () => {
     )
   })
 
-  it('of any kind allows a call at its reported retry time, counts refusals, and refuses calls while blocked', () => {
+  it('allows a refused call once the reported retry time is reached, with any algorithm', () => {
     fc.assert(
       fc.property(steps, limits, blocks, algorithms, (calls, limit, blockMs, algorithm) => {
         const one = new Limit()
@@ -140,7 +140,7 @@ describe('a rate limit', () => {
       expect(() => LimitState.read(bytes)).toThrow(expect.objectContaining({ code: 'WRONG_TYPE' }))
   })
 
-  it('refuses a corrupted state, or still returns finite, non-negative numbers', () => {
+  it('never returns negative or non-finite numbers, even if its stored state is corrupted', () => {
     const state = new LimitState()
     const call = { algorithm: LimitAlgorithm.sliding, limit: 9, windowMs: WINDOW_MS, cost: 1, blockMs: 5 }
     for (let i = 0; i < 5; i++) state.decide(call, 1e12 + 100 * i)

@@ -24,7 +24,7 @@ class Sink implements OutcomeSink {
 
 describe('a primary', () => {
   it.each([1, 2, 3, 4, 5, 6, 7])(
-    'of %i replicas commits the highest sequence that a majority holds',
+    'commits the highest sequence number that a majority of its %i replicas holds',
     (size) => {
       for (let seed = 0; seed < sized(3, 10); seed++) {
         const random = new SeededRandom(seed * 10 + size)

@@ -11,7 +11,7 @@ function begin(time: VirtualTime, contact: { ms: number }): SelfFencing {
   )
 }
 
-it('isolation begins as soon as the last contact with the voters is too old', async () => {
+it('a node considers itself isolated once it has had no contact with the voters for the configured time', async () => {
   const time = new VirtualTime()
   const contact = { ms: time.monotonicMs() }
   const fencing = begin(time, contact)
@@ -23,7 +23,7 @@ it('isolation begins as soon as the last contact with the voters is too old', as
   expect(fencing.isIsolated).toBe(true)
 })
 
-it('isolation ends within 50 ms of the next contact with the voters', async () => {
+it('a node stops considering itself isolated within 50 ms of its next contact with the voters', async () => {
   const time = new VirtualTime()
   const contact = { ms: time.monotonicMs() }
   const fencing = begin(time, contact)
@@ -34,7 +34,7 @@ it('isolation ends within 50 ms of the next contact with the voters', async () =
   expect(fencing.isIsolated).toBe(false)
 })
 
-it('isolation is no longer checked after `close`', async () => {
+it('SelfFencing stops checking for isolation after `close`', async () => {
   const time = new VirtualTime()
   const fencing = begin(time, { ms: time.monotonicMs() })
   fencing.close()

@@ -21,7 +21,7 @@ it.each([
   ['a session without writes', true, Number.POSITIVE_INFINITY, 0, '8000808080801000', 2 ** 32],
   ['an idle session below feature level 9', false, 300, 128, '8001', 0],
 ])(
-  'encodes and decodes the watermark of %s',
+  'the watermark (oldest unfinished write) of %s round-trips between nodes',
   (_name, isSupported, idleMs, watermark, hex, receivedIdleMs) => {
     const sender = nodeAt(5000, isSupported)
     const w = new ByteWriter()
@@ -40,17 +40,17 @@ it.each([
   },
 )
 
-it('ignores a watermark from a peer that knows only an older write', () => {
+it("a node ignores a peer's outdated report of a client session's progress", () => {
   const node = nodeAt(5000)
   const known = { lastWriteMs: 4990, watermark: 200, hasGrace: false }
   Object.assign(node.operations.session(1, 2), known)
   expect(merge(node, '8000ac028001')).toMatchObject(known)
 })
 
-it('gives an idle session the grace period of followers when its watermark comes from a peer', () => {
+it('a node that learns of an idle client session from a peer keeps the session longer, as followers do', () => {
   expect(merge(nodeAt(5000), '8000ac028001').hasGrace).toBe(true)
 })
 
-it.each(['80', '8000', '8000ac', '8000ac02'])('refuses the truncated bytes %s', (hex) => {
+it.each(['80', '8000', '8000ac', '8000ac02'])('the truncated session report %s is refused with PROTOCOL_ERROR', (hex) => {
   expect(() => merge(nodeAt(0), hex)).toThrow(expect.objectContaining({ code: 'PROTOCOL_ERROR' }))
 })

@@ -231,7 +231,7 @@ describe('large values on their way to replicas', () => {
     },
   )
 
-  it('wait until enough different peers hold them, and do not count a reconnected peer twice', () => {
+  it('count as delivered once enough distinct peers hold them, even if one peer reconnects and confirms twice', () => {
     const bench = new Bench(4)
     for (const node of [1, 2]) bench.up(node)
     const value = largeValue(bench.engine, 70_000, 1)

@@ -48,7 +48,7 @@ describe('a takeover', () => {
     expect(one.step({ epoch: 4, sequence: 11 }, 5, NONE_PROVEN_DEAD)).toEqual({ kind: 'serve' })
   })
 
-  it('hands the partition over to the replica whose records it cannot fetch', () => {
+  it('hands the partition over to the replica with the newest log if fetching that log fails', () => {
     const one = takeover({ fetchTimeoutMs: 100 })
     one.recordAnswer(1, answer(3, 12))
     one.recordAnswer(2, answer(3, 10))
@@ -84,7 +84,7 @@ describe('a takeover', () => {
     expect(one.step(own, 0, (node) => node === 4)).toEqual({ kind: 'serve' })
   })
 
-  it('of a recovered partition waits as long as the old primary may still serve, regardless of leases', () => {
+  it('waits until the old primary can no longer be serving if the partition was recovered after data loss', () => {
     const one = takeover({ members: [], formerPrimaries: [-1], recoveredUntilMs: 3300 })
     expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'wait', untilMs: 3300 })
     expect(one.step(own, 3300, NONE_PROVEN_DEAD)).toEqual({ kind: 'serve' })
@@ -100,7 +100,7 @@ describe('roles', () => {
     for (const from of [BACKUP, learning]) expect(() => changeRole(from, PRIMARY)).toThrow('turned from')
   })
 
-  it('a learner accepts only the frames of its current copy attempt, until the attempt is interrupted', () => {
+  it('a learner accepts frames only for the current, uninterrupted attempt to copy the partition', () => {
     const state = new LearnerState(4)
     expect(state.isCurrentAttempt(4, 0)).toBe(false)
     state.begin(7, 4, 0, 0, 0)
@@ -188,7 +188,7 @@ describe('roleTransition', () => {
     expect(roleTransition({ ...base, ...record }, SELF, replica).kind).toBe(kind)
   })
 
-  it('starts learning for a new learner session, and continues for a known session', () => {
+  it('restarts the partition copy if the node was added as a learner again, and otherwise continues the copy', () => {
     const learners = [{ node: SELF, session: 9 as Epoch }]
     const record = { ...base, inSync: [0, 2], learners }
     const nine: Role = { kind: 'learner', learner: new LearnerState(9) }

@@ -7,7 +7,10 @@ import {
 } from '../../../src/replication/state/clients/near-cache-tracker.ts'
 import type { ReplicaTable } from '../../../src/replication/state/replicas/replica-table.ts'
 
-/** Returns a fake client that records in `forgotten` the partitions that it is told to drop from its near cache. */
+/**
+ * Returns a fake client. When the node tells the client to drop a partition from its near cache, the client adds that
+ * partition to `forgotten`.
+ */
 function trackingClient(forgotten: number[]): TrackingClient {
   return {
     leaseUntilMs: 0,
@@ -24,7 +27,7 @@ function trackingClient(forgotten: number[]): TrackingClient {
 }
 
 describe('before a response, a primary', () => {
-  it('stops near cache tracking for partitions whose lease has expired, including newly tracked partitions', () => {
+  it("tells clients to drop a partition from their near caches if the primary's lease on it has expired", () => {
     const tracker = new NearCacheTracker()
     const leasedUntilMs = new Map([
       [1, 1000],

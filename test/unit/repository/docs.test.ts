@@ -21,7 +21,7 @@ function write(name: string, text: string): string {
   return name
 }
 
-it('reports links to a missing file, to a missing heading, or out of the project', () => {
+it('the docs check reports links to a missing file, to a missing heading, or out of the project', () => {
   write('docs/other.md', '# Other page\n\n## Two words, `code` & more\n\n## Twice\n\n## Twice\n')
   const page = write(
     'docs/page.md',
@@ -44,7 +44,7 @@ it('reports links to a missing file, to a missing heading, or out of the project
   ])
 })
 
-it('reports a page that is missing from the table of contents, and a chapter without a link to the next', () => {
+it('the docs check reports a page missing from the table of contents, and a chapter with a wrong "Next" link', () => {
   const documents = [
     write('docs/README.md', '[a](guide/a.md) [b](guide/b.md) [c](guide/c.md)'),
     write('docs/guide/a.md', 'Next: [b](b.md)\n'),
@@ -58,7 +58,7 @@ it('reports a page that is missing from the table of contents, and a chapter wit
   ])
 })
 
-it('reports error codes that are undocumented, wrongly documented, or documented but nonexistent', () => {
+it('the docs check reports error codes that are undocumented, wrongly documented or nonexistent', () => {
   write(
     'docs/reference/errors.md',
     '# Errors\n\n## CLOSED\n\nRetryable: yes · gRPC status 14 · wire 20\n\n## GONE\n\nx\n',
@@ -71,7 +71,7 @@ it('reports error codes that are undocumented, wrongly documented, or documented
   expect(problems).toContain('docs/reference/errors.md explains GONE, which is no error code')
 })
 
-it('reports machine-specific paths with their line, and allows other paths', () => {
+it('the docs check reports machine-specific paths with their line number, and allows other paths', () => {
   // The path is assembled at run time, because the check also scans this file.
   const somebody = ['', 'home', 'somebody'].join('/')
   const file = write('a.md', `fine: /var/lib/x, /app/dist, ./work/x\nsee ${somebody}/project\n`)

@@ -18,7 +18,7 @@ function refused(packages: Readonly<Record<string, object>>): string[] {
   return licenceProblems(folder).map((problem) => problem.replace(/; allowed.*/, ''))
 }
 
-it('reports a package whose licence is missing or not allowed for its kind of dependency', () => {
+it('the licence check reports a package whose licence is missing or not allowed for its kind of dependency', () => {
   expect(
     refused({
       'node_modules/fine': { version: '1.0.0', license: 'MIT' },
@@ -34,7 +34,7 @@ it('reports a package whose licence is missing or not allowed for its kind of de
   ])
 })
 
-it('an OR expression needs one allowed licence, and an AND expression needs all its licences allowed', () => {
+it('the licence check accepts "A OR B" if either licence is allowed, and "A AND B" only if both are', () => {
   expect(
     refused({
       'node_modules/choice': { version: '1.0.0', license: '(GPL-3.0-only OR MIT)' },

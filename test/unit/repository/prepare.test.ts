@@ -179,7 +179,7 @@ describe('the check of the Node.js version', () => {
   })
 })
 
-describe('the script that package managers run', () => {
+describe('the `prepare` script, when run by a package manager,', () => {
   /** Runs the script as npm does when it installs this package into `project`. */
   const byNpm = (project: string, more: NodeJS.ProcessEnv = {}): ReturnType<typeof prepare> => {
     const { NODE_ENV: _, npm_config_omit: __, ...rest } = environment()
@@ -187,7 +187,7 @@ describe('the script that package managers run', () => {
     return prepareIn(env, '--package')
   }
 
-  it('builds with the packages that are installed', () => {
+  it('builds with the installed dependencies, without reinstalling them', () => {
     expect(byNpm(folder).status).toBe(0)
     expect(calls()).toEqual(['tsc', 'lib', 'commonjs'])
   })

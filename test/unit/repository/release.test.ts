@@ -12,7 +12,7 @@ it.each([
   ['package.json', '"version": "', 'to RELEASES'],
   ['src/wire/release.ts', "RELEASE_VERSION: string = '", 'must contain'],
   ['deploy/helm/Chart.yaml', 'appVersion: ', 'must contain'],
-])('the release check fails if only the number in %s changes', (file, before, advice) => {
+])('the release check fails if a version number changes in %s and nowhere else', (file, before, advice) => {
   const changed = (path: string): string => (path === file ? read(path).replace(before, '$&9') : read(path))
   expect(releaseProblems(changed)).toEqual([expect.stringContaining(advice)])
 })

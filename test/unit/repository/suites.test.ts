@@ -30,19 +30,19 @@ describe('the table of suites', () => {
     expect(problems({})).toBe('')
   })
 
-  it('fails the check if a test belongs to no suite', () => {
+  it('is reported as invalid if a test belongs to no suite', () => {
     expect(problems({ files: [...files, 'test/integration/new.test.ts'] })).toMatch(/new.* to no suite/)
     expect(problems({ packages: [...packages, 'app:folder'] })).toMatch(/app:folder belongs to no suite/)
     expect(problems({ files: [...files, 'test/chaos/x.test.ts'] })).toMatch(/would never run/)
     expect(problems({ files: [...files, 'test/unit/x.test.js'] })).toMatch(/would never run/)
   })
 
-  it('fails the check if a test is in two suites, or an entry matches no test', () => {
+  it('is reported as invalid if a test is in two suites, or if a suite entry matches no test', () => {
     expect(problems({}, { name: 'again', minutes: 1, files: ['test/unit/'] })).toMatch(/unit and again/)
     expect(problems({ packages: ['app:tarball'] })).toMatch(/installs names app:git, which matches no test/)
   })
 
-  it('lets each suite fit into the time limit together with the core suite', () => {
+  it('has only suites that fit into the CI time limit together with the core suite', () => {
     const reached = new Set(
       SUITES.flatMap((_, commitCount) =>
         chooseSuites(CORE, SUITES, { changedPaths: [], commitCount }, RUN_MINUTES_MAX),
@@ -52,7 +52,7 @@ describe('the table of suites', () => {
   })
 })
 
-describe('a run without suite names', () => {
+describe('a CI run that is given no suite names', () => {
   const chosen = (changedPaths: string[], commitCount = 0, minutes = 15) =>
     namesOf(chooseSuites(core, suites, { changedPaths, commitCount }, minutes))
 
@@ -70,7 +70,7 @@ describe('a run without suite names', () => {
     expect(chosen(['test/unit/a/x.test.ts'], 1)).toEqual(['core', 'installs'])
   })
 
-  it('reads a merge as one commit with all its changes', () => {
+  it('considers all files that a merge commit has changed', () => {
     const folder = folderForTest()
     const author = ['-c', 'user.name=test', '-c', 'user.email=test@localhost', '-c', 'commit.gpgsign=false']
     const git = (...args: string[]) => execFileSync('git', [...author, ...args], { cwd: folder })
@@ -90,7 +90,7 @@ describe('a run without suite names', () => {
   })
 })
 
-describe('the report', () => {
+describe('the CI report', () => {
   const resultsOf = (status: string, ...tests: string[]) => ({
     testResults: [
       {
@@ -115,13 +115,13 @@ describe('the report', () => {
     expect(summaryOf('tests', true, results, 'quick')).toBe('1 passed, 0 failed')
   })
 
-  it('counts a failure that no test reports', () => {
+  it('counts a failure if the test run failed although no individual test did', () => {
     expect(summaryOf('tests', false, resultsOf('failed', 'skipped'), 'full')).toBe('0 passed, 1 failed')
     expect(summaryOf('tests', false, resultsOf('passed', 'passed'), 'full')).toBe('1 passed, 1 failed')
     expect(summaryOf('tests', true, undefined, 'full')).toBe('0 passed, 1 failed')
   })
 
-  it('counts each package case, and repeats the cause of a failure', () => {
+  it('counts each package installation test, and shows the cause of a failure', () => {
     const report = new Report('/checkout', [])
     report.addPackages(
       'packages',
