@@ -39,7 +39,7 @@ const rule: fc.Arbitrary<AccessRule> = fc.record({
 })
 
 describe('an operation', () => {
-  it('is allowed exactly if the rules say so', () => {
+  it('is allowed exactly when a reference implementation of the access rules allows it', () => {
     const seen = { allowed: 0, refused: 0 }
     fc.assert(
       fc.property(fc.array(rule, { maxLength: 5 }), fc.subarray(ROLES), fc.nat(), (rules, roles, seed) => {

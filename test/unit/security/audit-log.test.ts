@@ -68,7 +68,7 @@ describe('an audit log', () => {
     expect(records().map(({ previous }) => previous)).toEqual(['', hashOf(first), hashOf(second)])
   })
 
-  it('continues the hash chain of the previous process, and records its repair of the file', async () => {
+  it('continues the hash chain after a restart, and records that it repaired the file', async () => {
     medium = new MemoryAudit({ sequence: 7, hash: 'abc' })
     medium.opened = { ...medium.opened, removedBytes: 12 }
     start()
@@ -106,7 +106,7 @@ describe('an audit log', () => {
     expect(lost).toBe(0)
   })
 
-  it('records the number of lost entries at the place of the gap', async () => {
+  it('writes an `audit.missing` entry with a count where entries were lost', async () => {
     medium.isHanging = true
     const region = 'x'.repeat(900)
     let recorded = 0
@@ -160,7 +160,7 @@ describe('an audit log', () => {
     expect([...repeated, ...rest].reduce((sum, one) => sum + one, 0)).toBe(60_000)
   })
 
-  it('records the first 20 actions of a client in full, and the rest as a count', async () => {
+  it("records the first 20 repetitions of a client's action individually, and only counts the rest", async () => {
     for (let i = 0; i < 1000; i++)
       log.record({ action: 'lock.broken', outcome: 'done', address: '10.0.0.9:1', details: { key: `k${i}` } })
     await time.advance(70_000)
@@ -169,7 +169,7 @@ describe('an audit log', () => {
     expect(records()[20]).toMatchObject({ action: 'lock.broken', details: { repeated: 980 } })
   })
 
-  it('records a different refusal in full, even during a flood from another address', async () => {
+  it('records a refusal from a new address in full, even while another address floods the log', async () => {
     for (let i = 0; i < 1000; i++) log.record(refused('10.0.0.9:1', { node: `name${i}` }))
     log.record(refused('10.0.0.7:1', { node: 'node3', reason: 'its certificate ended' }))
     await time.advance(1000)

@@ -25,7 +25,7 @@ describe('encryption keys', () => {
     ['not an id:c2VjcmV0c2VjcmV0', /the id of encryption key 1 is not/],
     [[{ id: 'a', key: 'c2VjcmV0c2VjcmV0' }], /has 12 bytes/],
     [[null], /the id of encryption key 1/],
-  ])('given as %j are refused without revealing the key', (given, message) => {
+  ])('are refused if they are given as %j, and the error does not reveal the key', (given, message) => {
     expect(() => readKeys(given)).toThrow(message)
     try {
       readKeys(given)

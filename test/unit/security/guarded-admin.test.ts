@@ -6,11 +6,14 @@ import { guardedAdmin } from '../../../src/security/guarded-admin.ts'
 import type { Identity } from '../../../src/security/identity.ts'
 import type { Permission } from '../../../src/topology/security-record.ts'
 
-/** A request that selects the modifying action of every call that has such an action. */
+/**
+ * Some admin methods either read or modify state, depending on the request. This request makes all such methods modify
+ * state.
+ */
 const CHANGE = { action: 'START', cancel: true }
 /**
- * The `list` and `get` calls for which `monitor` is not enough, because they reveal credentials and rules or can cancel
- * a run.
+ * The `list` and `get` methods that need more than the `monitor` permission. These methods reveal credentials or access
+ * rules, or can cancel a backup run.
  */
 const GUARDED_VIEWS = ['listAccess', 'listRevoked', 'getBackupRun']
 const VIEWS = [
@@ -62,7 +65,7 @@ describe('administrative calls', () => {
     expect((await called(['admin'], CHANGE)).allowed).toEqual(ADMIN_METHODS)
   })
 
-  it('are refused to callers with permissions on keys alone', async () => {
+  it('are refused if the caller has only the permissions read, write and delete', async () => {
     expect((await called(['read', 'write', 'delete'], CHANGE)).allowed).toEqual([])
   })
 

@@ -65,7 +65,7 @@ describe('a key ring', () => {
     expect(failures.map(({ message }) => message)).toEqual([expect.stringMatching(/down/)])
   })
 
-  it('refuses a different key with a known id', async () => {
+  it('keeps the old key if the provider returns a different key under the same id', async () => {
     const { open, failures } = bench()
     let keys = [keyNamed('a')]
     const ring = await open(() => keys)
@@ -75,7 +75,7 @@ describe('a key ring', () => {
     expect(ring.current.key.export().equals(keyNamed('a').key as Buffer)).toBe(true)
   })
 
-  it('asks the provider for unknown ids at most once a second, and still finds new keys', async () => {
+  it('looks up unknown key ids at the provider at most once a second, and still finds new keys', async () => {
     const { open, time } = bench()
     let keys = [keyNamed('a')]
     let readings = 0

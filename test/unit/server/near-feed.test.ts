@@ -43,7 +43,7 @@ function trackAbsentEntry(feed: NearFeed): void {
 }
 
 describe('a client with a near cache for a coherent region', () => {
-  it('must acknowledge changes from its first tracked result on, which may arrive before the rest of the response', async () => {
+  it('must acknowledge changes to a key as soon as the node tracks it, even before the response is complete', async () => {
     const { time, kept, unacknowledged, feed } = bench()
     trackAbsentEntry(feed)
     kept.changed(PARTITION, HASH)
@@ -52,7 +52,7 @@ describe('a client with a near cache for a coherent region', () => {
     expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(true)
   })
 
-  it('can still acknowledge a change that was sent before it was told to drop its whole near cache', () => {
+  it('can still acknowledge an earlier change after being told to drop its whole near cache', () => {
     const { kept, unacknowledged, feed, ports } = bench()
     trackAbsentEntry(feed)
     kept.changed(PARTITION, HASH)

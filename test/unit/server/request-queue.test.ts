@@ -45,7 +45,7 @@ function processFrame(queue: RequestQueue): number[] {
   return ids
 }
 
-it('numbers the operations of a frame consecutively, and wraps around at 2^32', () => {
+it('RequestQueue gives the operations of a frame consecutive ids, which wrap around at 2^32', () => {
   const queue = new RequestQueue(10)
   queue.push(request(7, 0xffff_fffe, 3, 41))
   expect(queue.nextFrame()).toBe(FrameType.request)
@@ -54,7 +54,7 @@ it('numbers the operations of a frame consecutively, and wraps around at 2^32', 
   expect(queue.isEmpty).toBe(true)
 })
 
-it('keeps other frame types in order with the requests', () => {
+it('RequestQueue keeps requests and other frame types in their order of arrival', () => {
   const queue = new RequestQueue(10)
   queue.push(request(1, 1, 1))
   queue.push(drop(5))
@@ -69,7 +69,7 @@ it('keeps other frame types in order with the requests', () => {
   expect(queue.nextFrame()).toBeUndefined()
 })
 
-it('is not empty while a frame is being processed', () => {
+it('RequestQueue does not count as empty while a frame is being processed', () => {
   const queue = new RequestQueue(10)
   queue.push(request(1, 1, 2))
   queue.nextFrame()
@@ -78,7 +78,7 @@ it('is not empty while a frame is being processed', () => {
   expect(queue.body).toBeDefined()
 })
 
-it('skips cancelled requests, and forgets all cancellations when the current frame ends', () => {
+it('RequestQueue skips cancelled requests, and forgets all cancellations when the current frame ends', () => {
   const queue = new RequestQueue(10)
   queue.push(request(1, 1, 3))
   queue.push(request(2, 4, 2))
@@ -90,7 +90,7 @@ it('skips cancelled requests, and forgets all cancellations when the current fra
   expect(processFrame(queue)).toEqual([4, 5])
 })
 
-it('remembers only a limited number of cancellations', () => {
+it('RequestQueue remembers only a limited number of cancellations', () => {
   const queue = new RequestQueue(2)
   queue.push(request(1, 1, 4))
   for (let id = 1; id <= 4; id++) queue.cancel(id)
@@ -98,7 +98,7 @@ it('remembers only a limited number of cancellations', () => {
   expect(processFrame(queue)).toEqual([3, 4])
 })
 
-it('copies a borrowed frame only if it is not fully processed', () => {
+it('RequestQueue copies a frame out of a borrowed buffer only if the frame is not fully processed', () => {
   const queue = new RequestQueue(10)
   const [finished, begun, waiting] = [request(1, 1, 1), request(2, 2, 3), request(3, 5, 2)]
   queue.borrow(finished, 0)

@@ -18,20 +18,20 @@ function operationsOf(opcode: number, msEach: number): number {
   return count
 }
 
-it('lets other clients run after 2048 quick operations', () => {
+it("a client's time slice on a node ends after 2048 quick operations", () => {
   expect(operationsOf(Opcode.get, 0.001)).toBe(2048)
   expect(operationsOf(Opcode.scan, 0.001)).toBe(2048)
 })
 
 it.each(['scan', 'clear', 'publish', 'watch', 'locks', 'invalidate', 'atomic'] as const)(
-  'lets other clients run after 5 ms of %s operations',
+  "a client's time slice on a node ends after 5 ms of %s operations",
   (name) => {
     expect(operationsOf(Opcode[name], 2)).toBe(3)
     expect(operationsOf(Opcode[name], 500)).toBe(1)
   },
 )
 
-it('serves clients with remaining work round-robin, one client per event-loop turn', () => {
+it('a node serves clients with remaining work round-robin, one client per event-loop turn', () => {
   const turns: (() => void)[] = []
   const scheduler = { nextTurn: (task: () => void) => void turns.push(task) }
   const waiting = new TaskQueue(scheduler as unknown as Scheduler)

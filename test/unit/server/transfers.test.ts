@@ -74,7 +74,7 @@ describe('uploads', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
-  it('over a limit use no memory, and fail when they are to be stored', () => {
+  it('use no memory if they exceed a limit, and the write that needs them fails', () => {
     const engine = newEngine()
     const uploads = uploadsIn(engine, 1 * MIB, new UploadBudget(64 * MIB))
     expect(chunk(uploads, 1, 2 ** 50, 0, 10)).toBe('ok')
@@ -114,7 +114,7 @@ describe('uploads', () => {
     expect([room.heldBytes, engine.stats.largeBytes]).toEqual([0, 0])
   })
 
-  it('that stall release their memory, and fail with TIMEOUT when they are to be stored', () => {
+  it('release their memory if they stall, and the write that needs them fails with TIMEOUT', () => {
     const engine = newEngine()
     const room = new UploadBudget(64 * MIB)
     const uploads = uploadsIn(engine, 4 * MIB, room)

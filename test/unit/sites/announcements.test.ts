@@ -7,8 +7,8 @@ const at = (site: number, sequence: number) => ({ site, epoch: 1, sequence })
 const NOTHING = { generation: 0, record: 0 }
 
 /**
- * Builds a page of announced tag invalidations. The announcement at index n has n + 1 as its sequence and its
- * invalidation stamp.
+ * Builds a page of the tag invalidations that sites have announced. The announcement at index n gets n + 1 as both its
+ * sequence number and its logical timestamp (`invalidationStamp`).
  */
 function pageOf(log: readonly (readonly [site: number, tag: string])[], from = 0): AnnouncementsAnswer {
   const announced = log.map(([site, tag], n) => ({
@@ -19,7 +19,7 @@ function pageOf(log: readonly (readonly [site: number, tag: string])[], from = 0
   return { place, lost: [], announced: announced.slice(from), highest: log.length + 1 }
 }
 
-test("the stamp for a value's own tags is lowered only by an unseen announcement of one of these tags", () => {
+test('a value from another site counts as older than an invalidation of its tags only if its writer missed one', () => {
   const announcement = fc.tuple(fc.constantFrom(1, 2), fc.constantFrom('a', 'b', 'c', 'd', ''))
   const property = fc.property(
     fc.array(announcement),
@@ -43,7 +43,7 @@ test("the stamp for a value's own tags is lowered only by an unseen announcement
   fc.assert(property)
 })
 
-test('announcements that were dropped locally or by the cluster are assumed to affect every tag', () => {
+test('a tag invalidation whose announcement is no longer stored is assumed to affect every tag', () => {
   const known = new Announcements()
   known.add(NOTHING, pageOf(Array.from({ length: 20_000 }, (_, n) => [1, `tag ${n}`])))
   expect(known.stampsOf([at(1, 100)], ['tag 200'])?.ofOwn).toBeLessThanOrEqual(201)
@@ -52,7 +52,7 @@ test('announcements that were dropped locally or by the cluster are assumed to a
   expect(known.stampsOf([at(1, 15_000), at(2, 4)], ['tag 200'])?.ofOwn).toBe(0)
 })
 
-test('after a takeover there are no stamps until the announcements are read again', () => {
+test('after a takeover, `stampsOf` returns undefined until the announced tag invalidations have been read again', () => {
   const known = new Announcements()
   known.add(NOTHING, pageOf([[1, 'a']]))
   const before = known.place

@@ -35,7 +35,7 @@ it('an encrypted snapshot can be read with its key, even after a key rotation', 
   expect((await world.read(rotated, later.id, 1)).content).toEqual(world.sealed.get(1))
 })
 
-it('an encrypted snapshot whose key is missing is listed as unusable with the key id, and is not changed', async () => {
+it('an encrypted snapshot is kept but listed as unusable while its encryption key is missing', async () => {
   const world = changed(2)
   const { id } = await world.create(await world.open(await compressionWith(['k1'], world.time)))
   for (const compression of [undefined, await compressionWith(['k2'], world.time)]) {

@@ -11,7 +11,7 @@ async function newWorld() {
   return { world, library: await world.open() }
 }
 
-it('sizes the `TermTable` for all entries, and yields to the event loop before filling it if time is up', async () => {
+it('the snapshot reader preallocates its `TermTable`, and yields before filling it if the time slice is over', async () => {
   const { world, library } = await newWorld()
   const { id } = await world.create(library)
   const over = vi.spyOn(TimeSlicer.prototype, 'over', 'get').mockReturnValue(true)
@@ -23,7 +23,7 @@ it('sizes the `TermTable` for all entries, and yields to the event loop before f
   for (const spy of [over, turn, add, clear]) spy.mockRestore()
 })
 
-it('skips the entries that a pending clear hides', async () => {
+it('the snapshot reader skips the entries that an unfinished `clear` was about to remove', async () => {
   const { world, library } = await newWorld()
   const clear = { regionId: 1, prefix: new Uint8Array(0), sequence: world.next(0) }
   const hidden = world.engine.clears.begin(0, clear)

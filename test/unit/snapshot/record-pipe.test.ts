@@ -70,7 +70,7 @@ async function turns(count: number): Promise<void> {
   for (let i = 0; i < count; i++) await Promise.resolve()
 }
 
-it('keeps few records in flight while the disk hangs, however small they are', async () => {
+it('RecordPipe keeps only a few records in flight while the disk hangs, even if the records are small', async () => {
   const { store, compression, pipe, added } = begin()
   await turns(20 * RECORDS)
   expect(compression.held).toBeGreaterThan(3)
@@ -82,7 +82,7 @@ it('keeps few records in flight while the disk hangs, however small they are', a
   expect(compression.held).toBe(0)
 })
 
-it('releases the buffers of compressed records when the disk fails', async () => {
+it('RecordPipe releases the buffers of compressed records when the disk fails', async () => {
   const { store, compression, pipe, added } = begin()
   const rejection = expect(added).rejects.toThrow('full')
   await turns(20 * RECORDS)

@@ -13,12 +13,15 @@ import { CLUSTER_ID, type Content, newEngine, SnapshotWorld } from '../../suppor
 const PARTITIONS = [0, 5]
 
 /**
- * Returns the step for the number of unsynced batches that survive a crash. A quick test run tries only none and all of
- * them.
+ * Returns the increment for the loops that vary how many unsynced batches survive a crash. A full test run tries every
+ * number from 0 to `most`, and a quick run tries only 0 and `most`.
  */
 const step = (most: number): number => sized(Math.max(1, most), 1)
 
-/** Creates a world with a full snapshot and an incremental snapshot on top of it. Every call gives the same result. */
+/**
+ * Creates a simulated node with a full snapshot and an incremental snapshot on top of the full snapshot. Every call
+ * gives the same result.
+ */
 async function twoSnapshots(): Promise<{ world: SnapshotWorld; library: SnapshotLibrary }> {
   const world = new SnapshotWorld(4, {
     partitions: PARTITIONS,
@@ -205,7 +208,7 @@ describe('damage to a snapshot', () => {
     }
   })
 
-  it('in one partition leaves the others loadable, and the next snapshot writes that partition in full', async () => {
+  it('affects only the damaged partition, which the next snapshot writes in full', async () => {
     const key = world.disk.keys().find((one) => one.startsWith(`${full}/p0000005/`)) as string
     const library = await world.open()
     const cut = (value: Uint8Array): Uint8Array => value.subarray(0, 20)

@@ -50,7 +50,7 @@ describe('a snapshot library', () => {
     expect(summary?.digest).toEqual([...world.engine.digest(1)])
   })
 
-  it('makes a full snapshot when the chain reaches `chainMax`, on request, and for another cluster', async () => {
+  it('makes a full snapshot if the incremental chain reaches `chainMax`, if asked to, or if the cluster id differs', async () => {
     const { world, library } = await newWorld(2)
     for (const options of [{}, {}, {}, { kind: 'full' as const }, { clusterId: 'other' }, {}])
       await world.create(library, options)
@@ -86,7 +86,7 @@ describe('a snapshot library', () => {
     expect([dropped, partitions]).toEqual([true, [1]])
   })
 
-  it('scans a partition again if too many entries change, and skips it if the changes never stop', async () => {
+  it('rescans a partition if too many entries change during the scan, and skips the partition if that continues', async () => {
     const { world, library } = await newWorld()
     let left = 60
     world.time.afterEvent = () => {
@@ -117,7 +117,7 @@ describe('a snapshot library', () => {
     expect([library.list(), world.disk.keys()]).toEqual([[], []])
   })
 
-  it('refuses to delete the base of other snapshots, unless they are deleted too', async () => {
+  it('refuses to delete a snapshot on which other snapshots are based, unless those are deleted too', async () => {
     const { world, library } = await newWorld()
     for (let i = 0; i < 3; i++) await world.create(library)
     const [, second, third] = ids(library) as [string, string, string]
@@ -192,14 +192,15 @@ describe('a snapshot library', () => {
     ])
   })
 
-  it('prunes the snapshots that no rule keeps, except the newest snapshot and the bases of kept snapshots', async () => {
+  it('prunes by the retention rules, but keeps the newest snapshot and the bases of kept snapshots', async () => {
     const { world, library } = await newWorld(3)
     for (let i = 0; i < 7; i++) {
       await world.create(library)
       await world.time.advance(60_000)
     }
     const all = ids(library)
-    // The snapshots form chains of 3, 3 and 1. Keeping the newest two snapshots keeps the whole second chain.
+    // The snapshots form three chains of lengths 3, 3 and 1. The second-newest snapshot depends on the whole second
+    // chain, so only the first chain is removed.
     expect(await world.time.until(library.prune({ keep: 2 }))).toEqual([all[2], all[1], all[0]])
     expect(ids(library)).toEqual(all.slice(3))
     expect(await world.time.until(library.prune({ keepForMs: 1 }))).toEqual([all[5], all[4], all[3]])
@@ -208,7 +209,7 @@ describe('a snapshot library', () => {
     expect(ids(await world.open())).toEqual(all.slice(6))
   })
 
-  it('deducts the age of a snapshot from the time for which invalidated entries remain readable as stale', async () => {
+  it('subtracts the age of a loaded snapshot from how long invalidated entries may still be read as stale', async () => {
     const { world, library } = await newWorld()
     const { engine, host, time } = world
     const [tagHash, key] = [7, Buffer.from('key')]

@@ -1,7 +1,7 @@
 /**
- * Tests that a snapshot contains exactly what the engine held when each partition was sealed (its scan ended), even if
- * entries changed while the snapshot was written. The tests cover full and incremental snapshots, several partitions,
- * large values, and throttling.
+ * Tests that a snapshot contains exactly the entries that each partition held at the end of its scan, even if entries
+ * changed during the scan. The tests cover full and incremental snapshots, several partitions, large values, and
+ * throttling.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -122,7 +122,7 @@ describe('a snapshot', () => {
     }
   })
 
-  it('in which every bucket changed still takes the unchanged entries from earlier snapshots', async () => {
+  it('reuses the unchanged entries of earlier snapshots, even if every hash bucket has changed', async () => {
     const world = new SnapshotWorld(5, { partitions: [0], keys: 2000, valueBytesMax: 100 })
     world.fill()
     const library = await world.open()

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { HistoryRecorder, historyLine, parseHistory } from '../../../src/testing/history.ts'
 
-describe('histories as lines of JSON', () => {
+describe('operation histories in JSON Lines format', () => {
   it('are written in the documented form and read back', () => {
     let now = 1000
     const recorder = new HistoryRecorder(() => now)
