@@ -11,7 +11,7 @@ export interface DrawnOperation {
   readonly op: HistoryOp
   readonly value: number
   readonly choice: number
-  /** The time at which the operation takes effect. It is called `before` earlier, and returns `behind` later. */
+  /** The time at which the operation takes effect. The call starts at `at - before`, and returns at `at + behind`. */
   readonly at: number
   readonly before: number
   readonly behind: number
@@ -91,8 +91,8 @@ function perform(copy: Copy, op: HistoryOp, input: HistoryInput): HistoryOperati
 }
 
 /**
- * Returns whether a history is linearizable, by trying every order of the answered operations with every subset and
- * position of the operations whose outcome is unknown.
+ * Returns whether a history is linearizable, by trying every order of its operations. An operation whose outcome is
+ * unknown is tried at every position, and is also tried as never having happened.
  */
 export function bruteForce(history: readonly HistoryOperation[]): boolean {
   const operations = history.filter((one) => one.outcome !== 'fail')

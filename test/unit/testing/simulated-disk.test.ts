@@ -71,7 +71,7 @@ describe('a simulated disk', () => {
     expect(answered).toBe(true)
   })
 
-  it('can be full, can be wiped, and removes keys', async () => {
+  it('supports running out of space, deleting keys and being wiped', async () => {
     const { time, disk } = bench()
     const store = disk.open()
     await time.until(put(store, 'k', 1, true))

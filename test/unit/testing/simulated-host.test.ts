@@ -23,7 +23,7 @@ describe('a simulated host', () => {
   it.each([
     ['more arrives', false],
     ['it is paused again and more arrives', true],
-  ])('keeps its input in order if, right after it resumes, %s', async (_, pausesAgain) => {
+  ])('delivers input in order after resuming from a pause, even if %s', async (_, pausesAgain) => {
     const time = new VirtualTime()
     const host = new SimulatedHost('a', time)
     const ran: string[] = []

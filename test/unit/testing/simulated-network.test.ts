@@ -58,7 +58,7 @@ describe('the simulated network', () => {
     expect(near.received).toEqual(['closed'])
   })
 
-  it('emits `drained` after a full buffer, even if a later small send returned true', async () => {
+  it('emits `drained` once a full send buffer has emptied, even if a small send succeeded in between', async () => {
     const time = new VirtualTime()
     const network = new SimulatedNetwork(time, new SeededRandom(1), {
       slowShare: 0,
@@ -91,7 +91,7 @@ describe('the simulated network', () => {
     expect(far.received).toEqual(['frame 1'])
   })
 
-  it('breaks the streams of a crashed host for its peers, and notifies the crashed process of nothing', async () => {
+  it("reports a crashed host's streams as broken to its peers, but not to the crashed process", async () => {
     const { time, network, a, stream, near, far } = bench()
     await time.advance(10)
     stream.send(frame(1))
@@ -156,7 +156,7 @@ describe('the simulated network', () => {
     expect(far.received).toEqual(['frame 1'])
   })
 
-  it('gives no response for a powered-off machine, and resets its streams once it is powered on', async () => {
+  it("keeps a powered-off machine silent, and resets the machine's streams once it is powered on again", async () => {
     const { time, network, b, a, stream, near } = bench()
     await time.advance(10)
     b.crash()

@@ -18,7 +18,7 @@ it.each([
   [16_384, 1],
   [16_385, 0],
 ])(
-  'surviving log positions are never abandoned, and lost ones are while their ranges fit (%i partitions)',
+  'recoveries mark only lost log positions as abandoned, and record a limited number of ranges (%i partitions)',
   (partitionCount, rangesMax) => {
     const play = (lostCounts: number[]): void => {
       let record = FIRST

@@ -190,7 +190,7 @@ class World {
         inSync.length + learners.length,
       )
       for (const { node } of learners) assert.ok(isUp(nodes[node]?.state))
-      // A node that is gone may remain in an in-sync set only if the set cannot do without it.
+      // A node that is gone may remain in an in-sync set only if the remaining members cannot take over the partition.
       if (inSync.some((member) => nodes[member]?.state === 'gone') && this.broken === undefined)
         expect(isBlocked(this.topology, partition) || lacksValidSet(this.topology, partition)).toBe(true)
       if (isBlocked(this.topology, partition)) this.blocked++
@@ -206,8 +206,8 @@ class World {
   }
 
   /**
-   * Discards the writes of a node that starts a new learner session, and of every node that the partition record no
-   * longer lists.
+   * Discards a node's writes for the partition if the node was just added as a learner, or if the partition record no
+   * longer lists the node.
    */
   #forget(p: number, partition: PartitionRecord, earlier: PartitionRecord): void {
     for (const { node, session } of partition.learners)
@@ -244,8 +244,8 @@ class World {
   }
 
   /**
-   * Simulates a takeover, in which the primary asks every member and adopts the longest log. A node that was already
-   * the primary continues at once.
+   * Simulates a takeover, in which the primary asks every in-sync member for its log and adopts the longest log. A node
+   * that was already the primary continues to serve at once.
    */
   #takeOver(p: number): void {
     const { inSync, primary, partitionEpoch } = this.topology.partitions[p] as PartitionRecord
@@ -257,7 +257,10 @@ class World {
     this.begun[p] = new Set(this.#writesOf(primary, p))
   }
 
-  /** Copies the writes with which the primary began this epoch to a quorum, and then commits `Settled`. */
+  /**
+   * Copies to a quorum all writes that the primary held at the start of this epoch. Then commits `Settled`, which lets
+   * the partition forget its previous in-sync sets.
+   */
   #settle(p: number, pick: number): void {
     if (!this.#serves(p)) return
     const { inSync, partitionEpoch } = this.topology.partitions[p] as PartitionRecord
@@ -357,7 +360,7 @@ describe('for any topology changes in any order', () => {
     expect(Math.min(...Object.values(seen))).toBeGreaterThan(sized(0, 20))
   })
 
-  it('writes can be lost if the rule that remembers earlier in-sync sets is disabled', () => {
+  it('acknowledged writes can be lost if partitions do not remember their previous in-sync sets', () => {
     const random = fc.sample(steps, { numRuns: sized(400, 2000), seed: 1 })
     const broken: BrokenRules = new Set(['unsettled-sets'])
     const losing = random.some((list) => {
@@ -371,8 +374,8 @@ describe('for any topology changes in any order', () => {
   })
 })
 
-describe('a learner session', () => {
-  it('is identified by the epoch of the commit that adds the learner', () => {
+describe("a learner's attempt to copy a partition", () => {
+  it('is identified by the epoch in which the learner was added, and a promotion must name that epoch', () => {
     const topology = makeTopology({ nodes: 4 })
     const { partitionEpoch } = topology.partitions[0] as PartitionRecord
     const learners = [{ partition: 0, partitionEpoch, node: 3 }]

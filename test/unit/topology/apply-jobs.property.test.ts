@@ -160,7 +160,7 @@ function omitState({ state, ...node }: ReturnType<typeof nodeNamed>): Omit<typeo
 }
 
 describe('jobs in the topology', () => {
-  it('have at most one open run each, with one owner and one end, for any changes in any order', () => {
+  it('never have two runs open at once or a run that ends twice, for any changes in any order', () => {
     let taken = 0
     const step: fc.Arbitrary<Step> = fc.tuple(fc.nat(11), fc.nat(5), fc.nat(5), fc.nat(1000))
     fc.assert(
@@ -187,7 +187,7 @@ describe('jobs in the topology', () => {
     expect(decodeTopology(encodeTopology(topology, 'client')).jobs).toBeUndefined()
   })
 
-  it('that run often do not push rarely run jobs out of the history', () => {
+  it('stay in the run history even if they run rarely and another job runs often', () => {
     const owner = { nodeId: 'n0' as NodeId, incarnation: 'i0.1' as Incarnation }
     let topology = START
     const run = (job: string, atMs: number): void => {

@@ -129,8 +129,7 @@ const anyTopology: fc.Arbitrary<Topology> = fc
       ring: anyRing(partitions),
       nextRegionId: fc.integer({ min: 2 ** 31, max: 2 ** 40 }),
       groups: fc.constant(groupRecords),
-      // Region ids must be unique in a topology. Adding the index to a multiple of the random id makes them unique but
-      // still random.
+      // Region ids must be unique in a topology, so each id combines the random number with the region's index.
       regions: fc
         .tuple(...groupRecords.map(({ name }) => region(name)))
         .map((regions) =>
@@ -223,7 +222,7 @@ describe('a topology', () => {
     expect(Buffer.from(encodeTopology(SAMPLE, 'node')).toString('hex')).toContain('04030201')
   })
 
-  it('with 1,024 partitions takes less than 8 KiB for clients', () => {
+  it('takes less than 8 KiB for 1,024 partitions in the encoding for clients', () => {
     const partitions = Array.from({ length: 1024 }, () => SAMPLE.partitions[0] as PartitionRecord)
     const groups = [{ name: 'default', replicationFactor: 3, firstPartition: 0, partitionCount: 1024 }]
     expect(encodeTopology({ ...SAMPLE, groups, partitions }, 'client').length).toBeLessThan(8 * 1024)
@@ -286,17 +285,17 @@ describe('a topology', () => {
     ],
     ['a region of an unknown group', { regions: [{ ...SAMPLE.regions[0], group: 'x' }] }, 'unknown group'],
     ['too many nodes', { nodes: Array(1001).fill(SAMPLE.nodes[0]) }, '1001 nodes'],
-  ])('with %s is refused', (_, change, said) => {
+  ])('is refused if it has %s', (_, change, said) => {
     expect(refusal({ ...SAMPLE, ...(change as Partial<Topology>) })).toContain(said)
   })
 
-  it('with an unknown format number is refused', () => {
+  it('is refused if its format number is unknown', () => {
     const bytes = encodeTopology(SAMPLE, 'node')
     bytes[0] = 4
     expect(() => decodeTopology(bytes)).toThrow(/unknown topology format 4: .*upgrade this node/)
   })
 
-  it('that is truncated at any point is refused', () => {
+  it('is refused if it is truncated at any point', () => {
     const bytes = encodeTopology(SAMPLE, 'node')
     for (let end = 0; end < bytes.length; end++) {
       expect(() => decodeTopology(bytes.subarray(0, end))).toThrow(

@@ -1,6 +1,6 @@
 /**
- * Tests feature levels. The bytes that nodes of an earlier release read must not change, and the level may rise only
- * when all members support it.
+ * Tests cluster feature levels. The encoding that nodes of an earlier release read must not change. The cluster's level
+ * may rise only when all members support the new level.
  */
 
 import { createHash } from 'node:crypto'
@@ -118,14 +118,14 @@ describe('the feature level', () => {
     expect(refusal(topology, change as TopologyChange)).toBeDefined()
   })
 
-  it('does not rise in the commit in which a node of the earlier release joins', () => {
+  it('does not rise if a node of an older release joins earlier in the same commit', () => {
     const join: TopologyChange = { kind: 'NodeJoined', node: NEWCOMER }
     expect(levelOf(applyAll(FIRST, [join, RAISE]).topology)).toBe(1)
     const raised = applyAll(FIRST, [RAISE, join]).topology
     expect([levelOf(raised), raised.nodes.length]).toEqual([2, 3])
   })
 
-  it('is proposed to rise once the announced levels have been stable for 5 s', () => {
+  it('gets a proposed increase once the levels that the nodes announce have been stable for 5 s', () => {
     const announced = new Map(MEMBERS.map(({ incarnation }) => [incarnation, SUPPORTED_LEVELS]))
     const watch = new LevelWatch(({ incarnation }) => announced.get(incarnation))
     expect(watch.dueChange(FIRST, 0)).toBeUndefined()
@@ -170,7 +170,7 @@ describe('between nodes', () => {
     )
   })
 
-  it('a handshake without a common version fails with both version ranges, whatever bytes follow', () => {
+  it('a handshake without a common version fails with an error that states both version ranges', () => {
     const hello = Uint8Array.of(90, 0, 99, 0, 255)
     expect(() => decodePeerHello(new ByteReader(hello))).toThrow(
       `versions 1 to ${PROTOCOL_VERSION_MAX}, the other side 90 to 99`,

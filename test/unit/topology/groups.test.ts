@@ -22,7 +22,7 @@ const created: TopologyChange = {
   group: { name: 'more', replicationFactor: 2, partitionCount: 5, nodes: NAMES.slice(2) },
 }
 
-it('after any changes of groups and a cancelled join, each partition has its copies on the nodes of its group', () => {
+it('each partition ends up on the nodes of its placement group, after any group changes or a cancelled join', () => {
   const steps = fc.array(fc.tuple(fc.nat(1), placings, fc.nat(4)), { minLength: 1, maxLength: 4 })
   const property = fc.property(steps, fc.boolean(), (changes, cancels) => {
     const cluster = new RebalanceCluster({ nodes: 4, partitions: 6 })

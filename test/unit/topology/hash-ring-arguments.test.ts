@@ -14,7 +14,7 @@ const ROWS: Record<string, readonly unknown[]> = {
 }
 
 it.each(methodsOf(new ConsistentHashRing()))(
-  '%s of a ring refuses a wrong argument, or does what its caller meant',
+  'ConsistentHashRing.%s either refuses a malformed argument or interprets it as the caller intended',
   (method) => {
     expect(ROWS).toHaveProperty(method)
     const ring = new ConsistentHashRing(['a', 'b', 'd'])

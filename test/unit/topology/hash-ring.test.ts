@@ -22,7 +22,7 @@ describe('a ring', () => {
     for (const key of keys(500)) expect(other.owners(key, 3)).toEqual(one.owners(key, 3))
   })
 
-  it('moves keys only to a member that is added', () => {
+  it('moves keys only to the new member when a member is added', () => {
     const list = members(8)
     const before = new ConsistentHashRing(list.slice(0, 7))
     const after = new ConsistentHashRing(list)
@@ -86,7 +86,7 @@ describe('a ring', () => {
     expect(make).toThrow(said)
   })
 
-  it('without members returns no owners', () => {
+  it('returns no owners if it has no members', () => {
     expect(new ConsistentHashRing([]).owners('key', 3)).toEqual([])
     expect(new ConsistentHashRing([]).place(['key'], 3)).toEqual([[]])
   })

@@ -56,7 +56,7 @@ class Stream {
   }
 }
 
-it('a client that applies changes from several nodes at different paces always has the newest partitions', () => {
+it('a client has the newest partition table even if several nodes push topology changes at different speeds', () => {
   const records = history()
   expect(records.length).toBeGreaterThan(15)
   const seen = records.map(clientViewOf)
@@ -75,7 +75,8 @@ it('a client that applies changes from several nodes at different paces always h
           const expected = seen.find(({ epoch }) => epoch === client.epoch) as Topology
           expect(client.partitions).toEqual(expected.partitions)
           expect(client.nodes).toEqual(expected.nodes)
-          // The client may lack a newer epoch only if that epoch has the same partitions from the client's view.
+          // The client's epoch may be behind the newest epoch that a node has pushed, but the client's partition table
+          // must match that newest epoch.
           const newest = seen[Math.max(...known)] as Topology
           expect(client.partitions).toEqual(newest.partitions)
         }
@@ -85,7 +86,7 @@ it('a client that applies changes from several nodes at different paces always h
   )
 })
 
-it('a full topology or a change contradicts only a forged topology, never a genuine one', () => {
+it('a topology update exposes a client topology with a forged epoch, but never contradicts a genuine topology', () => {
   const records = history()
   let refused = 0
   records.slice(1).forEach((next, at) => {

@@ -28,7 +28,7 @@ it.each([
   [64, 3],
   [128, 3],
 ])(
-  '%d partitions with %d copies keep every node within 15 percent of the mean, in new and in growing clusters',
+  "%d partitions with %d copies keep each node's load within 15 percent of the mean, in new and growing clusters",
   (partitionCount, factor) => {
     const groups = groupsOf(partitionCount, factor)
     let earlier: PlacedRing | undefined
@@ -42,11 +42,11 @@ it.each([
   },
 )
 
-it('gives larger clusters more partitions', () => {
+it('`partitionCountFor` gives larger clusters more partitions', () => {
   expect([1, 7, 8, 100].map(partitionCountFor)).toEqual([64, 64, 128, 2048])
 })
 
-it('reports a cluster that has outgrown its partitions', () => {
+it('`checkPartitionCounts` reports a cluster that has too many nodes for its partition count', () => {
   const findings = (nodeCount: number) =>
     checkPartitionCounts({
       groups: groupsOf(64),

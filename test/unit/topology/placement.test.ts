@@ -46,7 +46,7 @@ function moved(before: readonly (readonly number[])[], after: readonly (readonly
 }
 
 describe('the placement of a new cluster', () => {
-  it.each([3, 4, 5, 6, 7, 8, 9, 10])('of %i nodes balances replicas and primaries within 6 %%', (count) => {
+  it.each([3, 4, 5, 6, 7, 8, 9, 10])('balances replicas and primaries over %i nodes within 6 %%', (count) => {
     const placement = placeOnRing(nodes(count), [group(3)])
     const { all, primaries } = loads(placement, count)
     expect(imbalance(all)).toBeLessThanOrEqual(1.06)
@@ -134,7 +134,7 @@ describe('the placement of a new cluster', () => {
 
 describe('a change of the ring', () => {
   it.each([3, 4, 5, 6, 7, 8, 9])(
-    "that adds a node to %i nodes moves little more than the new node's share",
+    "moves little more than the new node's share of replicas when a node joins %i others",
     (count) => {
       const before = placeOnRing(nodes(count), [group(3)])
       const after = placeOnRing(nodes(count + 1), [group(3)], { nodes: nodes(count), placement: before })
@@ -148,7 +148,7 @@ describe('a change of the ring', () => {
   )
 
   it.each([4, 5, 6, 10])(
-    'that removes one of %i nodes moves little more than the replicas of that node',
+    "moves little more than the removed node's replicas when one of %i nodes is removed",
     (count) => {
       const before = placeOnRing(nodes(count), [group(3)])
       const gone = loads(before, count).all[2] as number
@@ -161,7 +161,7 @@ describe('a change of the ring', () => {
     },
   )
 
-  it('that is undone restores exactly the previous placement', () => {
+  it('can be undone, which restores exactly the previous placement', () => {
     const ring = firstRing(nodes(4), [group(3, 64)])
     const start: Topology = {
       ...makeTopology({ nodes: 4, partitions: 64 }),

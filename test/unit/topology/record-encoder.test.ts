@@ -58,7 +58,7 @@ const STEPS: readonly ((topology: Topology, p: number) => Topology)[] = [
   () => FIRST,
 ]
 
-describe('a record encoder', () => {
+describe('the incremental topology encoder', () => {
   it.each(['node', 'client'] as const)('writes the same bytes for a %s as `encodeTopology`', (audience) => {
     const step = fc.tuple(fc.nat(STEPS.length - 1), fc.nat(PARTITIONS - 1))
     fc.assert(
@@ -82,8 +82,8 @@ describe('a record encoder', () => {
   })
 })
 
-describe('the hash of a record', () => {
-  it('depends on its content only, not on the records before it', () => {
+describe('the hash of a topology', () => {
+  it("depends only on the topology's content, not on the topologies that were hashed before", () => {
     const step = fc.tuple(fc.nat(STEPS.length - 1), fc.nat(PARTITIONS - 1))
     fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 30 }), (steps) => {

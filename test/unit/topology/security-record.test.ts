@@ -54,7 +54,7 @@ describe('a revocation', () => {
     expect(applied(full, revoke('one more', 0, NOW_MS + 1)).security?.revoked.length).toBe(1)
   })
 
-  it('does not affect the key with which nodes vouch for callers, which can be created only once', () => {
+  it("leaves the cluster's `callerKey` unchanged", () => {
     const key = 'ab'.repeat(32)
     const made = applied(FOUNDED, { kind: 'CallerKeyMade', key })
     expect(made.security).toEqual({ rules: [], revoked: [], callerKey: key })
@@ -68,7 +68,7 @@ describe('a revocation', () => {
   })
 })
 
-it('a change of the access rules applies only if the current rules are the expected rules', () => {
+it('a change of the access rules is refused if the rules were changed concurrently', () => {
   const change: TopologyChange = { kind: 'AccessRulesChanged', expected: [], rules: [RULE] }
   const ruled = applied(FOUNDED, change)
   expect(ruled.security).toEqual({ rules: [RULE], revoked: [] })
