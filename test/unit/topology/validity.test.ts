@@ -1,6 +1,6 @@
 /**
- * Tests which in-sync sets may take over a partition. A table of cases covers the rule itself, and the other tests
- * cover the failure sequences that make the rule necessary.
+ * Tests the rule that decides which in-sync sets may take over a partition. A table of cases tests the rule directly.
+ * The other tests cover the failure sequences that make the rule necessary.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -29,7 +29,7 @@ describe('validInSync', () => {
     ['good for the present set, not for an earlier one', [set(A, B, C), set(A, B)], [B], false],
     ['good for both', [set(A, B, C), set(A, B)], [B, C], true],
     ['good for an earlier set through its primary alone', [set(C, A, B), set(A, B)], [B, C], true],
-  ])('decides correctly for a new set: %s', (_, sets, members, valid) => {
+  ])('decides whether a proposed in-sync set may take over (case: %s)', (_, sets, members, valid) => {
     expect(validInSync(sets, members)).toBe(valid)
   })
 })
@@ -64,7 +64,7 @@ const back = (topology: Topology, node: number): TopologyChange => {
 }
 
 describe('a partition', () => {
-  it('is not taken over by B alone after C was removed and A died, because only A and C may hold a write', () => {
+  it('is not taken over by one follower alone if only the dead primary and a just-removed follower may hold a write', () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     expect(partition(shrunk)).toMatchObject({ inSync: [A, B], unsettled: [set(A, B, C)], partitionEpoch: 2 })
     // C fails too, so B cannot take over together with C either.
@@ -78,7 +78,7 @@ describe('a partition', () => {
     expect(partition(returned)).toEqual(partition(shrunk))
   })
 
-  it('is taken over by B and C together, while both are up', () => {
+  it('is taken over by the remaining follower together with a just-removed follower if the primary dies', () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     const dead = commit(shrunk, failed(shrunk, A))
     expect(partition(dead)).toMatchObject({
@@ -90,8 +90,8 @@ describe('a partition', () => {
     expect(isBlocked(dead, partition(dead))).toBe(false)
   })
 
-  it('is taken over together with a failed member that returns with its data', () => {
-    // A is declared dead, and then B dies. C alone may lack some writes, so there is no valid set until A returns.
+  it('becomes available again when a failed member returns with its data and joins the takeover', () => {
+    // A is declared dead, and then B dies. C alone may lack some writes, so no takeover is possible until A returns.
     const dead = commit(START, failed(START, A), failed(START, B))
     const { primary } = partition(dead)
     expect(lacksValidSet(dead, partition(dead))).toBe(true)
@@ -103,18 +103,18 @@ describe('a partition', () => {
     if (primary === C) expect(partition(returned).primary).toBe(C)
   })
 
-  it('does not make a removed member a learner while a takeover may still need its data', () => {
+  it("does not re-add a removed member as a learner while a takeover may still need that member's data", () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     const learner: TopologyChange = { kind: 'LearnerAdded', learners: [at(shrunk, C)] }
     expect(applyAll(shrunk, [learner]).applied).toBe(0)
     const settled = commit(shrunk, { kind: 'Settled', partitions: [at(shrunk, A)] })
     const learning = commit(settled, learner)
-    // C is now a learner, so its data no longer counts towards a valid set.
+    // C is now a learner, so a takeover can no longer rely on C's data.
     const dead = commit(learning, failed(learning, A), failed(learning, B))
     expect(lacksValidSet(dead, partition(dead))).toBe(true)
   })
 
-  it('is taken over by B alone once the removal of C has settled', () => {
+  it('is taken over by the only remaining follower if the primary confirmed the smaller in-sync set before dying', () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     const settled = commit(shrunk, { kind: 'Settled', partitions: [at(shrunk, A)] })
     expect(partition(settled)).toMatchObject({ unsettled: [], partitionEpoch: 2 })
@@ -127,35 +127,36 @@ describe('a partition', () => {
     })
   })
 
-  it('stays available on a new primary that serves, although the earlier sets are not settled', () => {
+  it('stays available if a second replica fails before the new primary has confirmed its takeover', () => {
     const dead = commit(START, failed(START, A))
     const { primary, inSync, unsettled } = partition(dead)
     expect([...inSync].sort()).toEqual([B, C])
     expect(unsettled).toEqual([set(A, B, C)])
     const other = primary === B ? C : B
-    // Marking a second node as failed must not shrink the set to only one of A, B and C.
+    // Marking a second node as failed must not shrink the in-sync set to a single node.
     const both = commit(dead, failed(dead, other))
     expect(partition(both)).toEqual(partition(dead))
     expect(isBlocked(both, partition(both))).toBe(false)
     expect(lacksValidSet(both, partition(both))).toBe(true)
-    // The primary itself may shrink the set, because it holds all writes of the earlier members.
+    // The new primary itself may shrink the in-sync set, because the primary holds all writes of the previous members.
     const shrunk = commit(both, { kind: 'InSyncShrunk', members: [at(both, other)] })
     expect(partition(shrunk).inSync).toEqual([primary])
     expect(partition(shrunk).unsettled.map((one) => one.primary)).toEqual([primary, primary])
   })
 
-  it('drops failed members once the return of another member makes the smaller set valid', () => {
+  it('drops a failed member from the in-sync set once a returning member makes that safe', () => {
     // D was an earlier primary. B and C are the remaining members of its in-sync set.
     const start = withPartition(START, 0, { unsettled: [{ primary: D, members: [D, B, C] }] })
     const dead = commit(start, failed(start, D), failed(start, A), failed(start, B))
-    // Without A, both B and C are needed to cover the writes of D's set, so B stays in the set although it has failed.
+    // Without A, only B and C together are sure to hold every write that D acknowledged. B therefore stays in the
+    // in-sync set although B has failed.
     expect(partition(dead).inSync).toContain(B)
     const returned = commit(dead, back(dead, B))
     expect(partition(returned).inSync).not.toContain(A)
     expect(isBlocked(returned, partition(returned))).toBe(false)
   })
 
-  it('can be recovered with data loss only when no valid set is left, and on a surviving member if any', () => {
+  it('can be recovered with data loss only if no safe takeover is possible, and a surviving member is preferred', () => {
     const recover = (topology: Topology, node: number): TopologyChange => {
       return { kind: 'Recovered', partitions: [at(topology, node)] }
     }
@@ -180,22 +181,22 @@ describe('a partition', () => {
   })
 })
 
-describe('a recovery that was proposed before another change was decided', () => {
+describe('a proposal to recover a partition with data loss', () => {
   const recover = (topology: Topology, node: number): TopologyChange => {
     return { kind: 'Recovered', partitions: [at(topology, node)] }
   }
 
-  it('is refused in the same commit in which the last valid set is lost', () => {
+  it('is refused in the same commit as the node failures that make a safe takeover impossible', () => {
     const failures = [failed(START, A), failed(START, B)]
-    // The recovery names the epoch that results from the failures, so an outdated epoch is not the reason for its
-    // refusal.
+    // The recovery uses the partition epoch that results from the failures. This ensures that the recovery is not
+    // refused merely for having an outdated epoch.
     const { topology, refused } = applyAll(START, [...failures, recover(commit(START, ...failures), C)])
     expect(refused[2]).toBeDefined()
     expect(partition(topology).recoveredAt).toBe(partition(START).recoveredAt)
     expect(applyAll(topology, [recover(topology, C)]).applied).toBe(1)
   })
 
-  it('is accepted only on the primary if the primary is up', () => {
+  it('must choose the current primary if that node is up', () => {
     const start = withPartition(START, 0, { unsettled: [{ primary: D, members: [D, B, C] }] })
     const dead = commit(start, failed(start, D), failed(start, B))
     expect(lacksValidSet(dead, partition(dead))).toBe(true)
@@ -204,7 +205,7 @@ describe('a recovery that was proposed before another change was decided', () =>
   })
 })
 
-describe('an outdated or invalid change', () => {
+describe('a topology change', () => {
   const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
   const learning = commit(
     START,
@@ -241,18 +242,18 @@ describe('an outdated or invalid change', () => {
       START,
       { kind: 'RingChanged', expected: [], nodes: START.ring.nodes.slice(1) },
     ],
-  ])('is refused: %s', (_, topology, transform) => {
+  ])('is refused if it is outdated or invalid: %s', (_, topology, transform) => {
     expect(isRefused(applyChange(topology, transform))).toBe(true)
     expect(applyAll(topology, [transform])).toMatchObject({ topology, applied: 0 })
   })
 
-  it('does not include a primary move within an unsettled set, which a takeover without the longest log needs', () => {
+  it('may move the primary even before the last change of the in-sync set has been confirmed', () => {
     const { topology } = applyAll(shrunk, [{ kind: 'PrimaryMoved', moves: [at(shrunk, B)] }])
     expect(topology.partitions[0]).toMatchObject({ primary: B, inSync: [B, A] })
     expect(topology.partitions[0]?.unsettled).toHaveLength(2)
   })
 
-  it('is skipped, while the valid changes of the same commit apply', () => {
+  it('is skipped if it is invalid, while the valid changes of the same commit still apply', () => {
     const { topology, applied, refused } = applyAll(START, [
       { kind: 'Settled', partitions: [at(START, A)] },
       { kind: 'PrimaryMoved', moves: [at(START, B)] },
@@ -270,7 +271,7 @@ describe('a restarted node', () => {
   }
   const restarted = commit(START, { kind: 'NodeRestarted', old: process(START, A), node })
 
-  it('gets a new index in the node list and no role, while a set still lists its old incarnation', () => {
+  it('gets a new index in the node list while a partition still refers to its old incarnation', () => {
     expect(restarted.nodes[A]?.state).toBe('gone')
     expect(restarted.nodes[5]).toMatchObject({ nodeId: 'n0', incarnation: 'later', state: 'active' })
     expect(partition(restarted).inSync).not.toContain(5)
@@ -293,7 +294,7 @@ describe('the primary roles of a dead node', () => {
     const topology = makeTopology({ nodes: 4, partitions: 120 })
     const dead = commit(topology, failed(topology, B))
     const counts = [A, C, D].map((node) => dead.partitions.filter(({ primary }) => primary === node).length)
-    // A gets no additional partitions, because it held no replica of the partitions whose primary was B.
+    // Node A becomes the primary of no additional partitions, because A held no replica of B's primary partitions.
     expect(counts).toEqual([30, 45, 45])
   })
 })

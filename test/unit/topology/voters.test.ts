@@ -26,8 +26,8 @@ function applyVoterChanges(topology: Topology, replaceable = never): { topology:
   throw new Error('voters never settle')
 }
 
-describe('voters', () => {
-  it('number up to three, or five from five nodes on, and are spread over as many zones as possible', () => {
+describe('the set of consensus voters', () => {
+  it('has up to three nodes, or five in clusters of five or more, and spans as many zones as possible', () => {
     const nodes = Array.from({ length: 7 }, (_, i) => nodeNamed(`n${i}`, `i${i}`, `z${Math.floor(i / 2)}`))
     expect([1, 2, 3, 4, 5, 7].map((count) => votersWanted(nodes.slice(0, count)).length)).toEqual([
       1, 2, 3, 3, 5, 5,
@@ -39,13 +39,13 @@ describe('voters', () => {
     ).toEqual(['z0', 'z1', 'z2'])
   })
 
-  it('grow to five when a fifth node joins, by one voter per epoch', () => {
+  it('grows to five when a fifth node joins, by one voter per epoch', () => {
     const { topology, steps } = applyVoterChanges(makeTopology({ nodes: 5 }))
     expect(names(topology)).toEqual(['n0', 'n1', 'n2', 'n3', 'n4'])
     expect(steps).toBe(2)
   })
 
-  it('keep a failed voter that may come back, and replace it when it stays down', () => {
+  it('keeps a failed voter that may come back, and replaces a voter that stays down', () => {
     const away = withNodes(makeTopology({ nodes: 4 }), (node, i) =>
       i === 1 ? { ...node, state: 'failed' } : node,
     )
@@ -54,7 +54,7 @@ describe('voters', () => {
     expect(names(topology)).toEqual(['n0', 'n2', 'n3'])
   })
 
-  it('fall below three only if an operator removes or decommissions a node', () => {
+  it('shrinks below three only if an operator removes or decommissions a node', () => {
     const withState = (state: NodeRecord['state']): Topology =>
       withNodes(makeTopology({ nodes: 3 }), (node, i) => (i === 1 ? { ...node, state } : node))
     expect(nextVoterChange(withState('failed'), always)).toBeUndefined()
@@ -62,7 +62,7 @@ describe('voters', () => {
     expect(names(applyVoterChanges(withState('gone')).topology)).toEqual(['n0', 'n2'])
   })
 
-  it('grow back to three if an earlier release has left only two', () => {
+  it('grows back to three if an earlier release has left only two voters', () => {
     const whole = makeTopology({ nodes: 3 })
     expect(names(applyVoterChanges({ ...whole, voters: whole.voters.slice(1) }).topology)).toEqual([
       'n0',
@@ -71,7 +71,7 @@ describe('voters', () => {
     ])
   })
 
-  it('drop a voter whose disk was replaced before they add its node with the new disk', () => {
+  it('removes a voter whose disk was replaced, and then adds the node again with the new disk', () => {
     const before = makeTopology({ nodes: 3 })
     const anew = withNodes(before, (node, i) => (i === 1 ? { ...node, diskId: 'another' } : node))
     expect(nextVoterChange(anew, never)).toMatchObject({ kind: 'VoterRemoved', diskId: 'disk-n1' })
@@ -80,7 +80,7 @@ describe('voters', () => {
     expect(topology.voters.find(({ nodeId }) => nodeId === 'n1')?.diskId).toBe('another')
   })
 
-  it('are never removed if the remaining voters could not form a majority', () => {
+  it('keeps a lost voter if the voters that are up would not form a majority after its removal', () => {
     // Two of the three voters have lost their disks. After one removal, the third voter alone would not be a majority
     // of the remaining two.
     const lost = withNodes(makeTopology({ nodes: 3 }), (node, i) =>
@@ -89,7 +89,7 @@ describe('voters', () => {
     expect(nextVoterChange(lost, always)).toBeUndefined()
   })
 
-  it('replace a leaving node with a node that stays', () => {
+  it('replaces a leaving node with a node that stays', () => {
     const leaving = withNodes(makeTopology({ nodes: 4 }), (node, i) =>
       i === 0 ? { ...node, state: 'leaving' } : node,
     )

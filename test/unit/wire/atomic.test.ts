@@ -30,7 +30,7 @@ function read(bytes: Uint8Array): Operation {
   return op
 }
 
-describe('a member of an atomic group', () => {
+describe('an operation in an atomic group', () => {
   it.each(['absent', 'present'] as const)('can be a check that a key is %s', (kind) => {
     const op = read(checkBytes({ kind }))
     expect([isCheck(op), op.regionId, op.partitionEpoch, op.condition]).toEqual([

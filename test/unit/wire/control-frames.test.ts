@@ -45,12 +45,12 @@ const messages: ControlMessage[] = [
 const bodyOf = (message: ControlMessage): Uint8Array => openFrame(encodeControl(message))
 const decode = (body: Uint8Array): ControlMessage => decodeControl(body[0] ?? 0, new ByteReader(body, 1))
 
-describe('frames of the control lane', () => {
+describe('control frames between nodes', () => {
   it.each(messages)('round-trip unchanged: $kind', (message) => {
     expect(decode(bodyOf(message))).toEqual(message)
   })
 
-  it('are refused if they are truncated, have trailing bytes, or belong to another lane', () => {
+  it('are refused if they are truncated, have trailing bytes, or have a type that is not a control frame type', () => {
     for (const message of messages) {
       const body = bodyOf(message)
       for (let length = 1; length < body.length; length++)

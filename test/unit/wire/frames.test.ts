@@ -85,11 +85,11 @@ describe('a frame', () => {
     ['a second body', [0x0a, 0x01, 1, 0x0a, 0x01, 1]],
     ['a length without end', [0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]],
     ['a length that ends with the message', [0x0a, 0x80, 0x80]],
-  ])('that holds %s is refused', (_, bytes) => {
+  ])('is refused if its envelope holds %s', (_, bytes) => {
     refusal(Uint8Array.from(bytes))
   })
 
-  it('above the size limit is refused with an error that states its size', () => {
+  it('is refused if it exceeds the size limit, and the error states its size', () => {
     expect(refusal(shortForm(new Uint8Array(FRAME_BYTES_MAX + 1)))).toContain(`${FRAME_BYTES_MAX + 1} bytes`)
   })
 

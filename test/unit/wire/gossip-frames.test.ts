@@ -85,7 +85,7 @@ describe('gossip frames', () => {
     )
   })
 
-  it('count as answers exactly if their type is in the range that the accepting side sends', () => {
+  it('are classified as answers exactly if their frame type is 0x80 or higher', () => {
     fc.assert(
       fc.property(message, (said) => {
         const [type] = openFrame(encodeGossip(NO_TOPOLOGY, said))
@@ -119,12 +119,12 @@ describe('gossip frames', () => {
       /does not belong on the lane gossip/,
     ],
     ['a missing byte', (body: Uint8Array) => body.slice(0, -1), /ends in the middle/],
-  ])('with %s are refused', (_name, change, reason) => {
+  ])('are refused if they have %s', (_name, change, reason) => {
     const body = openFrame(encodeGossip(NO_TOPOLOGY, { type: 'push', members: [MEMBER] }))
     expect(() => decodeGossip(change(body))).toThrow(reason)
   })
 
-  it('with an unknown state or kind, or an empty node id, are refused', () => {
+  it('are refused if they have an unknown member state, an unknown update kind or an empty node id', () => {
     const body = openFrame(encodeGossip(NO_TOPOLOGY, { type: 'push', members: [MEMBER] })).slice()
     body[body.length - 1] = 6
     expect(() => decodeGossip(body)).toThrow(/unknown state/)

@@ -118,7 +118,7 @@ describe('version negotiation', () => {
     [1, 1, 1],
     [0, NEXT, PROTOCOL_VERSION_MAX],
     [1, 65_535, PROTOCOL_VERSION_MAX],
-  ])('with a peer that offers %d to %d chooses version %d', (min, max, version) => {
+  ])('answers an offer of versions %d to %d with version %d', (min, max, version) => {
     expect(negotiate(min, max)).toBe(version)
   })
 
@@ -126,7 +126,7 @@ describe('version negotiation', () => {
     [NEXT, NEXT + 1],
     [0, 0],
     [6, 5],
-  ])('with a peer that offers %d to %d fails', (min, max) => {
+  ])('fails if the peer offers only versions %d to %d', (min, max) => {
     expect(() => negotiate(min, max)).toThrow(expect.objectContaining({ code: 'VERSION_MISMATCH' }))
   })
 })
@@ -148,13 +148,13 @@ describe('an ERROR', () => {
   })
 })
 
-describe('hostile bytes', () => {
+describe('random or corrupted bytes', () => {
   it.each([
     ['HELLO', encodeHello(HELLO), decodeHello],
     ['WELCOME', encodeWelcome(WELCOME), decodeWelcome],
     ['ERROR', encodeError('OVERLOADED', 'the queue is full'), decodeError],
   ] as const)(
-    'in place of a %s are decoded, or refused with PROTOCOL_ERROR or VERSION_MISMATCH',
+    'are either decoded as a %s frame or refused with PROTOCOL_ERROR or VERSION_MISMATCH',
     (_, message, decode) => {
       const random = new SeededRandom(2)
       const valid = openFrame(message)

@@ -48,7 +48,7 @@ function read(bytes: Uint8Array) {
   return requireEnd(r, MESSAGE.read(r))
 }
 
-it('fields are written in their order, without names', () => {
+it('a struct layout writes its fields in declaration order, without their names', () => {
   expect([...written()]).toEqual([0xac, 2, 0, 0, 0, 0, 0, 1, 1, 4, ...Buffer.from('node'), 1, 1, 2, 7, 8])
   expect(read(written())).toEqual(message)
 })

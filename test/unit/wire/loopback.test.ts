@@ -29,7 +29,7 @@ function frame(number: number): Uint8Array {
 }
 
 describe('an in-process loopback stream', () => {
-  it('delivers every frame once and in order before it closes, however often it yields to the event loop', async () => {
+  it('delivers every frame once and in order, however often delivery yields to the event loop', async () => {
     const held = fc.array(fc.boolean(), { minLength: 1, maxLength: 40 })
     const bursts = fc.array(fc.nat(6), { minLength: 1, maxLength: 12 })
     await fc.assert(

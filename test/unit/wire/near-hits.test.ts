@@ -17,6 +17,6 @@ it.each([
   expect(readNearHits(new ByteReader(bytes.subarray(1)), version)).toEqual(known)
 })
 
-it('a report with too many regions is refused', () => {
+it('a report of near cache hits is refused if it lists too many regions', () => {
   expect(() => readNearHits(new ByteReader(Uint8Array.of(0xff, 0x7f)), 9)).toThrow('16383 regions')
 })

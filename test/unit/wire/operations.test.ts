@@ -307,7 +307,8 @@ const anySample: fc.Arbitrary<Sample> = fc.record<Sample>({
   condition: fc.integer({ min: 0, max: 3 }),
   conditionEpoch: fc.nat(),
   conditionSequence: fc.integer({ min: 0, max: 2 ** 48 - 1 }),
-  // Excludes tags that begin with 0xff. That byte marks a role, and never begins a UTF-8 string.
+  // Excludes tags that begin with 0xff. The protocol reserves that byte as a marker, and no UTF-8 string begins with
+  // it.
   tags: fc.array(
     bytes(20).filter(([first]) => first !== 0xff),
     { maxLength: 4 },
@@ -541,7 +542,7 @@ function readerAfterHeader(body: Uint8Array): ByteReader {
 }
 
 describe('operations', () => {
-  it('of one frame are decoded in order into one reused object', () => {
+  it('are decoded from a frame in order, into one reused object', () => {
     const op = new Operation()
     fc.assert(
       fc.property(fc.array(anySample, { maxLength: 12 }), (samples) => {
@@ -557,7 +558,7 @@ describe('operations', () => {
     )
   })
 
-  it('that are truncated at any point are refused', () => {
+  it('are refused if they are truncated at any point', () => {
     const op = new Operation()
     fc.assert(
       fc.property(anySample, fc.nat(), (sample, cut) => {
@@ -570,7 +571,7 @@ describe('operations', () => {
     )
   })
 
-  it('with a fractional timeout get a timeout of at least one millisecond', () => {
+  it('have a fractional timeout rounded up to at least one millisecond', () => {
     const w = new ByteWriter()
     writeOperationStart(w, Opcode.stats, 0, 0.1)
     w.varint(1)

@@ -36,7 +36,7 @@ describe('a result', () => {
     }
   })
 
-  it('never has a non-error status in the range of the error statuses', () => {
+  it('has a status below `Status.error` unless it is an error', () => {
     const { error, ...plain } = Status
     for (const status of Object.values(plain)) expect(status).toBeLessThan(error)
   })

@@ -10,9 +10,9 @@ import {
   writeAsked,
 } from '../../../src/wire/searches.ts'
 
-describe('the answer of a search', () => {
+describe('the response to a search', () => {
   it.each([0.005, 0.1, 0.9])(
-    'lists the partitions with matches and those still to search, if a share of %d is requested',
+    'lists the partitions with matches and the partitions not yet searched (fraction of partitions requested: %d)',
     (share) => {
       const random = new SeededRandom(1)
       const some = (all: readonly number[], part: number): number[] =>
