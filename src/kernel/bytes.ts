@@ -30,8 +30,8 @@ const SLAB_BYTES_MAX = 128 * 1024
 const RETAINED_BYTES_MAX = 512 * 1024
 
 /**
- * Allocates short-lived memory from larger buffers. One buffer per frame would overload the garbage collector at many
- * thousand frames a second. A piece keeps its whole slab in memory.
+ * Allocates short-lived byte arrays as slices of a larger buffer (a slab). One buffer per frame would overload the
+ * garbage collector at many thousand frames a second. A slice keeps its whole slab in memory.
  */
 class Slab {
   #bytes: Uint8Array = NOTHING
@@ -64,7 +64,7 @@ export class ByteWriter {
   length = 0
   readonly #slab = new Slab()
   readonly #spares: SpareBuffers | undefined
-  /** The writer's own small buffer, saved while `bytes` is a large buffer borrowed from `#spares`. */
+  /** Holds the writer's own small buffer during the time in which `bytes` is a large buffer borrowed from `#spares`. */
   #own: Uint8Array | undefined
 
   /** @param spares a shared pool of large buffers, so that per-stream writers need not each keep a large buffer */
@@ -163,7 +163,7 @@ export class ByteWriter {
     return this.bytes.slice(0, this.length)
   }
 
-  /** Returns the bytes written, owned by the caller, and resets the writer. */
+  /** Returns a copy of the written bytes that the caller may keep, and resets the writer. */
   take(): Uint8Array {
     const { length } = this
     const taken = this.#slab.take(length)

@@ -110,7 +110,8 @@ export class CheckedStore implements DurableStore {
     for (const [key, value] of this.#known) {
       const found = await store.get(key)
       if (isSame(found, value)) continue
-      // The failed write took effect after all.
+      // If the disk holds the value of the write that was reported as failed, that write took effect, and nothing is
+      // lost.
       if (this.#doubtful.has(key) && isSame(found, this.#doubtful.get(key))) this.#known.set(key, found)
       else lost.set(key, value)
     }

@@ -29,8 +29,8 @@ export class ConnectLimit {
   #nextMs: number
   #attempt = { address: '', startMs: 0, limitMs: 0 }
   /**
-   * The timeout derived from this stream's last success, beyond which an attempt is unusually slow. It is infinite
-   * before the first success.
+   * The duration above which a connection attempt counts as unusually slow. The value is derived from this stream's
+   * last successful attempt, and is infinite before the first success.
    */
   #usualMs = Number.POSITIVE_INFINITY
   /** Whether an attempt has timed out, or was replaced through `peerReturned`, since the last success. */
@@ -51,7 +51,8 @@ export class ConnectLimit {
 
   timedOut(): void {
     const { address, limitMs } = this.#attempt
-    // Forget the address's shared timeout unless it is higher, which means that another stream has succeeded meanwhile.
+    // Forget the timeout that was learned for this address. Keep it if it exceeds this attempt's timeout, because then
+    // another stream has connected and updated it meanwhile.
     if ((this.#slow.get(address) ?? 0) <= limitMs) this.#slow.delete(address)
     const hasSufficed = this.#outage === 'none' && Number.isFinite(this.#usualMs)
     if (limitMs >= LIMIT_MS_MAX) this.#nextMs = this.#firstMs

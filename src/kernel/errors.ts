@@ -85,7 +85,7 @@ export const ERROR_KINDS: Readonly<Record<ErrorCode, ErrorKind>> = {
   ABORTED: { wire: 19, grpcStatus: 1, retryable: false },
   /** The client, node or stream was closed. */
   CLOSED: { wire: 20, grpcStatus: 14, retryable: false },
-  /** The operation id is below the session's watermark: its outcome is no longer stored. */
+  /** The operation was retried too late: the node no longer stores the outcome for this operation id. */
   STALE_OPERATION: { wire: 21, grpcStatus: 9, retryable: false },
   /** A value could not be encoded or decoded. */
   SERIALIZATION: { wire: 22, grpcStatus: 3, retryable: false },
@@ -94,7 +94,7 @@ export const ERROR_KINDS: Readonly<Record<ErrorCode, ErrorKind>> = {
   CONFIGURATION: { wire: 25, grpcStatus: 3, retryable: false },
   /** A bug in ringcache: please report it. */
   INTERNAL: { wire: 26, grpcStatus: 13, retryable: false },
-  /** The condition of one write among several did not hold (`when` of an entry of `mset`). Nothing happened. */
+  /** One write of a batch was skipped because its condition (`when` in an entry of `mset`) did not hold. */
   CONDITION_FAILED: { wire: 27, grpcStatus: 9, retryable: false },
   /** Stored data differs from what was written: damaged, truncated or partly missing. */
   DATA_LOSS: { wire: 28, grpcStatus: 15, retryable: false },
@@ -187,7 +187,7 @@ function cut<T extends string | undefined>(text: T, length: number): T | string 
   return text === undefined || text.length <= length ? text : `${text.slice(0, length)}…`
 }
 
-/** Returns `error` itself if it is a CacheError, otherwise INTERNAL with it as the cause. */
+/** Returns a CacheError unchanged, and wraps any other error in a CacheError with the code INTERNAL. */
 export function toCacheError(error: unknown): CacheError {
   if (error instanceof CacheError) return error
   const text = error instanceof Error ? error.message : String(error)

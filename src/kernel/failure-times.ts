@@ -14,8 +14,9 @@ export const SELF_FENCING_AFTER_MS = 3000
 
 export interface FailureTimes {
   /**
-   * The time without a message after which a process counts as silent, so that the other replicas may replace it in
-   * their partitions. This time exceeds a lease, and also a stall of 0.8 s plus the preceding heartbeat interval.
+   * A process counts as silent after this long without a message, and the other replicas may then replace it in their
+   * partitions. The time is longer than a lease. It also tolerates a stall of 0.8 s that begins just before a heartbeat
+   * is due.
    */
   readonly silentAfterMs: number
   /**
@@ -24,8 +25,8 @@ export interface FailureTimes {
    */
   readonly askAgainMs: number
   /**
-   * The silence after which a voter is skipped as coordinator. This time is below `silentAfterMs`, so that the report
-   * about a silent coordinator goes to another voter.
+   * A voter that has been silent for this long is no longer chosen as coordinator. The time is below `silentAfterMs`,
+   * so that a report about a silent coordinator is not sent to that same coordinator.
    */
   readonly passedOverAfterMs: number
   /** Default of `replication.replicaTimeout`. */

@@ -1,9 +1,9 @@
 /**
- * Finds the glob patterns that match a key, without trying each of them.
+ * Finds the glob patterns that match a key, without trying every pattern.
  *
- * A pattern is filed under one n-gram of its literal text, which every matching key must contain. It takes the n-gram
- * that has the fewest patterns so far, so that patterns with a common prefix or suffix spread out. A search tries only
- * the patterns under the key's n-grams, and the patterns without literal text.
+ * Each pattern is indexed under one n-gram of its literal text, which every matching key must contain. The index picks
+ * the n-gram that has the fewest patterns so far, so that patterns with a common prefix or suffix spread out. A search
+ * tries only the patterns indexed under the key's n-grams, and the patterns without literal text.
  */
 
 import { charactersOf, elementsOf, Glob } from './glob.ts'

@@ -1,6 +1,6 @@
 /**
- * The hit ratio as applications see it. Near caches take the easy hits, so the ratio at the nodes alone can be far
- * lower.
+ * Computes the hit ratio as applications see it, including the clients' in-process (near) caches. Those caches answer
+ * the reads of the hottest keys, so the ratio at the nodes alone can be far lower.
  */
 
 export interface ReadCounts {

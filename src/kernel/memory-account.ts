@@ -1,15 +1,16 @@
 /**
- * Tracks a node's memory by purpose, against one limit. The large consumers (the engine's segments and columns, and the
- * replication backlog) report exact amounts immediately. If the node has its own process, all other memory of the
- * process, including garbage, is sampled and counts as `rest`. Two watermarks trigger actions:
+ * Tracks a node's memory by purpose, against one limit. The large consumers (the storage engine and the replication
+ * backlog) report exact amounts immediately. If the node has its own process, all other memory of the process,
+ * including garbage, is sampled and counts as `rest`. Two thresholds trigger actions:
  *
- * - At `high`, the node compacts sooner and drops replicas that it only retains. Entries are evicted when `busyBytes`,
- *   minus the engine's dead records, reaches this watermark (replication/memory/entry-room.ts).
+ * - At `high`, the node compacts sooner, and drops leftover copies of partitions in which it no longer has a role.
+ *   Entries are evicted when `busyBytes`, minus the engine's dead records, reaches this threshold
+ *   (replication/memory/entry-room.ts).
  * - At `full`, the node releases spare memory. If that is not enough, it rejects operations that need more memory,
  *   except for finishing a change that has begun (`overdraw`).
  *
- * `rest` has a fixed allowance, within which it causes no eviction (R105). The room for entries is therefore the same
- * during a backup and after a restart. docs/internals/decisions/0043 explains the sizes.
+ * `rest` may fluctuate within a fixed allowance without causing eviction (R105). The room for entries is therefore the
+ * same during a backup as after a restart. docs/internals/decisions/0043 explains the sizes.
  */
 
 import { type BufferAllocator, HEAP_ALLOCATOR, youngGenerationBytes } from './process-memory.ts'
@@ -25,8 +26,8 @@ const MIB = 1024 * 1024
 const GARBAGE_SHARE = 0.06
 const GARBAGE_BYTES = 4 * MIB
 /**
- * Replaces `GARBAGE_SHARE` if the limit covers a whole process. Compaction can keep dead records at 3 % of the log, and
- * the log then takes at most 95 % of the limit.
+ * Used instead of `GARBAGE_SHARE` if the limit covers a whole process. The value is about 3 % of 95 %: compaction can
+ * keep dead records at 3 % of the log, and the log takes at most 95 % of the limit.
  */
 const PROCESS_GARBAGE_SHARE = 0.029
 /** The reserve for writes that arrive before eviction has caught up. */
@@ -36,8 +37,8 @@ const RUNTIME_BYTES = 48 * MIB
 /** The reserve for bulk jobs, such as a snapshot or a backup, and for bursts of garbage. */
 const JOB_BYTES = 40 * MIB
 /**
- * The margin below the limit covers the kernel's own memory for the process, and the growth between two samples.
- * The compiler's threads, for example, allocate at any time.
+ * A safety margin below the limit. The margin covers the kernel's own memory for the process, and memory growth between
+ * two samples. V8's compiler threads, for example, can allocate at any time.
  */
 const MARGIN_SHARE = 1 / 128
 const MARGIN_BYTES = 30 * MIB
@@ -56,19 +57,22 @@ export class MemoryAccount {
   readonly limitBytes: number
   /** The memory usage at which allocations are refused. */
   readonly fullBytes: number
-  /** The high watermark, which is `highShare` of the limit, or less if the reserves need more room above it. */
+  /**
+   * The memory usage at which eviction begins. It is `highShare` of the limit, or less if that would leave too little
+   * room for the reserves.
+   */
   readonly highBytes: number
   readonly allocator: BufferAllocator
   /** The upper bound on `rest`, the sampled memory outside the engine and the backlog. */
   readonly restBytesMax: number
   /**
-   * The size that the memory outside the engine and the backlog (`rest`) is about to reach. Entries are evicted in
-   * advance to make room for it (transfer-budget.ts).
+   * A forecast of `rest`, the memory outside the engine and the backlog. Entries are evicted in advance to make room
+   * for the expected growth (transfer-budget.ts).
    */
   expectedRestBytes = 0
   /**
-   * Whether snapshots are being loaded. During loading, a spike in the sampled process memory (`rest`) does not refuse
-   * allocations, because a refusal would lose a partition.
+   * Whether snapshots are being loaded. Allocations are then allowed despite a spike in the sampled process memory
+   * (`rest`), because a failed allocation would lose the partition that is being loaded.
    */
   isLoading = false
   readonly #usualRestBytes: number
@@ -123,8 +127,8 @@ export class MemoryAccount {
   }
 
   /**
-   * Returns whether `bytes` more bytes, plus the expected growth of `rest`, would leave so little memory that the
-   * engine should compact as much as possible.
+   * Returns whether memory would be so short that the engine should compact as much as possible. The check assumes an
+   * allocation of `bytes`, plus the expected growth of the memory outside the engine and the backlog.
    */
   isTight(bytes: number): boolean {
     return this.#total + Math.max(0, this.expectedRestBytes - this.#held.rest) + bytes > this.#tightBytes
@@ -171,15 +175,16 @@ export class MemoryAccount {
   }
 
   /**
-   * The usage that drives eviction. It equals `totalBytes`, except that the sampled memory (`rest`) counts with a fixed
-   * typical size while it stays within its allowance.
+   * The memory usage on which eviction is based. Unlike `totalBytes`, it ignores normal fluctuations of the sampled
+   * process memory (`rest`), and counts a fixed typical size instead.
    */
   get busyBytes(): number {
     return this.#held.engine + this.overheadBytes
   }
 
   /**
-   * The highest `busyBytes` at which no allocation is refused, assuming that a bulk job uses half of the job reserve.
+   * The highest `busyBytes` at which no allocation is refused. The figure assumes that a snapshot or backup is using
+   * half of the memory reserved for such jobs.
    */
   get busyBytesMax(): number {
     return this.fullBytes - this.#jobBytes / 2

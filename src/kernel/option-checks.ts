@@ -14,7 +14,7 @@ import { type Duration, parseDurationMs } from './units.ts'
 
 type NameOf<O> = O extends object ? keyof O : never
 
-/** The type of a list of option names that causes a compile error if it omits any option of `O`. */
+/** A list of option names. A list that omits any option of `O` causes a compile error. */
 export type AllOf<O, N> = readonly N[] &
   ([NameOf<O>] extends [N] ? unknown : { missing: Exclude<NameOf<O>, N> })
 
@@ -87,7 +87,10 @@ export function checkType(value: unknown, name: string, type: 'boolean' | 'funct
     throw invalidArgument(`${name} must be ${type === 'boolean' ? 'true or false' : `a ${type}`}`)
 }
 
-/** Refuses truthy non-boolean values, which seem to enable an option although only `true` does. */
+/**
+ * Throws for a truthy value that is not a boolean. The caller probably meant to enable the option, but only `true`
+ * enables it.
+ */
 export function checkFlag(value: unknown, name: string): void {
   if (value && value !== 'false') checkType(value, name, 'boolean')
 }
@@ -100,7 +103,9 @@ export function warnOfFlag(value: unknown, name: string): void {
   if (value && value !== true) ignoredArguments.warn(`the option ${name} was ignored; give true or false`)
 }
 
-/** Returns whether the value can be an options object, unlike a promise, a Date, an array or an AbortSignal. */
+/**
+ * Returns whether the value can be an options object. The result is false for promises, Dates, arrays and AbortSignals.
+ */
 export function isOptionsObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return Object.prototype.toString.call(value) === '[object Object]'
 }
