@@ -84,7 +84,8 @@ export class RefusalLog {
   }
 
   /**
-   * Logs the repeat count of each line last written at least `ageMs` ago, or forgets the line if it was not repeated.
+   * Logs how often each refusal has recurred since it was last logged, if that was at least `ageMs` ago. Refusals that
+   * have not recurred are forgotten.
    */
   flush(ageMs: number = INTERVAL_MS): void {
     for (const lines of this.#lines.values())

@@ -1,16 +1,16 @@
 /**
  * A database handle that is reopened after a failed change.
  *
- * After a failed write, the log of a database may have a gap: later writes are reported as done, but dropped when the
- * log is read again. Therefore a handle in which a change failed or timed out accepts no further change. Before the
- * next change it is closed, which waits for its pending work, and reopened, which reads the log up to the gap and
- * starts a new one.
+ * A failed write may leave a gap in the database's log. Later writes would be reported as done, but dropped when the
+ * log is read again. A handle therefore accepts no further change once a change has failed or timed out. Before the
+ * next change, the database is closed and reopened. Closing waits for pending work. Reopening reads the log up to the
+ * gap and starts a new log.
  *
- * Changes run one at a time, in the order of the calls. So no change ever follows a failed one in the same handle, and
- * a change that finishes after its deadline finishes before the next one begins.
+ * Changes run one at a time, in the order of the calls. Even a change that has exceeded its deadline finishes before
+ * the next change begins.
  *
- * Every operation has a deadline. Opening continues past it, and the next caller waits for the same attempt. A failed
- * attempt is repeated for the next change.
+ * Every operation has a deadline. An attempt to open the database continues after its deadline, and the next caller
+ * waits for that same attempt. If opening fails, the next change tries again.
  */
 
 import { CacheError, type ErrorCode } from './errors.ts'
@@ -130,7 +130,8 @@ export class Reopenable<H extends Closable> {
     const attempt = async (): Promise<T> => {
       try {
         const handle = await this.#healthyHandle()
-        // The change was reported as failed, so it must not start now.
+        // If the change timed out while the database was opening, its caller has already got an error, so do not run
+        // it.
         if (isOver) throw this.#tooLate(what, limitMs)
         used = handle
         return await work(handle)

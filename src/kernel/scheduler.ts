@@ -34,10 +34,7 @@ export function alignedMs(scheduler: Scheduler, delayMs: number): number {
   return scheduler.alignedMs?.(delayMs) ?? delayMs
 }
 
-/**
- * Runs `task` once the input that is ready has been handled, so that all output which that input causes can share a
- * frame.
- */
+/** Runs `task` after all pending input has been handled, so that the resulting output can be sent in one frame. */
 export function afterInput(scheduler: Pick<Scheduler, 'nextTurn' | 'tryAfterRead'>, task: () => void): void {
   if (scheduler.tryAfterRead?.(task) !== true) scheduler.nextTurn(task)
 }

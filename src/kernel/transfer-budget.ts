@@ -54,11 +54,12 @@ const SHARED_BYTES = 12 * MIB
 /** The limit on the total memory that waiting transfers already hold. */
 const WAITING_BYTES_MAX = 8 * MIB
 /**
- * On a full node, one transfer may carry this fraction of the memory limit, or the maximum value size if that is more.
+ * On a full node, the values of one call may total this fraction of the memory limit, or the maximum value size if that
+ * is more.
  */
 const TRANSFER_SHARE_MAX = 1 / 32
 const WAIT_MS_MAX = 30_000
-/** How often the oldest transfers check whether eviction has made room. */
+/** How often waiting transfers check whether eviction has freed enough memory for them. */
 const RETRY_MS = 20
 
 export class TransferBudget {
@@ -75,8 +76,8 @@ export class TransferBudget {
   /** The process memory outside the engine and the backlog (the account's `rest`), excluding the current transfers. */
   #baseRestBytes = 0
   /**
-   * The bytes of the transfers that have ended since this class last requested a garbage collection
-   * (`#uncollectedBytes`) or a memory sample (`#unsampledBytes`).
+   * These two counters sum the bytes of finished transfers. `#uncollectedBytes` is reset when this class requests a
+   * garbage collection, and `#unsampledBytes` is reset when it requests a memory sample.
    */
   #uncollectedBytes = 0
   #unsampledBytes = 0
@@ -116,7 +117,7 @@ export class TransferBudget {
     await this.#wait({ transfers, signal, bytes }).finally(() => (this.#waitingBytes -= countedBytes))
   }
 
-  /** The bytes of the values that a transfer has taken memory for, or waits for. */
+  /** Returns the total size of a transfer's values, including the values that still wait for memory. */
   valueBytesOf(kind: TransferKind, signal: AbortSignal): number {
     return (this.#transfers[kind].get(signal)?.askedBytes ?? 0) / COPIES
   }
@@ -153,8 +154,8 @@ export class TransferBudget {
   #fits(bytes: number): boolean {
     const { highBytes, busyBytes } = this.#ports.memory
     let sharedBytes = this.#takenBytes
-    // Do not count the oldest transfers' `ownBytes`, for which entries were evicted. This keeps a slow caller with a
-    // large value from blocking small transfers.
+    // Exclude `ownBytes` from the shared budget, because that memory was freed separately by evicting entries. A slow
+    // caller with a large value then cannot block small transfers.
     for (const transfers of Object.values(this.#transfers))
       sharedBytes -= transfers.values().next().value?.ownBytes ?? 0
     return sharedBytes + bytes <= SHARED_BYTES + Math.max(0, highBytes - busyBytes)
@@ -212,8 +213,8 @@ export class TransferBudget {
     const { memory, process } = this.#ports
     const hasRoom = (): boolean => {
       this.#expect(bytes)
-      // The account does not track growth beyond `restBytesMax`. Allow such growth, which only very small nodes need,
-      // only if no other transfer is running.
+      // The memory account cannot track usage beyond `restBytesMax`, so a transfer that reaches this cap must run
+      // alone. Only very small nodes reach the cap.
       if (memory.expectedRestBytes === memory.restBytesMax && this.#takenBytes > 0) return false
       return memory.makeRoom(memory.expectedRestBytes - memory.held('rest'))
     }

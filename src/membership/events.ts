@@ -86,7 +86,7 @@ export type MembershipEffect =
       readonly message: GossipMessage
     }
   | { readonly type: 'changed'; readonly member: MemberView; readonly before: Verdict | undefined }
-  /** The node has a later topology, or a different one with the same epoch. */
+  /** The peer `nodeId` has a newer topology than this node, or a different topology with the same epoch. */
   | { readonly type: 'topology-differs'; readonly nodeId: string; readonly topology: TopologyMark }
   /** The other nodes have permanently marked this process as dead or departed, so the process must restart. */
   | { readonly type: 'declared-dead' }

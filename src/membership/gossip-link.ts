@@ -1,8 +1,8 @@
 /**
- * This node's gossip stream to one other node. It reports how the stream ended, because a refused connection after a
- * broken stream is evidence of a death. The first attempt after a loss is therefore made at once.
+ * This node's gossip stream to one other node. A broken stream followed by a refused connection is evidence that the
+ * peer has died. The link therefore reports to its handler how the stream ended, and tries to reconnect immediately.
  *
- * Gossip may be lost: messages are dropped while more than `QUEUE_BYTES_MAX` wait for the peer to read.
+ * Gossip may be lost: messages are dropped while more than `QUEUE_BYTES_MAX` bytes are queued for the peer.
  */
 
 import type { CacheError, ConnectionFailure } from '../kernel/errors.ts'
@@ -19,7 +19,9 @@ export interface GossipLinkHandler {
   received(link: GossipLink, incarnation: string, body: Uint8Array): void
 }
 
-/** If a stream was open for this long, its end is no sign of a faulty peer: the next attempt is made at once. */
+/**
+ * If a stream ends after being open for at least this long, the backoff is reset and the link reconnects immediately.
+ */
 const STEADY_MS = 1000
 const QUEUE_BYTES_MAX = 256 * 1024
 
