@@ -51,8 +51,8 @@ export interface GossipHandler {
   /** The verdict on a process changed; `before` is undefined for a process that was unknown. */
   changed(member: MemberView, before: Verdict | undefined): void
   /**
-   * The node has a later topology, or a different one with the same epoch. Called for every message until the
-   * topologies agree.
+   * Called when the peer `nodeId` has a newer topology than this node, or a different topology with the same epoch. The
+   * call is repeated for every message until the topologies agree.
    */
   topologyDiffers(nodeId: string, epoch: number, hash: number): void
   declaredDead(): void
@@ -132,8 +132,8 @@ export class Gossip implements GossipLinkHandler {
   }
 
   /**
-   * Sets the processes that serve in the topology. They are monitored from now on, even before first contact. For a
-   * process that was not in the previous list, earlier verdicts of death are void.
+   * Sets the processes that the topology lists as serving. They are monitored from now on, even before first contact.
+   * If a newly listed process was presumed dead, that verdict is withdrawn.
    */
   expect(members: readonly MembershipIdentity[]): void {
     this.#handle({ type: 'expect', members })
@@ -293,8 +293,8 @@ export class Gossip implements GossipLinkHandler {
       const { incarnation } = link
       link.close()
       this.#links.delete(nodeId)
-      // Report the end of the stream here, because a closed link does not. Defer the report, because the effects of
-      // another event may still be running.
+      // Tell the state machine that the stream has ended, because a closed link no longer calls its handler. Defer the
+      // call, because the effects of another event may still be running.
       if (incarnation !== undefined)
         this.#ports.scheduler.endOfTurn(() => this.down(link, incarnation, undefined))
     }

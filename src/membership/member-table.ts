@@ -29,14 +29,17 @@ export interface Member {
   readonly refusals: Map<string, Refusal>
   /** Whether this node's stream to the member broke or ended. Only then is a refused connection evidence of death. */
   lostStream: boolean
-  /** Whether a proof of the member's death is on hold, because this node's own stream to the member is still open. */
+  /**
+   * Whether there is proof of the member's death that this node has not applied yet, because its own stream to the
+   * member is still open.
+   */
   proofHeld: boolean
   /** The event loop lag that the member reported in its last ack. */
   loopLagMs: number
   /**
-   * The member's counter when the topology readmitted it. A death reported with at most this counter may predate the
-   * readmission, so it counts only as a suspicion. The value is −1 if the member was not readmitted, or has been
-   * declared dead again.
+   * The member's refutation counter at the time when the topology readmitted the member. A report of death with this
+   * counter or a lower counter may predate the readmission, so it counts only as a suspicion. The value is −1 if the
+   * member was not readmitted, or has been declared dead again.
    */
   returnedCounter: number
 }
@@ -105,7 +108,7 @@ export class MemberTable {
       member.refusals.clear()
       member.proofHeld = false
     } else {
-      // A higher counter shows that the process is alive, and refutes earlier reports.
+      // Drop the reports of refused connections that the member has refuted by raising its counter.
       for (const [by, refusal] of member.refusals)
         if (refusal.counter < joined.counter) member.refusals.delete(by)
     }

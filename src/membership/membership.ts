@@ -43,9 +43,11 @@ import { PendingPings } from './pending-pings.ts'
 import { Prober, shuffled } from './prober.ts'
 import { confirmationsExpected, Suspicion } from './suspicion.ts'
 
-/** Number of different reporters of a refused connection that prove a death. */
+/** A member is proven dead once this many different nodes report that their connection to it was refused. */
 const REPORTERS_FOR_PROOF = 2
-/** The fraction of the probe timeout after which a node that pings on behalf of another node sends a nack. */
+/**
+ * A node that pings on behalf of another node sends a nack if it gets no ack within this fraction of the probe timeout.
+ */
 const NACK_SHARE = 0.8
 
 export class Membership {
@@ -137,7 +139,8 @@ export class Membership {
     this.#nowMs = nowMs
     switch (event.type) {
       case 'late':
-        // Record the lag at once: it also explains the delay of acks that leave before the tick.
+        // Record the lag now rather than at the tick, so that acks sent before the tick already report the stall that
+        // delayed them.
         this.#lag.note(event.lagMs, nowMs)
         break
       case 'tick':
@@ -395,7 +398,10 @@ export class Membership {
     this.#ping(member, this.#pendingPings.next())
   }
 
-  /** Merges an opinion into a member's state, and handles the change or the additional accuser. */
+  /**
+   * Merges the opinion of node `by` into a member's state, and announces any change. If the opinion only repeats a
+   * current suspicion, `by` is counted as another accuser.
+   */
   #join(member: Member, opinion: MemberState, by: string): void {
     const before = member.state
     const changed = this.#table.join(member, opinion, this.#nowMs)
@@ -470,7 +476,10 @@ export class Membership {
       this.#outbox.effect({ type: 'goodbye-acknowledged' })
   }
 
-  /** Reports a refused connection as evidence against each of the node's processes whose stream was lost. */
+  /**
+   * Handles a refused connection to a node. If this node has lost its stream to a process of that node, the refusal is
+   * gossiped as evidence that the process has died.
+   */
   #refused(nodeId: string): void {
     for (const member of this.#table.ofNode(nodeId)) {
       if (!member.lostStream || member.state.proven) continue
@@ -507,7 +516,8 @@ export class Membership {
   }
 
   /**
-   * Returns whether the node's reports about other nodes count, which requires it to be known and not declared dead.
+   * Returns whether to trust the reports of `nodeId` about other nodes. The reporting node must be known, and must not
+   * be declared dead.
    */
   #isWitness(nodeId: string): boolean {
     return (
@@ -568,7 +578,8 @@ export class Membership {
   }
 
   /**
-   * Returns the updates for one frame. A suspicion of the frame's target comes first, so that the target can refute it.
+   * Returns the updates for one frame. If the recipient is itself suspected, that suspicion comes first, so that the
+   * recipient can refute it.
    */
   #updates(target?: Member): GossipUpdate[] {
     if (target === undefined || target.state.status === 'alive')

@@ -28,7 +28,8 @@ export interface MembershipOptions {
   /** The maximum local health score (see awareness.ts), from 0 to 32. Default 8. */
   readonly awarenessMax: number
   /**
-   * How long a refused connection counts as evidence. Each further refusal renews it. 1,000..600,000. Default 10,000.
+   * How long a refused connection counts as evidence that a member has died, from 1,000 to 600,000. Default 10,000.
+   * Each further refusal restarts this time.
    */
   readonly evidenceTtlMs: number
   /** The maximum number of updates that wait to be gossiped, from 16 to 100,000. Default 1,024. */

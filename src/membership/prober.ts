@@ -82,7 +82,8 @@ export class Prober {
   }
 
   tick(nowMs: number): void {
-    // One tick makes at most three transitions: a round ends, the next round begins, and its target has no stream.
+    // A tick needs at most three steps: ending a round, beginning the next round, and handling a target to which there
+    // is no stream.
     for (let steps = 0; steps < 3 && nowMs >= this.dueMs; steps++) {
       const round = this.#round
       if (round.step === 'idle') this.#begin(nowMs)

@@ -62,7 +62,9 @@ export class Suspicion {
     return true
   }
 
-  /** Extends the timeout by a time in which this node could receive nothing, including a refutation. */
+  /**
+   * Extends the timeout by the duration of a local stall, during which this node could not have received a refutation.
+   */
   postpone(ms: number): void {
     this.#startedMs += ms
   }

@@ -41,8 +41,9 @@ export class EventFeed {
       const before = this.#received.get(nodeId)
       const isOther = before !== undefined && before.incarnation !== incarnation
       const receivedId = before?.lastId ?? 0
-      // Skip the reply of a restarted node, because the request used an event id of its earlier process. Filter other
-      // replies by id, because the request asks for all events if the node behind an address is unknown.
+      // If the node has restarted, skip its reply, because the request's `afterId` referred to the old process.
+      // Otherwise drop the events that were already received. A reply can repeat them, because a request asks for all
+      // events while it is unknown which node has the address.
       if (!isOther) fresh.push(...events.filter(({ id }) => id > receivedId))
       const lastId = isOther ? 0 : Math.max(receivedId, events.at(-1)?.id ?? 0)
       this.#received.set(nodeId, { incarnation, lastId })

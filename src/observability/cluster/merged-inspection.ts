@@ -50,12 +50,13 @@ export function mergedClients(replies: readonly api.ListClientsReply[]): api.Cli
 }
 
 /**
- * Combines two connections of the same client. A missing transport `path` counts as `http2`, because it comes from a
- * release that supports only node:http2.
+ * Combines two connections of the same client. A missing transport `path` counts as `http2`, because the releases that
+ * omit this field support only node:http2.
  */
 export function joinedClient(first: api.ClientMessage, other: api.ClientMessage): api.ClientMessage {
   const paths = new Set([first.path, other.path].map((path) => path || 'http2'))
-  // Ignore `local` if there is another path, because the client of an embedded node is local only to that node.
+  // Ignore the transport `local` if the client also uses another transport. The client of an embedded node uses `local`
+  // only for that one node.
   if (paths.size > 1) paths.delete('local')
   return {
     ...first,

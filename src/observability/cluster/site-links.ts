@@ -45,7 +45,10 @@ export function siteLinks(nodes: readonly { readonly families: readonly Family[]
   return [...links.values()]
 }
 
-/** Returns the number of emptied partitions per region and cause, summed over all nodes. */
+/**
+ * Returns how many partitions cross-site replication has had to empty, summed over all nodes. There is one row for each
+ * combination of region and cause.
+ */
 export function siteEmptyings(nodes: readonly { readonly families: readonly Family[] }[]): SiteEmptying[] {
   const rows = new Map<string, SiteEmptying>()
   for (const { name, samples } of nodes.flatMap(({ families }) => families)) {
