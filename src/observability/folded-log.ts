@@ -22,7 +22,7 @@ interface Fold {
   readonly first: Details
   readonly numbers: Set<number>
   readonly peers: Set<string>
-  /** The number of partitions that the lines reported only as a count, without partition numbers. */
+  /** The number of affected partitions from log lines that gave only a count, without listing the partitions. */
   unnamed: number
   writes: number
   isFresh: boolean

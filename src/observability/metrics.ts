@@ -10,8 +10,8 @@ export interface MetricFacts {
   readonly unit: string
   readonly help: string
   /**
-   * The label names, each with its possible values if there are only a few. A counter has a series for each listed
-   * value from the start.
+   * Maps each label name to its possible values, or to an empty list if the values are not a small fixed set. A counter
+   * exports a series for each listed value even before it is first incremented.
    */
   readonly labels: Readonly<Record<string, readonly string[]>>
 }

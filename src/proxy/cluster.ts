@@ -21,8 +21,8 @@ export const CLIENT_OPTIONS = {
   maxPending: 262_144,
 } as const
 /**
- * The default timeout. It is longer than a ringcache client's, because Redis clients do not expect to retry a command
- * after a slow failover.
+ * The default timeout of calls to the cluster. It is longer than an ordinary ringcache client's timeout, so that a call
+ * outlasts a slow failover. Redis clients do not expect to have to retry.
  */
 const TIMEOUT_DEFAULT = '5s'
 /** The timeout of a node health check, which is shorter than the default timeout of a Kubernetes probe. */
@@ -76,8 +76,8 @@ export function clusterPorts(
   return {
     passwords: isExposed ? 'required' : 'cluster',
     async connect(token) {
-      // Present the proxy's certificate only together with a token, where it merely opens the connection. Without a
-      // token, the Redis client would get the certificate's identity.
+      // Present the proxy's TLS certificate only together with a token, because the token then determines the identity.
+      // Without a token, the Redis client would get the permissions of the proxy's certificate.
       const client = await open(
         token === ''
           ? { nodes, tls: tls && (tls.ca ? { ca: tls.ca } : {}) }
@@ -97,8 +97,8 @@ export function clusterPorts(
       const answers = await Promise.all(
         nodes.map((address) => checkHealth(address, HEALTH_TIMEOUT_MS, MAJORITY)),
       )
-      // Require an explicit "not serving", because a load balancer in front of the nodes may not forward the health
-      // check.
+      // Conclude that the majority is missing only if a node explicitly answers "not serving". A failed check proves
+      // nothing, because a load balancer in front of the nodes may not forward health checks.
       return answers.includes('not serving') && !answers.includes('serving')
     },
     createRegion: (name, token) =>

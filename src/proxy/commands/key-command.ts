@@ -7,7 +7,7 @@ import type { Value } from '../data/values.ts'
 import { notAnInteger } from '../resp/errors.ts'
 import { type Binary, type Reply, ReplyError } from '../resp/reply.ts'
 
-/** A command whose keys may be in several partitions, as one step for each key. */
+/** The execution plan of a command whose keys may be in several partitions. The plan has one step for each key. */
 export interface Steps<S = Step> {
   readonly steps: readonly S[]
   /** Whether the steps of a partition take effect together even outside a transaction. */

@@ -1,14 +1,15 @@
 /**
- * Executes an increment together with the adjacent plain commands (see `isPlain`) on the same key, as one write that
- * cannot conflict.
+ * Combines an increment with the adjacent simple commands on the same key (see `isPlain`) into one write, which cannot
+ * conflict with other writers.
  *
- * After an increment or a SET the key exists, and the effect of a further plain command does not depend on the value.
- * The steps therefore first run locally on a counter of 0, which yields their net effect. One atomic group applies that
- * effect and returns the counter's previous value. The steps then run locally again on that value, which yields their
- * replies.
+ * After an increment or a SET the key exists, and the effect of a further simple command does not depend on the value.
+ * The commands can therefore be executed in three phases:
+ * 1. Run them locally on a counter of 0, to compute their net effect.
+ * 2. Apply that effect in one atomic request, which also returns the counter's previous value.
+ * 3. Run them locally again on that previous value, to compute their replies.
  *
- * The node refuses the whole group if the value is text or the sum is too large, so no later step takes effect ahead of
- * a refused increment.
+ * The node refuses the whole request if the value is text or the sum is too large, so no later command takes effect
+ * ahead of a refused increment.
  */
 
 import type { Cache } from '../../client/cache.ts'
@@ -45,7 +46,8 @@ export async function updateCounter(
   wallMs: number,
 ): Promise<Reply[] | undefined> {
   const first = steps.find(({ access }) => access !== 'read')
-  // Leave steps that begin with a SET to a transaction, which then reads nothing and so cannot conflict either.
+  // If the first command is a SET, use a transaction instead. That transaction needs no read, so it cannot conflict
+  // with other writers.
   if (first === undefined || steps[0]?.access === 'replace') return undefined
   if (first.by === undefined && first.access !== 'replace') return undefined
   const key = first.keys[0] ?? ''
@@ -98,13 +100,13 @@ function runAll(steps: readonly Step[], draft: Draft): Reply[] {
 }
 
 /**
- * Reverts an increment of a counter that a Node.js client has made fractional. Checking the value beforehand would
- * double the cost of every increment.
+ * Reverts an increment after the counter has turned out to be fractional, which Redis treats as an error. A Node.js
+ * client can store such a value. Checking the value beforehand would double the cost of every increment.
  */
 async function undo(cache: Cache<Value>, key: string, by: number): Promise<void> {
   await cache.count(key, -by, IF_PRESENT).catch((error: unknown) => {
-    // Ignore WRONG_TYPE, because a replaced counter needs no correction. Convert other errors, so that the caller does
-    // not mistake them for a refusal although the steps have already run.
+    // Ignore WRONG_TYPE, which means that the counter has been overwritten and needs no correction. Convert any other
+    // error to a reply. Otherwise the caller might assume that nothing has changed, and run the commands again.
     if (!(error instanceof CacheError && error.code === 'WRONG_TYPE')) throw toReplyError(error)
   })
 }

@@ -24,7 +24,7 @@ const SCAN_PARTITIONS_MAX = 1024
 const SCAN_MS = 250
 const SCAN_WIDTH_MAX = 128
 const KEY_BYTES_GUESS = 32
-/** A running command reports its memory usage each time the usage has grown by this many bytes. */
+/** A running command charges its memory to the proxy's shared limit in steps of at least this many bytes. */
 const ACCOUNTING_BYTES = 16 * 1024
 /** The number of values that are read concurrently to determine their types. */
 const TYPE_READS_MAX = 16

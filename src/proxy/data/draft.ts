@@ -27,8 +27,8 @@ export interface Step {
   /** How the step uses its keys. A `replace` step does not depend on the old values, so the keys need not be read. */
   readonly access: 'read' | 'change' | 'replace'
   /**
-   * Executes the step on a draft. It may be called several times, each time with a new draft, and must change nothing
-   * if it throws.
+   * Executes the step on a draft, an uncommitted copy of the entries. The function may be called several times, each
+   * time with a new draft, and must change nothing if it throws.
    */
   run(draft: Draft): Reply
   /**
@@ -36,9 +36,15 @@ export interface Step {
    * whether the key exists, but not on its value.
    */
   readonly direct?: ((cache: Cache<Value>) => Promise<Reply>) | undefined
-  /** Computes the reply of `direct` from the value of the key. Steps that have this function can share a fetch. */
+  /**
+   * Computes the command's reply from the key's value. If this function is set, concurrent reads of the key can share
+   * one fetch instead of each calling `direct`.
+   */
   readonly answer?: (value: Value | undefined) => Reply
-  /** Whether the key's type must be read first, because `direct` would modify a hash that the command must refuse. */
+  /**
+   * Whether the key's type must be checked before calling `direct`. The command must fail on a Redis hash, but `direct`
+   * would modify the hash.
+   */
   readonly needsTypeCheck?: boolean
   /**
    * A non-atomic alternative to `run`, for keys that span several partitions or are too large for one commit. It is not

@@ -25,7 +25,10 @@ import { typeOf, type Value } from './values.ts'
 export interface Job {
   readonly steps: readonly AnyStep[]
   readonly watched: Watched | undefined
-  /** The non-atomic fallback of the job's only step, if the job is allowed to use it. */
+  /**
+   * A non-atomic way to run the job, for keys that cannot be changed in one commit. It is set only for a job that has a
+   * single step and need not be atomic.
+   */
   readonly stepwise?: AnyStep['stepwise']
   /** Whether the job's keys span several partitions. Such a job runs through `stepwise`, in a batch of its own. */
   readonly isAcross?: boolean
@@ -66,7 +69,8 @@ export class Executor {
   }
 
   /**
-   * Makes the direct call of a step, which later jobs cannot overtake. Returns undefined if the step has no such call.
+   * Executes the step as a single call of the cache client, ahead of all later jobs on its key. Returns undefined if
+   * the step cannot be expressed as a single call.
    */
   call({ keys, answer, direct }: AnyStep): Promise<Reply> | undefined {
     if (answer !== undefined) return this.#reads.get(keys[0] ?? '').then(answer)
@@ -110,8 +114,9 @@ export class Executor {
   }
 
   /**
-   * Makes one attempt at the run's jobs, and returns false after a conflict. Increments are tried without a transaction
-   * on every attempt, because the winner of a conflict may have turned the value into a counter.
+   * Tries once to execute a group of jobs, and returns false after a conflict with another writer. Even on a retry,
+   * increments are first tried without a transaction, because the other writer may have turned the value into a
+   * counter.
    */
   async #attempt(run: Run): Promise<boolean> {
     const jobs = this.#dropExpiredJobs(run.jobs)
@@ -157,8 +162,8 @@ export class Executor {
   }
 
   /**
-   * Executes a job that is too large for one commit separately for each key. Such a job must not be refused, because
-   * frameworks use MULTI and MSET with any number of values just to save round trips.
+   * Splits a job that is too large for one commit, and executes each key's steps separately. Such a job must not be
+   * refused, because frameworks use MULTI and MSET with any number of values just to save round trips.
    */
   async #keyByKey(job: Job): Promise<void> {
     const replies = new Map<AnyStep, Reply>()
@@ -202,8 +207,8 @@ export function groupBy<T, K>(items: readonly T[], keyOf: (item: T) => K): Map<K
 function runsOf(jobs: readonly Job[]): Run[] {
   const runs: Run[] = []
   const kinds = jobs.map(kindOf)
-  // Merge earlier direct calls into the run of an increment. On its own, a read would cost a round trip, and a SET
-  // would store text that the increment would then have to read.
+  // Combine an increment with the reads and SETs that precede it. A separate read would cost a round trip. A separate
+  // SET would store the number as text, which the increment would then have to read back.
   for (let i = kinds.lastIndexOf('increment') - 1; i >= 0; i--) {
     const access = kinds[i] === 'direct' ? jobs[i]?.steps[0]?.access : undefined
     const isAdjacent = kinds[i + 1] === 'increment' && keyOf(jobs[i]) === keyOf(jobs[i + 1])
@@ -223,8 +228,9 @@ function runsOf(jobs: readonly Job[]): Run[] {
 }
 
 /**
- * Splits off the direct calls that depend on their key's value from before the batch. A transaction that included them
- * would have to read that key, and blind writes such as MSET would then conflict with the writes of other proxies.
+ * Selects the jobs to run ahead of the batch's transaction: single client calls that depend on a key's state from
+ * before the batch. Including these jobs would force the transaction to read their keys. Blind writes such as MSET
+ * could then conflict with the writes of other proxies.
  */
 function splitOffLeadingCalls(jobs: readonly Job[]): [leading: Job[], others: Job[]] {
   const leading: Job[] = []
@@ -257,8 +263,8 @@ function kindOf({ steps, watched }: Job): Kind {
 }
 
 /**
- * Returns whether a shared commit failed without effect and possibly because of a single job, so that the other jobs
- * may succeed on their own.
+ * Returns whether the jobs of a failed commit should be retried one by one. This is the case if the commit changed
+ * nothing, and a single job may have caused the failure.
  */
 function mayConcernOneJob(error: unknown): boolean {
   return error instanceof TooLargeToCommit || isRefusal(error)
