@@ -50,7 +50,10 @@ export const SUBSCRIPTIONS_MAX = 10_000
 /** The memory overhead that is charged for each subscription of a connection, in addition to its name. */
 export const SUBSCRIPTION_BYTES = 256
 
-/** The maximum number of distinct names under which refusals are logged and counted, and of reasons logged per name. */
+/**
+ * Limits on the logging and counting of refused commands: the number of distinct command names, and the number of
+ * reasons that are logged for each name.
+ */
 export const REFUSED_NAMES_MAX = 128
 export const REFUSAL_REASONS_MAX = 8
 

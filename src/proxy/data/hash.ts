@@ -60,8 +60,8 @@ export class Hash {
 
   /**
    * Returns the hash with the changes applied. An undefined value deletes its field.
-   * @param owner the draft that makes the change. Only the draft's first change copies the hash, so that many changes
-   * do not take quadratic time.
+   * @param owner identifies the transaction's working copy. The first change by an owner copies the hash, and later
+   * changes modify that copy in place, so that many changes do not take quadratic time.
    * @throws Refusal if the hash would exceed its limits, in which case nothing is changed
    */
   with(changes: ReadonlyMap<Binary, Binary | undefined>, owner: object): Hash {

@@ -38,13 +38,15 @@ export async function move(
   replaces: boolean,
 ): Promise<boolean> {
   let copy: Copy | undefined
-  // A conditional write to an existing key would upload the value in vain, and download the old value.
+  // Check first whether the destination exists. If it does, a create-only write would upload the value in vain, and
+  // would also download the old value.
   let overwrites = replaces && (await unlessDenied(cache.has(to))) !== false
   for (let copies = 0; copies < COPIES_MAX; copies++) {
     const [entry, ttlMs] = await Promise.all([cache.getEntry(from), cache.ttl(from)])
     if (entry === undefined || ttlMs === undefined) {
       if (copy === undefined) throw noSuchKey()
-      // Keep the copy and report success if it overwrote a value, because that value cannot be restored.
+      // The source has disappeared since it was copied. If the copy overwrote a value, the rename cannot be undone, so
+      // keep the copy and report success.
       if (!copy.hasCreatedKey) return true
       await cache.delete(to, { when: { version: copy.version } })
       throw noSuchKey()
@@ -59,7 +61,8 @@ export async function move(
       const created = await (replaces ? unlessDenied(creation) : creation)
       if (!created?.ok) {
         if (!replaces) return false
-        // Another rename may have moved a newer value of the source to the destination, so the source is read again.
+        // The destination must be overwritten after all. Read the source again first, because a competing rename may
+        // have just moved a newer value to the destination.
         overwrites = true
         continue
       }
@@ -79,7 +82,10 @@ export async function move(
   )
 }
 
-/** Returns undefined if the request needs the permission to read the destination, which RENAME does not require. */
+/**
+ * Awaits the request, and returns undefined if permission is denied. RENAME must work even if the caller is not allowed
+ * to read the destination.
+ */
 async function unlessDenied<T>(request: Promise<T>): Promise<T | undefined> {
   try {
     return await request

@@ -18,7 +18,7 @@ const STAR = '\u{10fe2a}'
 const ESCAPE = /[\u{10fe00}-\u{10ff00}]/u
 const NOT_ASCII = /[\x80-\uffff]/
 const SEQUENCE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[\x80-\xff]/g
-/** The parts of a pattern in which `*` is no wildcard: an escaped character, and a set. */
+/** Matches the parts of a glob pattern in which `*` is not a wildcard: escaped characters and `[...]` sets. */
 const LITERAL = /\\.|\[(?:\\.|[^\]\\])*/gs
 
 /** Converts a Redis key or key pattern to text, and refuses names that are too long. */
@@ -40,8 +40,9 @@ export function textOf(name: Binary): string {
 }
 
 /**
- * Returns false for a glob match that Redis would not make. The empty key is stored as one character, which `?` would
- * match, whereas in Redis only `*` and the empty pattern match it. Both arguments are results of `keyOf`.
+ * Filters out false glob matches of the empty key. The proxy stores the empty key as one placeholder character, which a
+ * pattern such as `?` would match. In Redis, only `*` and the empty pattern match that key. Both arguments are results
+ * of `keyOf`.
  */
 export function isMatchInRedis(key: string, pattern: string): boolean {
   return key !== EMPTY || pattern === '*' || pattern === EMPTY

@@ -20,8 +20,8 @@ interface Reads {
 }
 
 /**
- * The number of concurrent fetches of a key at which further reads start to wait. A short pipeline stays below this
- * number, and so takes only one round trip.
+ * Once this many fetches of a key are in flight, further reads wait and share a fetch. A short pipeline stays below
+ * this number, and so takes only one round trip.
  */
 const BUSY_FETCH_COUNT = 4
 /**
@@ -46,8 +46,8 @@ export class SharedReads {
   }
 
   /**
-   * Sends the waiting reads now. Call this before any other call on the keys, which would otherwise overtake those
-   * reads.
+   * Sends the waiting reads of these keys now. Call this method before any other operation on the keys, so that the
+   * operation cannot overtake those reads.
    */
   flush(keys: readonly string[]): void {
     if (this.#byKey.size === 0) return

@@ -42,7 +42,10 @@ export class TooLargeToCommit extends Refusal {
   }
 }
 
-/** The longest assumed round trip. A slower read is taken to have waited for a failover before the node answered it. */
+/**
+ * The maximum assumed age of a time to live when it arrives from a node. If a read took longer, it presumably spent the
+ * extra time waiting for a failover, before the node measured the time to live.
+ */
 const ROUND_TRIP_MS_MAX = 10
 
 export class Transaction {

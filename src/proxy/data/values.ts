@@ -47,8 +47,8 @@ export class ProxyCodec extends ValueCodec {
   }
 
   protected override decodePlain(codec: number, bytes: Uint8Array, start: number, end: number): unknown {
-    // Bypass the cache of decoded hashes in the nested call after decompression, so that a compressed hash is cached
-    // only under its compressed bytes.
+    // Bypass the cache of decoded hashes when this method is called again with the decompressed bytes. A compressed
+    // hash is thus cached only once, under its compressed bytes.
     if ((codec & ~Codec.lz4) !== HASH_CODEC || this.#isDecodingHash)
       return this.#decode(codec, bytes, start, end)
     const stored = asBuffer(bytes).subarray(start, end)
@@ -121,7 +121,8 @@ export function sizeOf(value: Value): number {
 }
 
 /**
- * Throws if the value is encrypted. The proxy cannot decrypt it, and no client could after a move to another cache key.
+ * Throws if the value is encrypted. The proxy cannot decrypt such a value. It cannot rename the entry either, because
+ * the value can be decrypted only under its original cache key.
  */
 export function refuseEncrypted(value: Value): void {
   if (value instanceof RawValue && value.codec === Codec.encrypted)

@@ -27,8 +27,8 @@ export interface Page {
 
 const READ_AHEAD_FACTOR = 16
 /**
- * The COUNT that replaces the COUNT in a script's SCAN. Large pages save round trips, and this size stays well below
- * the 8,000 values that Lua's `unpack` can return.
+ * The page size for a script's SCAN, which overrides the script's own COUNT. Large pages save round trips, and this
+ * size stays well below the 8,000 values that Lua's `unpack` can return.
  */
 const PAGE_COUNT = '1000'
 const READS_AT_ONCE = 64

@@ -38,8 +38,8 @@ interface LuaModule extends Record<CName, CFunction> {
 const Type = { boolean: 1, lightUserdata: 2, number: 3, string: 4, table: 5 } as const
 const GC_COLLECT = 2
 /**
- * The Lua heap size above which garbage is collected before a run, so that it does not count against the next script's
- * limit.
+ * If the Lua heap exceeds this size, garbage is collected before the next script runs. Otherwise the garbage would
+ * count against that script's memory limit.
  */
 const GARBAGE_BYTES_MAX = SCRIPT_MEMORY_BYTES / 16
 

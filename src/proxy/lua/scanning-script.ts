@@ -26,7 +26,10 @@ import type { Lua } from './lua.ts'
 import { type Invocation, type Scanner, ScriptRun } from './script-run.ts'
 
 const RUNS_MAX = 32
-/** The time limit for queueing and reading, before the script's first write is sent. */
+/**
+ * The time limit for waiting in the queue and reading the script's data. Sending the script's writes does not count
+ * towards this limit.
+ */
 const READ_MS_MAX = 60_000
 /** The time that is added to a run's time limit for each key that the script's scans have found. */
 const KEY_MS = 0.03

@@ -38,7 +38,10 @@ export interface Invocation {
 export interface Scanner {
   list(command: string, args: readonly Binary[], draft: Draft): Reply
   hasFound(key: string): boolean
-  /** Calls `run`, which applies the steps of a command to the draft. */
+  /**
+   * Executes one of the script's commands locally by calling `run`. A write command is also recorded, to be sent to the
+   * cluster after the script has ended.
+   */
   record(words: readonly Binary[], steps: readonly Step[], run: () => Reply): Reply
 }
 

@@ -16,8 +16,8 @@ import { ScanningScript } from './scanning-script.ts'
 import { CompileError, compile, ScanRefusal, ScriptRun, sha1 } from './script-run.ts'
 
 /**
- * A script whose source mentions SCAN or KEYS. When run as an ordinary step, the script is atomic and cannot call these
- * two commands.
+ * A script whose source mentions SCAN or KEYS. Through `run`, the script is atomic but cannot call these two commands.
+ * Through `runAlone`, it can call them.
  */
 export interface ScanningStep extends AnyStep {
   /**
