@@ -38,11 +38,11 @@ export const Opcode = {
   touch: 0x14,
   increment: 0x15,
   atomic: 0x16,
-  /** A set with a grace period, or with the lease to load the entry. */
+  /** A set that also carries a grace period, or the token of the lease under which the client loaded the value. */
   fill: 0x17,
   /** A fill whose value was uploaded on a bulk stream. */
   fillUploaded: 0x18,
-  /** Replaces a value by a different encoding of it, and leaves the rest of the entry unchanged. */
+  /** Stores the same value in a different encoding, and leaves the rest of the entry unchanged. */
   rewrite: 0x19,
   /** A rewrite whose value was uploaded on a bulk stream. */
   rewriteUploaded: 0x1a,
@@ -78,13 +78,16 @@ export const Opcode = {
   /** Decides whether a call passes a rate limit. */
   rateLimit: 0x33,
   /**
-   * Changes an entry, and creates a pending record, which tracks the write until the region's database has it
-   * (wire/pending.ts).
+   * Changes an entry in a region that is backed by a database. The write is also recorded as pending until the database
+   * has stored it (wire/pending.ts).
    */
   store: 0x34,
   /** A `store` operation whose value was uploaded on a bulk stream. */
   storeUploaded: 0x35,
-  /** Deletes an entry, and creates a pending record so that the row is also deleted from the region's database. */
+  /**
+   * Deletes an entry in a region that is backed by a database. The delete is also recorded as pending until the
+   * database has deleted the row.
+   */
   storeDeletion: 0x36,
   /** Updates or removes the pending record of a database write (see `SettleMode`). */
   settle: 0x37,
@@ -107,21 +110,20 @@ export const Opcode = {
   /** Logs the start or the completion of tag invalidations that come from another site. */
   importTags: 0x3f,
   /**
-   * Lists the announced tag invalidations. An importer computes the write stamps of another site's values from this
-   * list.
+   * Lists the logged tag invalidations. The importer of another site's values uses the list to detect outdated values.
    */
   announcements: 0x40,
   /** Sends an entry to the other sites again. */
   copy: 0x41,
   siteStatus: 0x42,
   /**
-   * Like `store`, but writes only some fields of a row. It replaces an earlier pending record only if it also includes
-   * that record's fields.
+   * Like `store`, but writes only some fields of a row. If the key already has a pending database write, the new write
+   * may replace that write only by including its fields.
    */
   amend: 0x43,
   /** An amend whose value was uploaded on a bulk stream. */
   amendUploaded: 0x44,
-  /** Removes a pending record, and caches the row as the database has stored it. */
+  /** Marks a pending database write as finished, and caches the row as the database has stored it. */
   settleRow: 0x45,
   /** An operation that was cancelled before it was sent. No result is returned. */
   none: 0x7f,
@@ -134,8 +136,8 @@ export type Opcode = (typeof Opcode)[keyof typeof Opcode]
  */
 export const TIMED = 0x7e
 /**
- * An operation prefix that forbids overtaking an earlier operation, which is given by its distance in request ids (see
- * `Status.early`).
+ * An operation prefix that names an earlier operation which must run first (see `Status.early`). The prefix holds the
+ * difference between the two request ids.
  */
 export const FOLLOWS = 0x7d
 export const FOLLOWS_VERSION = 9
@@ -145,18 +147,21 @@ export const FOLLOWS_VERSION = 9
  */
 export const RECORD = 0x7c
 /**
- * A prefix that says that the client issued a write before a certain tag invalidation. The invalidation is given by its
- * stamp, or else as the latest invalidation of a tag.
+ * An operation prefix that says that the client issued this write before a certain tag invalidation. The prefix holds
+ * either the invalidation's stamp (serial number), or a tag whose latest invalidation is meant.
  */
 export const BEFORE = 0x7b
-/** A prefix for a repeated FETCH. It carries the ticket that the node issued when the call had to wait. */
+/**
+ * An operation prefix for a FETCH that the client repeats after `Status.again`. It carries the ticket number from that
+ * answer, so that the node can return a value that another client has loaded in the meantime.
+ */
 export const TICKET = 0x7a
 /** The protocol version that introduced the prefixes RECORD, BEFORE and TICKET, and the related fields of results. */
 export const RECORD_VERSION = 10
 
 /**
- * A stamp for the prefix BEFORE that exceeds every write stamp. A DELETE with this stamp removes the entry regardless
- * of when it was written.
+ * A value for the prefix BEFORE that stands for an invalidation later than every write. A DELETE with this value
+ * removes the entry regardless of when the entry was written.
  */
 export const BEFORE_ALL: number = 2 ** 48
 
@@ -209,7 +214,9 @@ export function keepsExpiry({ opcode, ttlMs }: Operation): boolean {
 
 /** The bits of an operation's `flags` byte. The same bit can have different meanings for different operations. */
 export const Flag = {
-  /** A timeout follows the flags. Any operation may set this bit, and otherwise gets the timeout from HELLO. */
+  /**
+   * A timeout follows the flags. Any operation may set this bit. Without it, the default timeout from HELLO applies.
+   */
   timeout: 0x01,
   /**
    * The write includes a time to live. Without this bit, a set and the increment of a new counter use the region's
@@ -232,7 +239,7 @@ export const Flag = {
   stale: 0x40,
   /** Makes a clear apply only to the other sites of the region (protocol version 7). */
   elsewhere: 0x40,
-  /** The write includes a session id, because its operation id belongs to another session of this client. */
+  /** The write includes a session id, because the client first issued the write in a different session. */
   session: 0x80,
   /**
    * Set on a get, getEntry or fetch if the client caches the answer and wants to be notified when it changes (protocol
@@ -242,8 +249,8 @@ export const Flag = {
   /** Together with `track`, asks the node to include the new value in a change notification. */
   update: 0x80,
   /**
-   * On a read without `track`, enables tracking only if the key is hot. Nodes before protocol version 7 ignore this
-   * bit.
+   * On a read without `track`, asks for change notifications only if the key is read often. Nodes before protocol
+   * version 7 ignore this bit.
    */
   trackIfHot: 0x80,
   /** The three bits that hold the `ReadCode` of a read. */
@@ -317,8 +324,8 @@ export const Codec = {
    */
   encrypted: 6,
   /**
-   * Marks the absence of a value (protocol version 7). In a FILL with a lease token it means that the load found
-   * nothing, and in a pending record it means a deletion.
+   * Marks the absence of a value (protocol version 7). In a FILL with a lease token, this means that the loader found
+   * nothing. In a pending database write, it means that the row is to be deleted.
    */
   none: 7,
   lz4: 0x08,
@@ -326,15 +333,18 @@ export const Codec = {
 } as const
 
 /**
- * An offset that is added to a condition's epoch to compare the version of the value instead of the version of the
- * entry (protocol version 4). No real epoch is this high.
+ * A client adds this offset to the epoch of a version condition as a flag (protocol version 4). The node then checks
+ * the version at which the value was written, instead of the entry's latest version. No real epoch is this high.
  */
 export const VALUE_VERSION_OFFSET = 0x1_0000_0000
-/** The first protocol version in which clients understand that a value can have an older version than its entry. */
+/**
+ * The first protocol version in which clients distinguish the version at which a value was written from the entry's
+ * latest version, which also rises when only the expiry changes.
+ */
 export const VALUES_VERSION = 4
 /** The first protocol version in which clients understand roles in the tag list of an entry. */
 export const ROLES_VERSION = 5
-/** The first protocol version in which clients support pending records of database writes. */
+/** The first protocol version in which clients support regions that write to a database. */
 export const STORES_VERSION = 7
 /** The first protocol version in which clients support replication between sites. */
 export const SITES_VERSION = 7
@@ -364,20 +374,28 @@ export class Operation {
   /** Whether a tag named by this read has made the entry stale. The entry lookup sets this field. */
   isStaleByTag = false
   /**
-   * Whether the invalidation stamp of a tag named by this read has made the entry stale or absent. The entry lookup
-   * sets this field.
+   * Whether the entry counts as stale or absent because the node's table of invalidated tags lists a tag that this read
+   * names. The entry lookup sets this field.
    */
   hasInvalidationStamp = false
-  /** Whether the operation has the prefix RECORD. A read then has a `counter` and a `session`, like a write. */
+  /**
+   * Whether the client has asked the node to log this operation's answer (prefix RECORD). A read then has a `counter`
+   * and a `session`, like a write.
+   */
   isRecorded = false
-  /** The invalidation stamp in the operation's BEFORE prefix, or −1 if there is no such prefix. */
+  /**
+   * The stamp (serial number) of a tag invalidation that the client issued after this write. It comes from the prefix
+   * BEFORE, and is −1 without that prefix.
+   */
   beforeStamp = -1
   /**
-   * The tag in the operation's BEFORE prefix. If it is set, the tag's latest invalidation stamp is used instead of
-   * `beforeStamp`.
+   * A tag that the client invalidated after issuing this write (prefix BEFORE). If this is set, the node ignores
+   * `beforeStamp` and uses the tag's latest invalidation.
    */
   beforeTag: Uint8Array | undefined = undefined
-  /** The ticket in the TICKET prefix of a FETCH, or 0 if there is no such prefix. */
+  /**
+   * The ticket number that the node gave to an earlier attempt of this FETCH (prefix TICKET), or 0 if there is none.
+   */
   ticket = 0
   opcode = 0
   flags = 0
@@ -390,19 +408,21 @@ export class Operation {
   keyEnd = 0
   /** The number of a write within its session, or 0 for a write that has no id and is never retried. */
   counter = 0
-  /** The session of a write's operation id, or an empty string if that is the stream's own session. */
+  /**
+   * The session in which the client first issued this write, or an empty string if that is the stream's own session.
+   */
   session = ''
   /** The time to live. It is −1 if the operation gives no time to live, and 0 for no expiry. */
   ttlMs = -1
   /**
-   * The epoch of the version that a condition expects. If VALUE_VERSION_OFFSET is added, the condition refers to the value's
-   * version instead of the entry's version.
+   * The epoch of the version that a condition expects. If VALUE_VERSION_OFFSET is added, the condition refers to the
+   * value's version instead of the entry's version.
    */
   conditionEpoch = 0
   conditionSequence = 0
   /**
-   * `replacedEpoch` and `replacedSequence` give the value version of the pending record that an AMEND replaces, or are
-   * 0 if it names no record.
+   * `replacedEpoch` and `replacedSequence` identify the pending database write that an AMEND (partial row update)
+   * replaces, by the version of that write's value. Both are 0 if no write is replaced.
    */
   replacedEpoch = 0
   replacedSequence = 0

@@ -171,7 +171,10 @@ export const Rejection = {
   epoch: 1,
   /** Earlier records are missing: send again from `lastSequence + 1`. */
   gap: 2,
-  /** The record's large value has not arrived on the bulk stream yet: send again after STAGED. */
+  /**
+   * The record's large value has not arrived on the bulk stream yet. The primary must resend the record once the
+   * replica has confirmed the value with a STAGED frame.
+   */
   notStaged: 3,
   /** The replica's memory is full. */
   full: 4,

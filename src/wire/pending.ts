@@ -5,25 +5,25 @@
  */
 
 /**
- * The state of a pending record, stored as its first tag. A failed record has a second tag, made of REASON_PREFIX and
- * the reason why the database refused the write.
+ * The state of a write that the database has not stored yet. The state is kept as the first tag of the write's record.
+ * A failed write has a second tag, made of REASON_PREFIX and the reason why the database refused it.
  */
 export type RecordState = 'pending' | 'failed'
 /**
- * The record states in the order of their bits in the `mode` of PENDING and FIND_PENDING, which selects the states to
- * list.
+ * The states of unfinished database writes. PENDING and FIND_PENDING list the state at index `i` if bit `i` of their
+ * `mode` is set.
  */
 export const RECORD_STATES: readonly RecordState[] = ['pending', 'failed']
 export const REASON_PREFIX = 'reason: '
 /**
- * The prefix of the last tag of a pending record created by AMEND. The rest of the tag is a note that shows clients
- * which fields the record changes.
+ * The prefix of the last tag on a pending database write that changes only some fields (AMEND). The rest of the tag
+ * tells clients which fields the write changes.
  */
 export const NOTE_PREFIX = 'note: '
 
 /**
- * The actions that SETTLE can apply to a pending record. The operation's condition gives the expected version of the
- * record.
+ * The actions that the operation SETTLE can apply to the record of a pending database write. The operation's condition
+ * gives the expected version of that record.
  */
 export const SettleMode = {
   /** Removes the pending record, because the database has stored the write. */
@@ -33,13 +33,16 @@ export const SettleMode = {
    * grace period.
    */
   cached: 1,
-  /** Takes over the pending record by changing its version, so that its original writer can no longer drop it. */
+  /**
+   * Lets another client take over the pending write. The record gets a new version, so that the original writer can no
+   * longer drop it.
+   */
   adopt: 2,
   /** Marks the record as failed. The operation's tag is the reason. */
   fail: 3,
-  /** Marks the record as pending. */
+  /** Marks a failed database write as pending again, so that it is retried. */
   retry: 4,
-  /** Removes the record and the entry. */
+  /** Gives up the database write, and removes both its record and the cached entry. */
   drop: 5,
 } as const
 export type SettleMode = (typeof SettleMode)[keyof typeof SettleMode]

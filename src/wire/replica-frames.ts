@@ -59,8 +59,8 @@ export interface Ask {
   readonly partition: number
   readonly partitionEpoch: number
   /**
-   * The learner's sync session, which is the epoch of the commit that added the learner. It is 0 if the ASK goes to an
-   * in-sync member.
+   * If the ASK goes to a learner, this is the topology epoch in which the learner was added, which identifies the
+   * current transfer of data to it. For an in-sync member, this is 0.
    */
   readonly session: number
 }
@@ -170,7 +170,7 @@ export function decodeTailHead(r: ByteReader): TailHead {
   return TAIL_HEAD.read(r)
 }
 
-/** The first fields of each frame of a sync session. */
+/** The fields at the start of every SYNC frame. They identify one attempt to copy a partition to a learner. */
 export interface SyncName {
   readonly partition: number
   readonly partitionEpoch: number
@@ -285,13 +285,13 @@ export const HeldCode = {
   /** The frame contains the primary's complete entry. */
   entry: 0,
   /**
-   * The frame contains only the key. The entry was stored after the sync session began, so the learner gets it from the
+   * The frame contains only the key. The entry was written after the copying began, so the learner gets it from the
    * log.
    */
   kept: 1,
   /**
-   * The frame contains only the key hash and version, because the learner has reported this version and no other entry
-   * has that hash.
+   * The frame contains only the key hash and version. This suffices if the learner has reported that it holds this
+   * version, and no other entry has the same hash.
    */
   listed: 2,
 } as const
@@ -317,15 +317,20 @@ export function readListed(r: ByteReader, entry: ListedEntry): void {
 }
 
 export const SyncStatus = {
-  /** The sync session has begun. `low` and `high` of the `SyncState` form a bit mask of the 64 buckets that differ. */
+  /**
+   * The learner is ready to receive the partition. `SyncState.low` and `high` form a bit mask of the 64 hash buckets in
+   * which its data differs from the primary's data.
+   */
   begun: 0,
   /** Reports progress. `SyncState.low` is the number of the last SYNC_RANGE that the learner has applied. */
   applied: 1,
-  /** The learner has received and applied all data of the session. */
+  /** The learner has received and applied all data of the partition. */
   caughtUp: 2,
-  /** The learner has no capacity for another sync session, so the primary must retry later. */
+  /** The learner has no capacity to receive another partition now, so the primary must retry later. */
   busy: 3,
-  /** The sync must start again, because the learner does not know this session or could not apply its data. */
+  /**
+   * The primary must restart the transfer, because the learner does not know this transfer or could not apply its data.
+   */
   broken: 4,
   /**
    * The sync must start again. All data has arrived, but the learner's content does not match the summary in SYNC_END.

@@ -44,8 +44,8 @@ export const Status = {
   /** The operation succeeded. The payload depends on the operation. */
   ok: 0,
   /**
-   * The entry does not exist. In answer to FETCH, this means that its deletion from the database is pending. There is
-   * no payload.
+   * The entry does not exist. A FETCH gets this status if the key was deleted and that delete has not reached the
+   * database yet. There is no payload.
    */
   absent: 1,
   /**
@@ -79,9 +79,11 @@ export const Status = {
   /**
    * The client must send the operation again.
    *
-   * A FETCH gets this status when its wait is over. From protocol version 10 on, the payload is the caller's ticket as
-   * a varint, and a byte that is 1 if the node let the call wait. A STORE gets this status, without a payload, while
-   * another write of the key is in progress.
+   * A FETCH gets this status when it has finished waiting for another client's load. From protocol version 10 on, the
+   * payload is a varint that the client sends back in the prefix TICKET, and a byte that is 1 if the call really
+   * waited.
+   *
+   * A STORE gets this status, without a payload, while another write of the key is in progress.
    */
   again: 7,
   /**
@@ -113,8 +115,8 @@ export const Status = {
    */
   timed: 13,
   /**
-   * The operation was not executed, because it might have overtaken an operation that it must follow. The client must
-   * send it again. There is no payload (protocol version 9).
+   * The operation was not executed, because an earlier operation that must run first may not have run yet. The client
+   * must resend the refused operation. There is no payload (protocol version 9).
    */
   early: 14,
   /**
@@ -199,9 +201,9 @@ export function readRoleList(r: ByteReader, count: number): readonly string[] {
 const NO_TAGS: readonly string[] = []
 
 /**
- * A flag that is added to an entry's tag count if the version of its value follows the tags, as two varints. That
- * version is sent if only the expiry has changed since the value was written, and the client supports protocol version
- * 4.
+ * A flag in an entry's tag count. If it is set, two varints follow the tags and give the version at which the value was
+ * written. The node sets the flag if the entry's expiry has changed since that write, and the client supports protocol
+ * version 4.
  */
 export const OLDER_VALUE = 0x80
 

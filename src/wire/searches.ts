@@ -29,8 +29,8 @@ export interface SearchAnswer {
 }
 
 /**
- * The number of decoded partition lists to cache. A few suffice, because clients with the same topology send a node the
- * same list for each placement group.
+ * The number of decoded partition lists to cache. A few suffice, because all clients with the same topology send
+ * identical lists, and there is only one such list per placement group.
  */
 const RECENT_LISTS_MAX = 16
 
@@ -85,8 +85,8 @@ export class AskedLists {
 }
 
 /**
- * Encodes search answers for a fixed set of covered partitions. Such answers differ only in one bit per partition,
- * which marks a match.
+ * Encodes the answers to searches that all visit the same partitions. Such answers differ only in one bit per
+ * partition, which says whether the search found a match there.
  */
 export class CoveredList {
   readonly #bytes: Uint8Array
@@ -121,9 +121,9 @@ export class CoveredList {
 }
 
 /**
- * Skips the list of covered partitions if it is as long as the requested list. The two lists are then equal, because a
- * node covers only requested partitions.
- * @returns false, without consuming any bytes, if fewer partitions are covered
+ * Skips an answer's list of searched partitions if the node has searched every requested partition. Comparing the
+ * counts suffices, because a node searches only requested partitions.
+ * @returns false, without consuming any bytes, if the node has searched fewer partitions
  */
 export function skipIfAllCovered(r: ByteReader, askedCount: number): boolean {
   const start = r.at
@@ -134,7 +134,8 @@ export function skipIfAllCovered(r: ByteReader, askedCount: number): boolean {
 }
 
 /**
- * Decodes the covered partitions of a search answer, and compares them with the requested partitions.
+ * Decodes which partitions a node has searched. Returns the partitions with a match, and the requested partitions that
+ * still have to be searched.
  * @param wanted the requested partitions in ascending order
  * @throws CacheError PROTOCOL_ERROR
  */

@@ -76,12 +76,14 @@ export function withAdvancedCursor(
   )
 }
 
-/** An offset that is added to the site id of a cursor to mark that site as a recipient of a resent entry. */
+/**
+ * The recipients of a resent entry are encoded as dummy cursors, whose `site` is the recipient's id plus this offset.
+ */
 const ADDRESSEE = 2 ** 32
 
 /**
- * Appends marker cursors that restrict a resent entry to the given sites (X16). The markers are at START, so a release
- * that does not know them ignores them and stores the entry.
+ * Restricts a resent entry to the given sites, by appending a dummy cursor for each site (X16). The dummy cursors have
+ * the position START, so they have no effect in an older release, which simply stores the entry.
  */
 export function withRecipients(seen: readonly Cursor[], sites: readonly number[]): readonly Cursor[] {
   return sites.length === 0 ? seen : [...seen, ...sites.map((site) => ({ ...START, site: ADDRESSEE + site }))]
@@ -99,7 +101,7 @@ const KINDS = [
   /** An existing entry that is sent again. */
   'copy',
   'delete',
-  /** A delete that replaces a value that could not be sent. */
+  /** A delete that is sent instead of a set whose value could not be sent. */
   'dropped',
   /** A delete that keeps the entry for its grace period. */
   'stale',
@@ -129,7 +131,10 @@ export interface ChangedValue {
   readonly codec: number
   readonly tagCount: number
   readonly tags: Uint8Array
-  /** Whether tags other than the value's own tags may have been invalidated since the value was written. */
+  /**
+   * Whether the sending site may have invalidated tags since the value was written. If so, the receiver stores the
+   * value as older than all invalidations, which matters to reads that name additional tags.
+   */
   readonly isOld: boolean
   /** The positions up to which the writer knew the tag invalidations of each site, including its own site. */
   readonly tagsSeen: readonly Cursor[]
@@ -163,7 +168,7 @@ export interface Section {
   readonly stream: number
   readonly from: Position
   readonly to: Position
-  /** The wall-clock time at which the stream had no changes beyond this section. */
+  /** The wall-clock time as of which this section is up to date. The stream had no later changes at that time. */
   readonly asOfMs: number
   readonly changes: readonly SiteChange[]
 }
@@ -280,9 +285,9 @@ export function removal(kind: ChangeKind, name: Uint8Array, position: Position, 
 }
 
 /**
- * Creates the removal of a key that the synchronizer is not allowed to see, which carries only a digest of the key
- * (X14). It is encoded as a clear of the whole partition, so a release that does not know this form removes too much,
- * but never too little.
+ * Creates a change that removes a key without revealing it, for keys that the synchronizer is not allowed to see (X14).
+ * The change is encoded as a clear of the whole partition, plus a hash of the key. An older release ignores the hash,
+ * and so removes too much, but never too little.
  */
 export function unnamedRemoval(key: Uint8Array, position: Position): SiteChange {
   return { ...removal('clear', new Uint8Array(0), position), expiresAtMs: digestOf(key) }
