@@ -1,12 +1,16 @@
 /**
- * Runs the API. Without arguments the cache lives in this process; with the addresses of a cluster (`npm start` runs
- * one) any number of these processes share it:
+ * Runs the API. Without arguments, the cache runs in this process. With the addresses of a cluster, such as the cluster
+ * of `npm start`, any number of these processes share the cache:
  *
- *   npx tsx examples/catalogue/main.ts PORT=8080 npx tsx examples/catalogue/main.ts 127.0.0.1:7401 127.0.0.1:7402
+ *     npx tsx examples/catalogue/main.ts
+ *     PORT=8080 npx tsx examples/catalogue/main.ts 127.0.0.1:7401 127.0.0.1:7402
  *
- *   curl -i localhost:8080/products/7      the first time from the source, then from the cache curl -i
- *   'localhost:8080/products?ids=7,8,9' curl -X PUT -d '{"priceCents": 999}' localhost:8080/products/7/price curl -X
- *   POST localhost:8080/products/7/views
+ * In these example requests, a product comes from the source the first time, and then from the cache:
+ *
+ *     curl -i localhost:8080/products/7
+ *     curl -i 'localhost:8080/products?ids=7,8,9'
+ *     curl -X PUT -d '{"priceCents": 999}' localhost:8080/products/7/price
+ *     curl -X POST localhost:8080/products/7/views
  */
 
 import { connect } from 'ringcache'

@@ -8,7 +8,7 @@ import type { Cache } from 'ringcache'
 import type { Catalogue } from './catalogue.ts'
 
 const BODY_BYTES_MAX = 10_000
-/** The maximum number of requests per caller and minute. */
+/** The maximum number of requests that each caller may send in a minute. */
 const REQUESTS_MAX = 10_000
 
 interface Answer {

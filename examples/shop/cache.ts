@@ -92,8 +92,9 @@ export async function openCache(
     carts,
     page: (key, tags, render) =>
       pages.getOrSet(key, render, { ttl: '1d', grace: '1h', tags, returnEarly: true }),
-    // With several sites, the tag is invalidated directly instead of by flushing the outbox. Another site's invalidator
-    // might take the outbox row, and this site would then get the invalidation late.
+    // With a single site, flushing the database's outbox of invalidations is enough. With several sites, the tag is
+    // invalidated directly, because another site might process the outbox row first, and this site would then learn of
+    // the invalidation late.
     invalidate: (tag) => (invalidator && !site ? invalidator.flush() : pages.invalidateTags(tag)),
     admit: (client) =>
       limits.rateLimit(client, { limit: REQUESTS_PER_MINUTE, window: '1m', whenUnavailable: 'allow' }),

@@ -37,8 +37,8 @@ export interface Database {
   /** Writes a product's stock. @throws if a later lock holder has recorded a higher fencing token. */
   setStock(id: number, token: bigint, stock: number): Promise<void>
   /**
-   * Resets the recorded fencing tokens. This lets the shop return to an older cluster, whose tokens are lower than the
-   * tokens of a newer cache.
+   * Resets the recorded fencing tokens. Tokens grow with a cluster's creation time, so without this reset the database
+   * would reject the locks of an older cluster after the shop has used a newer cache.
    */
   forgetTokens(): Promise<void>
 }

@@ -1,13 +1,15 @@
 /**
- * Runs the shop (README.md in this folder). Without arguments the cache is in this process. With the addresses of a
- * cluster, any number of processes share it. The database is an SQLite file, or PostgreSQL if SHOP_DATABASE is its URL:
+ * Runs the shop (README.md in this folder). Without arguments, the cache runs in this process. With the addresses of a
+ * cluster, any number of processes share the cache. The database is an SQLite file, unless SHOP_DATABASE is a
+ * PostgreSQL URL:
  *
- *   npm run shop PORT=8081 npm run shop -- 127.0.0.1:7401 127.0.0.1:7402
- *   SHOP_DATABASE=postgres://user:password@127.0.0.1/shop npm run shop
+ *     npm run shop
+ *     PORT=8081 npm run shop -- 127.0.0.1:7401 127.0.0.1:7402
+ *     SHOP_DATABASE=postgres://user:password@127.0.0.1/shop npm run shop
  *
- * In several sites, each shop names its site, and all name the same cluster for their locks:
+ * To run in several sites, set SHOP_SITE to each shop's own site, and SHOP_LOCKS to the same cluster in all sites:
  *
- *   SHOP_SITE=us SHOP_LOCKS=127.0.0.1:7401 npm run shop -- 127.0.0.1:7411
+ *     SHOP_SITE=us SHOP_LOCKS=127.0.0.1:7401 npm run shop -- 127.0.0.1:7411
  */
 
 import { once } from 'node:events'

@@ -28,8 +28,8 @@ const triggers = [
   },
 ]
 /**
- * The SQL that installs the triggers. It also removes any triggers for an outbox in the schema `public`, because the
- * shop never processes that outbox.
+ * The SQL that installs the triggers, which write to an outbox table in the schema `ringcache_outbox`. It also removes
+ * any triggers that write to an outbox in the schema `public`, because the shop never reads that table.
  */
 const TRIGGERS =
   invalidatorSql({ schema: 'ringcache_outbox', triggers }).up + invalidatorSql({ triggers }).down

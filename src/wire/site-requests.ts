@@ -61,7 +61,10 @@ export function decode<T>(layout: Layout<T>, bytes: Uint8Array): T {
 export interface FeedPlace {
   readonly stream: number
   readonly read: Position
-  /** A node-local record number, with which the node that returned this position finds it again. */
+  /**
+   * The node's internal number for the log record at this position. The sender passes it back, so that the same node
+   * can find the record again.
+   */
   readonly record: number
   /** The partition epoch in which the stream was last read. */
   readonly partitionEpoch: number
@@ -86,7 +89,10 @@ export interface FeedReceiver {
   readonly site: number
   /** The age of the oldest section of changes that the site has not received yet. */
   readonly waitedMs: number
-  /** The streams in which this site is ahead of the common `delivered` position in `FeedRequest.places`. */
+  /**
+   * The streams in which this site has received more changes than the slowest site. `FeedRequest.places` has the
+   * positions of the slowest site.
+   */
   readonly ahead: readonly { readonly stream: number; readonly delivered: Position }[]
 }
 
@@ -133,13 +139,16 @@ export interface FeedAnswer {
 }
 
 /**
- * The write stamps of an imported value. Every tag invalidation that the value's writer did not know of has a higher
- * stamp.
+ * Numbers that order an imported value relative to the cluster's tag invalidations, which are numbered in ascending
+ * order. Every invalidation that the value's writer did not know of has a higher number (stamp).
  */
 export interface Stamps {
-  /** The write stamp that is checked against the invalidations of the value's own tags. */
+  /** The value is refused if one of its own tags has an invalidation with a higher number than this. */
   readonly ofOwn: number
-  /** The write stamp that applies to all other tags. The entry is stored with this stamp. */
+  /**
+   * The number that is stored with the entry. It is compared with the invalidations of any other tags that a read
+   * names.
+   */
   readonly ofOthers: number
 }
 
@@ -148,11 +157,11 @@ export const NO_STAMPS: Stamps = { ofOwn: 0, ofOthers: 0 }
 export interface ImportedSection {
   readonly section: Section
   /**
-   * Whether no earlier section of the same stream is in flight. If so, a missing range before this section is a real
-   * gap.
+   * Whether no earlier section of the same stream is in flight. If so, any changes that are missing before this section
+   * are lost, and not merely delayed.
    */
   readonly isFirst: boolean
-  /** The write stamps for each of the section's changes. */
+  /** One element per change of the section, which orders that change relative to the cluster's tag invalidations. */
   readonly stamps: readonly Stamps[]
 }
 
@@ -181,8 +190,8 @@ export interface TagImportRequest {
 }
 
 /**
- * A tag invalidation that was logged before being applied. Its tags must then get stamps higher than
- * `invalidationStamp`.
+ * The log record that announces a tag invalidation before it is applied. `invalidationStamp` is the announcement's
+ * serial number. When the tags are then invalidated, they must get higher numbers.
  */
 export interface Announcement {
   readonly site: number
@@ -193,15 +202,18 @@ export interface Announcement {
 export interface TagImportAnswer {
   /** The position up to which the cluster has already imported the site's tag invalidations. */
   readonly cursor: Position
-  /** The announcement under which the tags must now be invalidated, or undefined if nothing is left to do. */
+  /**
+   * The log record that the importer must now refer to when it invalidates the tags, or undefined if nothing is left to
+   * do.
+   */
   readonly announcement: Announcement | undefined
   /** Whether the whole region has to be cleared. */
   readonly clears: boolean
 }
 
 /**
- * The position up to which the announced tag invalidations have been read. `record` is valid only within the same
- * `generation`, which changes with the primary or the list of sites.
+ * The position up to which the logged tag invalidations have been read. `generation` changes whenever the primary or
+ * the list of sites changes, which makes earlier `record` numbers invalid.
  */
 export interface AnnouncementsPlace {
   readonly generation: number
@@ -210,11 +222,14 @@ export interface AnnouncementsPlace {
 
 export interface AnnouncementsAnswer {
   readonly place: AnnouncementsPlace
-  /** The position of each site's last announcement that may have been dropped from the node's backlog. */
+  /**
+   * The position, for each site, up to which tag invalidations may be missing from this answer because the node no
+   * longer has their log records.
+   */
   readonly lost: readonly Cursor[]
   /** The announced invalidations. An empty tag matches every tag. */
   readonly announced: readonly { readonly announcement: Announcement; readonly tag: Uint8Array }[]
-  /** The highest invalidation stamp, or undefined if more announcements remain to be read. */
+  /** The serial number (stamp) of the latest tag invalidation, or undefined if more invalidations remain to be read. */
   readonly highest: number | undefined
 }
 
@@ -363,8 +378,8 @@ export function encodeAnswer<T>(layout: Layout<T>, value: NoInfer<T>): Uint8Arra
 }
 
 /**
- * Returns a function that decodes the output of `encodeAnswer`. The bytes are copied, so the decoded value does not refer
- * to the frame.
+ * Returns a function that decodes the output of `encodeAnswer`. The bytes are copied, so the decoded value does not
+ * refer to the frame.
  */
 export function readAnswer<T>(layout: Layout<T>): (r: ByteReader) => T {
   return (r) => decode(layout, new Uint8Array(r.blob()))

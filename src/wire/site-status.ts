@@ -4,8 +4,8 @@
 export const LAGGING_MS = 10_000
 
 /**
- * The status of one region's replication from one other site, over the partitions of which a node is the primary. The
- * counts begin at the node's start.
+ * The status of one region's replication from one other site. A node reports only on the partitions for which it is the
+ * primary, and counts from the start of its process.
  */
 export interface SiteLinkStatus {
   readonly region: string

@@ -6,8 +6,7 @@ is limited to 63 characters. */}}
 {{- $name -}}
 {{- end }}
 
-{{/* The number of nodes. `replicaCount`, as other charts call it, is ignored below the default of 3: an existing
-cluster may run three nodes despite a lower value, and removing pods would cost it its majority. */}}
+{{/* The number of nodes. `replicaCount` is accepted as an alias of `replicas`, but is ignored if it is below 3. An existing cluster may run three nodes despite such a value, and would lose its majority if pods were removed. */}}
 {{- define "ringcache.replicas" -}}
 {{- $count := int .Values.replicaCount -}}
 {{- $replicas := ternary $count 3 (and (gt $count 3) (le $count 100)) -}}
@@ -79,8 +78,7 @@ securityContext:
   {{- omit (.Values.securityContext | default $usual) "enabled" "fsGroup" | toYaml | nindent 2 }}
 {{- end }}
 
-{{/* Renders cluster.yaml without the node list. A change of this text restarts the pods, which scaling must not do.
-*/}}
+{{/* Renders cluster.yaml without the node list. Any change of this text restarts the pods, so omitting the list lets the cluster scale without a restart. */}}
 {{- define "ringcache.settings" -}}
 {{- $config := deepCopy (.Values.config | default dict) -}}
 {{- range list "nodes" "tls" "insecure" -}}

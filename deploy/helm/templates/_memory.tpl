@@ -1,5 +1,4 @@
-{{/* Converts a Kubernetes quantity to whole MiB. The arguments are the quantity and the unit, in bytes, of a number
-without a suffix. */}}
+{{/* Converts a Kubernetes quantity to whole MiB. The first argument is the quantity. The second is the unit, in bytes, to assume if the quantity has no suffix. */}}
 {{- define "ringcache.mebibytes" -}}
 {{- $text := index . 0 | toJson | trimAll "\"" -}}
 {{- $number := regexFind "^[0-9.]+" $text -}}
@@ -22,7 +21,7 @@ unset, and probes and commands need another 128 MiB. */}}
 {{- end -}}
 {{- end }}
 
-{{/* Renders the value `resources`. If the node would not fit, the value is ignored as meant for another program. */}}
+{{/* Renders `.Values.resources`. If its memory limit is too low for a node, nothing is rendered, because the value was probably meant for another program. */}}
 {{- define "ringcache.givenResources" -}}
 {{- if not (include "ringcache.unmetMiB" .) }}{{ .Values.resources | default dict | toYaml }}{{ end -}}
 {{- end }}

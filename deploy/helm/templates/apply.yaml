@@ -1,6 +1,4 @@
-{{- /* This job applies changed access rules and regions, which the cluster stores and a restart would not update. It
-compares the new values with the installed ConfigMap before the upgrade, so after a failure the next attempt sees the
-same changes. */ -}}
+{{- /* This job applies changed access rules and regions. The cluster stores these settings, so a restart alone would not update them. The job runs before the upgrade replaces the ConfigMap with the old values, so a retry after a failure still finds the same changes. */ -}}
 {{- $name := include "ringcache.name" . -}}
 {{- $config := pick (include "ringcache.settings" . | fromYaml) "name" "tls" "replication" "memory" "limits" "groups" "regions" "access" -}}
 {{- $nodes := list -}}
@@ -58,9 +56,9 @@ spec:
             - -ec
             - |
               installed=../installed/cluster.yaml
-              # Argo CD also runs the job before the first installation.
+              # Exit if nothing is installed yet, because Argo CD also runs this job before the first installation.
               [ -e $installed ] || exit 0
-              # If nothing was edited, the job succeeds even with an older image that lacks the command.
+              # `cluster apply` runs only if these settings have changed, because an older image may lack that command.
               stored() { awk '/^[a-z]/ { on = /^(access|groups|regions|replication):/ } on { print }' "$1"; }
               [ "$(stored $installed)" = "$(stored cluster.yaml)" ] || ringcache cluster apply --since $installed --timeout 30s
           workingDir: /etc/ringcache/apply
