@@ -100,8 +100,8 @@ function writeEntry(entry) {
 }
 
 /**
- * Copies the declaration files that the entry points reach. Apart from the entry points' own files, they are flattened
- * into one folder, because each folder costs a disk block.
+ * Copies the declaration files of the entry points and of all modules that they import. The imported declarations all
+ * go into one flat folder, because each additional folder would add a disk block to the installed size.
  */
 function copyDeclarations() {
   const placeOf = (name) => (entries.includes(name) ? name : `types/${name.replaceAll('/', '.')}`)

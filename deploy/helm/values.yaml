@@ -88,8 +88,8 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
 
-# Whether Istio or Linkerd may add its proxy to the job that runs before an upgrade. Set it to false if your mesh or
-# your Kubernetes has no native sidecars, because the job would never end.
+# Whether Istio or Linkerd may add its proxy to the job that runs before an upgrade. Set this to false if your mesh or
+# your Kubernetes version has no native sidecars. The proxy would otherwise keep the job from ever ending.
 jobSidecar: true
 
 priorityClassName: ''

@@ -50,8 +50,9 @@ function nameOf(path: string): string {
 }
 
 /**
- * Returns the licence of the package that lists `name` as an optional dependency. npm records no licence for builds for
- * other platforms that the registry did not serve, but such builds share the licence of their parent package.
+ * Returns the licence of the package that lists `name` as an optional dependency. This is the fallback for
+ * platform-specific binary packages, which share their parent's licence. The lockfile has no licence for such a package
+ * if the registry did not serve it.
  */
 function licenceOfParent(packages: Readonly<Record<string, LockEntry>>, name: string): string | undefined {
   return Object.values(packages).find((entry) => entry.optionalDependencies?.[name] !== undefined)?.license

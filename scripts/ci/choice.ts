@@ -49,8 +49,8 @@ export function isTouched(suite: Suite, suites: readonly Suite[], { changedPaths
 }
 
 /**
- * Returns the suites that fit into `minutes`, preferring suites that recent commits have touched. Within the touched
- * and the untouched suites, the order rotates with each commit.
+ * Returns the suites that fit into `minutes`. Suites whose code has changed recently are considered first, and then the
+ * other suites. The order within both groups rotates with each commit, so that the suites take turns.
  */
 export function chooseSuites(
   core: Suite,

@@ -59,7 +59,8 @@ export class Report {
     for (const result of report?.testResults ?? []) {
       const file = relative(this.#root, result.name)
       this.#fileTimes.push({ file, seconds: (result.endTime - result.startTime) / 1000 })
-      // A file that could not be loaded, or whose hook failed, is reported as a whole, because it has no failed test.
+      // If a file failed to load or one of its hooks failed, no single test has failed, so the file itself is listed as
+      // a failure.
       if (result.status === 'failed' && result.assertionResults.every(({ status }) => status !== 'failed'))
         this.#failures.push(`${file}: ${shortened(result.message)}`)
       for (const { status, fullName, failureMessages } of result.assertionResults) {

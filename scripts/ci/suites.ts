@@ -6,8 +6,8 @@
 export interface Suite {
   readonly name: string
   /**
-   * The expected duration on two slow cores, including the installation of the suite's servers. At its end, each run
-   * prints the actual duration beside this estimate.
+   * The suite's expected duration on two slow cores, including the installation of its servers. `.ci/run` prints the
+   * actual duration beside this estimate.
    */
   readonly minutes: number
   /** The path prefixes of the suite's test files. If several suites match a file, the longest prefix wins. */
@@ -30,8 +30,8 @@ export interface Suite {
 }
 
 /**
- * The limit on the total `minutes` of the suites that run when no suite is requested by name. The rest of half an hour
- * is a margin for slower machines.
+ * The time budget for the suites that `.ci/run` chooses when it gets no suite names. A run should take at most half an
+ * hour, and the difference is a margin for slower machines.
  */
 export const RUN_MINUTES_MAX = 27
 

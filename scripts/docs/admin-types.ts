@@ -1,9 +1,11 @@
 /**
  * Generates src/wire/admin.ts, the types of the admin calls, from proto/admin.proto and its comments.
  *
- * The types describe what src/adapters/grpc/proto.ts decodes. A message that a caller left out of a request is null,
- * while nodes fill in all messages of a reply. proto-loader's own generator writes two mutable types for each message,
- * under other names than `ringcache/admin` exports, so this file prints what protobufjs parses.
+ * The types describe the objects that src/adapters/grpc/proto.ts decodes. In a request, a nested message is null if the
+ * caller omitted it. In a reply, nested messages are always present.
+ *
+ * This file uses the parser of protobufjs instead of proto-loader's type generator. That generator would write two
+ * mutable types per message, with names that differ from the exports of `ringcache/admin`.
  */
 
 import { readFileSync } from 'node:fs'
