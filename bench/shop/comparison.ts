@@ -63,7 +63,8 @@ export async function compare(options: ShopBenchOptions, folder: string): Promis
     const rounds = WARM_UP_ROUNDS + Math.ceil((MEASURED_SHARE * options.durationMs) / TURN_MS)
     for (let round = 0; round < rounds; round++) {
       if (round % 5 === 0) console.error(`round ${round + 1} of ${rounds}`)
-      for (const { metered, turns } of round % 2 === 0 ? subjects : subjects.toReversed()) {
+      // The order is the same in each round, so that all caches are idle equally long between their turns.
+      for (const { metered, turns } of subjects) {
         using meter = new Meter(metered)
         await meter.start()
         await metered.customers.shopUntil(() => meter.elapsedMs > TURN_MS)
