@@ -6,7 +6,7 @@ import { MB, VALUE_BYTES_MAX } from './values.ts'
 export interface Plan {
   readonly seed: number
   readonly limitBytes: number
-  /** The value sizes, which are used in rotation. */
+  /** The value sizes, each of which makes up an equal share of the written bytes. */
   readonly valueBytes: readonly number[]
   /**
    * The kind of values. The client compresses `compressed` values, but sends `compressible` values uncompressed so that

@@ -65,7 +65,7 @@ const CONFIG_ERROR = 0x2300
 const UNPREPARED = 0x2500
 
 /**
- * The default request options. Conditional inserts assign each cache cluster a unique number, and need SERIAL. With
+ * The default request options. Conditional inserts assign each table owner a unique number, and need SERIAL. With
  * LOCAL_SERIAL, two data centres could assign the same number twice.
  */
 const DEFAULTS: RequestOptions = { prepare: true, isIdempotent: true, serialConsistency: SERIAL }
