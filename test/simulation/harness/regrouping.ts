@@ -1,11 +1,11 @@
 /**
  * Simulates an operator who changes placement groups during faults. The operator changes the replication factor, moves
- * a group to other nodes, creates a group with a region, and fails nodes over. The histories verify that no change
- * loses an acknowledged write.
+ * a group to other nodes, creates a group with a region, and fails nodes over. The clients' recorded calls are checked
+ * to verify that no change loses an acknowledged write.
  *
  * Invariant: once the cluster has healed, each partition has exactly the copies that its group requires, on the group's
- * nodes. The partition's former primary may remain as an extra copy, because a node that was often unresponsive is not
- * made primary for up to 20 s (R69).
+ * nodes. As an exception, the former primary may remain as an extra copy while it waits for its successor. A successor
+ * that was often unresponsive is not made primary for up to 20 s (R69).
  */
 
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
@@ -16,7 +16,7 @@ import { failoverOf } from '../../../src/topology/placement/failovers.ts'
 import { placingOf } from '../../../src/topology/placement/groups.ts'
 import type { GroupPlacing, GroupRecord, NodeRecord, Topology } from '../../../src/topology/topology.ts'
 
-/** The name of the group that is created, and of its region. */
+/** The name of both the placement group and the region that the simulated operator creates. */
 export const GROUPED: string = 'grouped'
 
 export interface RegroupingPorts {

@@ -31,7 +31,7 @@ export interface RestartPlan {
   readonly partitionCount: number
   readonly isFull: boolean
   readonly hasSnapshots: boolean
-  /** How many of the nodes that hold one partition are stopped. A majority of the voters keeps running. */
+  /** The number of nodes to stop, preferably replicas of the same partition. A majority of the voters keeps running. */
   readonly stopping: number
   readonly stopsAtOnce: boolean
   readonly restartsCoordinator: boolean
@@ -47,7 +47,7 @@ export interface RestartPlan {
   readonly othersCrash: boolean
 }
 
-/** One in `EVERY` seeds runs the restart simulation. */
+/** The restart simulation runs for one seed out of this many. */
 const EVERY = 11
 const REMAINDER = 5
 /** How long partitions wait for a stopped node to return, as documented in docs/reference/storage.md. */
@@ -247,8 +247,8 @@ class RestartRun {
   }
 
   /**
-   * Restarts the coordinator. Both the next coordinator and the restarted process then know of the stopped nodes only
-   * from the topology.
+   * Restarts the coordinator, to discard its in-memory knowledge of the stopped nodes. Whichever node coordinates next
+   * must learn about these nodes from the topology.
    */
   async #restartCoordinator(): Promise<void> {
     const cluster = this.#cluster

@@ -62,7 +62,9 @@ export interface Scenario {
   /** Milliseconds between two faults, on average. */
   readonly faultEveryMs: number
   readonly faultsMin: number
-  /** Whether nodes suspect each other after a tenth of a second. */
+  /**
+   * Whether failure detection is so aggressive that a node is suspected after a tenth of a second without an answer.
+   */
   readonly hasty: boolean
   /**
    * Whether a client also writes to a small region whose entries are evicted and expire. These writes are not checked
@@ -71,9 +73,9 @@ export interface Scenario {
   readonly churn: boolean
   /** The number of additional clients that load entries with `getOrSet` and invalidate them. */
   readonly loaders: number
-  /** How many further clients publish messages and subscribe to them. */
+  /** The number of additional clients that publish and subscribe to messages. */
   readonly messengers: number
-  /** How many further clients use locks. */
+  /** The number of additional clients that use locks. */
   readonly lockers: number
   /** The number of clients with near caches. They read the entries that the loading clients (`loaders`) store. */
   readonly readers: number
@@ -83,7 +85,7 @@ export interface Scenario {
    * How many clients use operations that both change an entry and return data, such as `getAndDelete` or `rateLimit`.
    */
   readonly primitives: number
-  /** How many clients watch entries that they change. */
+  /** The number of clients that both change entries and watch for changes. */
   readonly watchers: number
   /** Whether a client makes calls on a key without awaiting the earlier ones. */
   readonly overlaps: boolean
@@ -96,16 +98,19 @@ export interface Scenario {
   readonly memoryLimitsBytes: readonly number[]
   /** Whether an operator changes replication factors, and creates and moves placement groups. */
   readonly regroups: boolean
-  /** How slow the machines are during the first faults and while the cluster is partly healed. */
+  /**
+   * The speeds of connections, disks and event loops in the slow phases of the run. These phases are the first faults
+   * and the time in which only some nodes have recovered.
+   */
   readonly speeds: Speeds
   /** Whether some nodes stay unavailable for minutes after the faults. */
   readonly healsPartly: boolean
-  /**
-   * The number of writes that each main client pretends to have sent to each node before the run, which simulates
-   * long-lived clients.
-   */
+  /** Simulates long-lived clients: each main client starts as if it had already sent this many writes to each node. */
   readonly earlierWrites: number
-  /** Whether a node crashed or stopped and was removed before the run begins, or undefined if no node was removed. */
+  /**
+   * If set, one node is removed from the cluster before the run begins. The value says whether that node first crashes
+   * or stops gracefully.
+   */
   readonly removedNode: 'crash' | 'stop' | undefined
   /** Whether the clients are idle before the faults, until the nodes have forgotten their sessions. */
   readonly beginsIdle: boolean
@@ -150,7 +155,8 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
   const primitives = between(0, 3)
   const lockers = chance(0.4) ? between(2, 4) : 0
   const watchers = chance(0.4) ? between(2, 3) : 0
-  // A run with the small backlog never fills the memory, because a single filler value would overflow that backlog.
+  // Fill the nodes' memory only in runs with a large replication backlog. A single one of the values used for filling
+  // would overflow the small backlog.
   const isFull = chance(0.2) && drawn.backlogBytes >= MIB
   const memoryLimitsBytes = isFull
     ? Array.from({ length: chance(0.5) ? 1 : nodes }, () => between(14, 20) * MIB)

@@ -117,7 +117,10 @@ class Run {
   #lostMajority: LostMajority | undefined
   #coherentValue = 0
   #primitiveValue = 0
-  /** The time at which a node was first suspended, after which leases cannot be trusted. */
+  /**
+   * The time at which a node was first suspended. Suspension stops the node's clocks, so leases cannot be trusted after
+   * this time.
+   */
   #doubtfulMs = Number.POSITIVE_INFINITY
   #checkedMs = 0
   readonly #witness = new ChangeWitness(() => this.#cluster.time.monotonicMs())
@@ -309,8 +312,8 @@ class Run {
   }
 
   /**
-   * Injects some more faults and then keeps the cluster only partly healed for minutes. The applications are stopped
-   * first, because simulating them for minutes would take too long.
+   * Injects more faults, and then leaves some nodes unavailable for minutes. The applications are stopped first,
+   * because simulating them for minutes would take too long.
    */
   async #healPartly(faults: Faults): Promise<void> {
     const cluster = this.#cluster
@@ -569,7 +572,10 @@ class Run {
     })
   }
 
-  /** Returns whether a machine was suspended, which stops its clocks, while a lock may have been held. */
+  /**
+   * Returns whether the lock guarantees may not hold. This is the case if a machine's clocks were stopped by a
+   * suspension while a lock may have been held.
+   */
   readonly #areLocksDoubtful = (): boolean =>
     [
       ...this.#cluster.nodes.map(({ host }) => host),
@@ -646,8 +652,8 @@ class Run {
     const others =
       this.#loaders.length + this.#messengers.length + this.#lockers.length + this.#watchers.length
     if (problems.length > 0 || others === 0) return
-    // Wait until all earlier network cuts have expired. An expiring cut may reset a stream, and the client would then
-    // lose its exclusive permission to load a key (its fill lease).
+    // Wait until all earlier network cuts have ended, so that they cannot disturb the checks below. The end of a cut
+    // may reset a client's stream, which would cancel that client's lease for loading a key.
     await this.#cluster.time.advance(CUT_MS_MAX)
     if (this.#loaders.length > 0) await this.#cluster.run(this.#checkSingleLoad(), 120_000)
     for (const one of this.#messengers) await this.#cluster.run(one.finish(this.#messengers), 120_000)

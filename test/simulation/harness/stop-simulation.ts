@@ -32,14 +32,15 @@ interface Site {
 }
 
 /**
- * One in `EVERY` seeds runs the stop simulation. No other parameter of a run depends on the seed modulo this number.
+ * The stop simulation runs for one seed out of this many. No other parameter of a run depends on the seed modulo this
+ * number.
  */
 const EVERY = 11
 /** A timeout that is long enough for the slowest disk to save or load the largest data set. */
 const STOP_TIMEOUT_MS = 600_000
 /**
- * The choices for the longest pause between two stops in a run. Some exceed the 30 s after which the cluster replaces a
- * node.
+ * Each run picks one of these values as its longest pause between two node stops. Some values exceed 30 s, the time
+ * after which the cluster replaces an absent node.
  */
 const PAUSES_MAX_MS = [0, 30, 300, 3000, 12_000, 12_000, 45_000, 150_000]
 /**
@@ -52,8 +53,8 @@ const MIB = 2 ** 20
 /** Memory options that leave a node room for 2 MiB of entries. */
 const SMALL_MEMORY = { memoryLimitBytes: 16 * MIB, memoryHighShare: 0.25, backlogBytes: MIB }
 /**
- * How long applications write at a high rate after a stop has begun or ended. They write rarely during the rest of a
- * pause.
+ * How long applications write at a high rate after a node has begun or finished stopping. At other times they write
+ * only rarely.
  */
 const BUSY_MS = 300
 const DELIVERY_MS = 20_000

@@ -317,8 +317,9 @@ class StoreRun {
     else if (dice < 0.85) {
       const value = await rows.get(key)
       this.#count('reads', `${name} ${key} ${value?.id}`)
-      // Check the result only if it has to be up to date. A near cache may lag behind. A primary may also serve stale
-      // data if its clock has stopped, because its lease then lasts too long.
+      // Check that the read is up to date, except in two cases where stale data is allowed:
+      // - The application has a near cache, which may lag behind.
+      // - A node's clock has stopped, so that a replaced primary may still consider its lease valid.
       const spanMs = time.monotonicMs() - sinceMs + LEASE_MAX_MS
       if (name !== 'app-near' && !nodes.some(({ host }) => host.lostTimeWithin(spanMs)))
         witness.found('a read', key, value, sinceMs, this.#isThrough)

@@ -2,8 +2,8 @@
  * Simulates an application that changes its own entries and watches the entries of all applications, by key and by
  * pattern. Occasionally it closes a watch and resumes from the watch's cursor.
  *
- * Each change that was acknowledged since the watch first began must be delivered exactly once, in order per key. If a
- * change is not delivered, a `missed` event must follow the changes delivered before it.
+ * A watch must deliver each change that was acknowledged since the watch first began, exactly once and in order per
+ * key. A watch may skip changes only if it reports the gap with a `missed` event.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -225,7 +225,7 @@ export class WatchingApplication {
     }
     trail.watch = undefined
     await watch.close()
-    // Yield once, so that `#follow` has recorded every change that it has read before the cursor is saved.
+    // Yield before saving the cursor, so that `#follow` can record the changes that it has already read from the watch.
     await sleep(this.#ports.host, 0)
     trail.cursor = watch.cursor
   }

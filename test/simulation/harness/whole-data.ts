@@ -30,8 +30,8 @@ export const COLD_REGIONS: readonly Partial<BootstrapRegion>[] = [
 
 const REST_MS_MAX = 60_000
 /**
- * How long after a write the check expects every replica to still have the write's result for retries. Nodes keep the
- * results of an idle session for longer than this.
+ * How long every replica must keep the result of a write in case the client retries. This is shorter than the time
+ * after which nodes discard the results of an idle client.
  */
 const OUTCOMES_MS = 50_000
 const SHOWN = 3

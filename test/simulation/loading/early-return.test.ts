@@ -103,7 +103,7 @@ describe('getOrSet with returnEarly', () => {
     expect(load).not.toHaveBeenCalled()
   })
 
-  it("delays its client's reads in a coherent region until other near caches have dropped the old value", async () => {
+  it("in a coherent region, delays the caller's next read until other near caches have dropped the old value", async () => {
     await start({}, { regions: [{ coherent: true }] })
     const near = await cluster.connect({ nearCache: true }, 'near')
     // Let time pass, because a new primary of a coherent region first waits for the leases of earlier primaries to
@@ -159,7 +159,7 @@ describe('while the loaded value is being stored in the background', () => {
     atomic: async () => (await cache.atomic().check('k', 'present').execute()).ok,
   }
 
-  it.each([false, true])('every call of the client finds the value (near cache: %s)', async (nearCache) => {
+  it.each([false, true])('the loading client finds the value with every kind of call (near cache: %s)', async (nearCache) => {
     await start({ nearCache })
     for (const [name, sees] of Object.entries(VISIBILITY_CHECKS)) {
       await run(cache.delete('k'))
@@ -174,7 +174,7 @@ describe('while the loaded value is being stored in the background', () => {
     expect(await duringStore(() => cache.getOrSet('k', () => 'second'))).toBe(LARGE)
   })
 
-  it('calls for other keys, and invalidations, do not wait', async () => {
+  it('invalidations and calls for other keys are not delayed', async () => {
     await start()
     holdLarge()
     await run(cache.getOrSet('k', () => LARGE, EARLY))
@@ -193,7 +193,7 @@ describe('while the loaded value is being stored in the background', () => {
     expect([found, Number(wasDeleted) + Number(cleared), await run(cache.keys())]).toEqual([1, 1, []])
   })
 
-  it('a miss from a delayed mget does not stay in the near cache and hide the value', async () => {
+  it('a delayed mget does not make the near cache remember the key as absent', async () => {
     await start({ nearCache: true })
     const loaded = cache.getOrSet('k', () => slowly(100, LARGE), EARLY)
     await run(cache.getOrSet('j', () => 1, EARLY))
@@ -238,7 +238,7 @@ describe('while the loaded value is being stored in the background', () => {
     clear: (by) => by.clear(),
   }
 
-  it.each(['the same', 'another'])('a change by %s client is not undone', async (who) => {
+  it.each(['the same', 'another'])('the loaded value does not overwrite a change made by %s client', async (who) => {
     await start({ nearCache: true })
     for (const [name, change] of Object.entries(CHANGES)) {
       const expected = name === 'set' ? 'new' : undefined
@@ -311,12 +311,12 @@ describe('a background write that fails', () => {
   )
 })
 
-describe('background writes in progress', () => {
+describe('background writes', () => {
   it.each([
     ['number', {}, 8, BACKGROUND_STORES_MAX],
     ['bytes', {}, BACKGROUND_BYTES_MAX / 4, 4],
     ['share of maxPending', { maxPending: 10 }, 8, 5],
-  ])('are limited in their %s, and callers beyond the limit wait', async (_, options, size, room) => {
+  ])('callers wait once the background writes reach a limit (%s)', async (_, options, size, room) => {
     await start({ ...options, timeout: '30s' }, { nodes: 1 })
     const value = Buffer.alloc(size)
     for (const round of ['a', 'b']) {
@@ -335,13 +335,13 @@ describe('background writes in progress', () => {
     }
   })
 
-  it.each([undefined, { drain: true }])('are finished by close(%o)', async (options) => {
+  it.each([undefined, { drain: true }])('close(%o) waits until the background writes have finished', async (options) => {
     await start()
     await duringStore(() => cache.getOrSet('j', () => 1, EARLY).then(() => cache.close(options)))
     expect(await run(other.mget(['j', 'k']))).toEqual([1, LARGE])
   })
 
-  it('delay close by no more than cacheTimeout', async () => {
+  it('close waits at most cacheTimeout for a stalled background write', async () => {
     await start()
     holdLarge()
     await run(cache.getOrSet('k', () => LARGE, { ...EARLY, cacheTimeout: 400 }))
