@@ -26,7 +26,7 @@ const CHANGES: Readonly<Record<string, () => Promise<unknown>>> = {
 }
 
 it.each(Object.keys(CHANGES))(
-  '%s keeps a load that began earlier from storing its value, even though the key has no entry',
+  '%s on a missing key prevents a running load from storing its value',
   async (name) => {
     let finish = (_value: string): void => {}
     const loaded = new Promise<string>((resolve) => {
@@ -35,7 +35,8 @@ it.each(Object.keys(CHANGES))(
     const caller = cache.getOrSet('k', () => loaded, { tags: 't', grace: '1m' })
     await cluster.time.advance(20)
     await cluster.run(CHANGES[name]?.() ?? Promise.reject(new Error(name)))
-    // A later caller may have to wait for the old load, whose tags are not known yet, but must not get the old value.
+    // A call that starts after the change must not get the old value. The call may still have to wait for the old load,
+    // because a load's tags are not known until it ends.
     const later = cache.getOrSet('k', () => 'new', { tags: 't' })
     await cluster.time.advance(20)
     finish('old')
@@ -81,7 +82,7 @@ it.each([
   ['t', 'new'],
   ['other', undefined],
 ])(
-  "a later caller shares a load that finds nothing, unless the load's tag is invalidated (invalidated: %s)",
+  "a caller reuses the empty result of a running load only if the load's tag is still valid (invalidated tag: %s)",
   async (tag, expected) => {
     void cache.getOrSet('k', () => after(400, undefined), { tags: 't' })
     await cluster.time.advance(100)
@@ -90,7 +91,7 @@ it.each([
   },
 )
 
-it('a load may take its whole hardTimeout', async () => {
+it('a slow load is not cut off or repeated before its hardTimeout', async () => {
   const load = vi.fn(() => after(35_000, 1))
   expect(
     await cluster.run(Promise.all([1, 2].map(() => cache.getOrSet('k', load, { hardTimeout: '2m' })))),
@@ -122,7 +123,7 @@ it('an entry without expiry stays readable for its grace period after it is mark
   expect(await cluster.run(cache.get('k', { allowStale: true }))).toBeUndefined()
 })
 
-it('a read whose tags option names an invalidated tag sees the entry as stale, and as absent after expireAfter', async () => {
+it('a read that passes a stale tag gets a stale entry until expireAfter has elapsed, and then gets nothing', async () => {
   const read = () => cluster.run(cache.getEntry('k', { tags: 't', allowStale: true }))
   await cluster.run(cache.set('k', 'old'))
   await cluster.run(cache.invalidateTags('t', { mode: 'stale', expireAfter: '2s' }))
@@ -190,7 +191,7 @@ it('an atomic group with the grace option does not make a concurrent call fail',
 const TIMEOUT_MS = 10_000
 const HARD_TIMEOUT_MS = 5_000
 
-describe('callers in 4 processes that ask for one missing key', () => {
+describe('concurrent getOrSet calls from 4 processes for one missing key', () => {
   const NAMES = ['app1', 'app2', 'app3', 'app4']
 
   /**
@@ -226,20 +227,20 @@ describe('callers in 4 processes that ask for one missing key', () => {
     answers.delete(name)
   }
 
-  it('get the value of one load', async () => {
+  it('all callers share a single load', async () => {
     const { loaders, answers } = await askAll()
     expect(await cluster.run(Promise.all(answers.values()))).toEqual(NAMES.map(() => ['answer 1']))
     expect(loaders).toHaveLength(1)
   })
 
-  it('get the value of a second load if the process that runs the first load is killed', async () => {
+  it('a second load answers the callers if the loading process is killed', async () => {
     const { loaders, answers } = await askAll()
     killApplication(loaders[0] as string, answers)
     expect(await cluster.run(Promise.all(answers.values()))).toEqual(NAMES.slice(1).map(() => ['answer 2']))
     expect(loaders).toHaveLength(2)
   })
 
-  it('get a value in time, from at most three loads, if the loading process and then the primary are killed', async () => {
+  it('the callers get a value within three loads if the loading process and the primary are both killed', async () => {
     const startMs = cluster.time.monotonicMs()
     const { loaders, answers } = await askAll()
     killApplication(loaders[0] as string, answers)
@@ -257,7 +258,7 @@ describe('callers in 4 processes that ask for one missing key', () => {
   })
 })
 
-it('an application whose whole cluster is killed answers every request in time, and has hits again afterwards', async () => {
+it('an application answers in time while all nodes are dead, and gets cache hits again once they restart', async () => {
   const keys = 10
   const client = await cluster.connect({ timeout: TIMEOUT_MS })
   const load = vi.fn(() => after(20, 'page'))

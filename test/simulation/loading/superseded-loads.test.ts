@@ -65,11 +65,11 @@ describe.each<[string, Traffic]>([
     { supersede: (_, other) => other.invalidateTags('t'), options: { returnEarly: true } },
   ],
   ['its value has 100 kB', { supersede: (_, other) => other.invalidateTags('t'), padding: 100_000 }],
-])('a key that is requested continuously while %s', (_, traffic) => {
+])('continuous getOrSet calls for one key (%s)', (_, traffic) => {
   it.each([
     [1, 2],
     [6, 3],
-  ])('keeps the callers of %d processes waiting for at most %d loads', async (processes, loadsMax) => {
+  ])('callers in %d processes wait for at most %d loads', async (processes, loadsMax) => {
     const { slowestMs, loads } = await run(processes, traffic)
     expect(slowestMs).toBeLessThan(loadsMax * (LOAD_MS + 5 * ROUND_TRIP_MS))
     // Allow one load for each of the 30 changes, plus a few for the callers that are still waiting at the end.
@@ -93,7 +93,7 @@ it('callers get the error of a failing loader within two loads, even if the key 
   expect(slowestMs).toBeLessThan(2 * (LOAD_MS + 5 * ROUND_TRIP_MS))
 })
 
-it("a caller that cannot decode a value forwarded from another client's load runs its own loader", async () => {
+it('a caller runs its own loader if it cannot decode the value that another client has loaded', async () => {
   const { cluster, cache, connect, steadily } = await timedCluster()
   const other = await connect('other')
   const regions = [cache.region('default', { version: 'v1' }), other.region('default', { version: 'v2' })]
@@ -179,7 +179,7 @@ it.each([
   ['returns a value', 'old'],
   ['finds nothing and removes the entry', undefined],
 ])(
-  'a later call does not reuse an invalidated load that sets too many tags and %s',
+  'a call does not reuse an invalidated load that exceeds the tag limit (the loader %s)',
   async (_, value) => {
     const { cluster, cache, connect } = await timedCluster({ node: { partitionCount: 4 } })
     const other = await connect('other')

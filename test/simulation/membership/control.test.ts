@@ -111,8 +111,8 @@ describe('a client', () => {
   })
 })
 
-describe('a change of the cluster', () => {
-  it('lets a further node join, and gives it replicas', async () => {
+describe('topology changes', () => {
+  it('a new node joins the cluster and receives replicas', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 40 })
     const node = cluster.addNode()
     cluster.startNode(node)
@@ -125,7 +125,7 @@ describe('a change of the cluster', () => {
     cluster.close()
   })
 
-  it('is committed exactly once when the coordinator dies during the proposal', async () => {
+  it('a change is committed exactly once if the coordinator dies while proposing it', async () => {
     for (let seed = 50; seed < 62; seed++) {
       const cluster = await createTestCluster({ nodes: 5, seed })
       const [driver, second] = cluster.nodes
@@ -145,7 +145,7 @@ describe('a change of the cluster', () => {
     }
   })
 
-  it('is committed only by the majority, and the node that was cut off learns of it afterwards', async () => {
+  it('only the majority commits a change, and an isolated node learns of the change when it reconnects', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 70 })
     const [first, second, third] = cluster.nodes
     if (first === undefined || second === undefined || third === undefined) throw new Error('three nodes')
@@ -165,7 +165,7 @@ describe('a change of the cluster', () => {
     cluster.close()
   })
 
-  it('keeps the cluster id and raises the epoch when all nodes restart at once', async () => {
+  it('the cluster keeps its id and raises its epoch when all nodes restart at once', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 80 })
     const before = agreedTopology(cluster)
     for (const node of cluster.nodes) cluster.killNode(node)
@@ -186,7 +186,7 @@ describe('a change of the cluster', () => {
     cluster.close()
   })
 
-  it('replaces a voter whose disk was lost', async () => {
+  it('the cluster replaces a voter whose disk was lost', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 90 })
     const [, node] = cluster.nodes
     if (node === undefined) throw new Error('no node')
@@ -202,7 +202,7 @@ describe('a change of the cluster', () => {
     cluster.close()
   })
 
-  it("is written to a voter's disk before that voter acknowledges it", async () => {
+  it('a voter writes a change to disk before acknowledging it', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 95 })
     const [first, second, third] = cluster.nodes
     if (first === undefined || second === undefined || third === undefined) throw new Error('three nodes')

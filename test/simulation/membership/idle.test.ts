@@ -82,10 +82,7 @@ test('an idle client causes no extra timers or messages on a node', async () => 
   await cluster.run(cache.close())
 })
 
-/**
- * The offsets at which a test pauses a node. They span two heartbeat intervals, after which the heartbeat pattern
- * repeats.
- */
+/** The points in the heartbeat cycle at which the tests pause a node. A full cycle lasts two heartbeat intervals. */
 const PHASES_MS = [0, 120, 240, 260, 380, 495]
 
 async function idleCluster(nodes = 3): Promise<[TestNode, TestNode, ...TestNode[]]> {
@@ -108,7 +105,7 @@ async function receiversOf(node: TestNode, type: number, work: () => Promise<unk
   return receivers
 }
 
-test('idle nodes keep their leases with half as many heartbeats as a node with clients sends', async () => {
+test('idle nodes halve their heartbeat rate and still keep their leases', async () => {
   const [first] = await idleCluster()
   const replicator = first.core?.dataPlane?.replicator
   const idle = await receiversOf(first, FrameType.replicate, async () => {
@@ -125,7 +122,7 @@ test('idle nodes keep their leases with half as many heartbeats as a node with c
   expect(await receiversOf(first, FrameType.replicate, () => cluster.time.advance(2000))).toHaveLength(2 * 8)
 })
 
-test('idle nodes whose heartbeat timers are out of phase skip no heartbeat', async () => {
+test('idle nodes send heartbeats at the full rate if their timers are out of phase', async () => {
   const [first, second] = await idleCluster()
   first.host.suspend()
   await cluster.time.advance(100)
@@ -135,7 +132,7 @@ test('idle nodes whose heartbeat timers are out of phase skip no heartbeat', asy
   expect(receivers.filter((nodeId) => nodeId === first.nodeId)).toHaveLength(8)
 })
 
-test('nodes with timers aligned to the wall clock keep their leases and partitions when that clock jumps', async () => {
+test('a wall clock jump costs no node its leases or partitions, even with timers aligned to that clock', async () => {
   const [first, second] = await idleCluster()
   for (const { host } of cluster.nodes)
     Object.assign(host, { alignedMs: (delayMs: number) => alignedTo(Math.floor(host.wallMs()), delayMs) })
@@ -144,7 +141,7 @@ test('nodes with timers aligned to the wall clock keep their leases and partitio
   const hasLeases = () => replicator?.primaries.every((replica) => replicator.reads.hasLease(replica))
   for (const jumpMs of [20, -40, 140, -120, -3_600_010, 3_600_010]) {
     second.host.jumpWallClock(jumpMs)
-    // After a long jump, wait for the next heartbeat, because the jump invalidates the leases until then (R24).
+    // A large clock jump invalidates the leases, so wait until the next heartbeat has renewed them (R24).
     if (Math.abs(jumpMs) > 500) await cluster.waitFor(() => hasLeases() === true, 600)
     for (let ms = 0; ms < 2000; ms += 20) {
       await cluster.time.advance(20)
@@ -156,7 +153,7 @@ test('nodes with timers aligned to the wall clock keep their leases and partitio
   expect(await receiversOf(first, FrameType.replicate, () => cluster.time.advance(2000))).toHaveLength(2 * 4)
 })
 
-test.each(PHASES_MS)('an idle node that stalls for 0.8 s loses no partition (at %i ms)', async (phaseMs) => {
+test.each(PHASES_MS)('an idle node keeps its partitions if it stalls for 0.8 s (%i ms into the heartbeat cycle)', async (phaseMs) => {
   const [first, second] = await idleCluster()
   const epoch = first.core?.control.epoch
   await cluster.time.advance(phaseMs)
@@ -167,7 +164,7 @@ test.each(PHASES_MS)('an idle node that stalls for 0.8 s loses no partition (at 
   expect(first.core?.control.epoch).toBe(epoch)
 })
 
-test.each(PHASES_MS)('an idle node that hangs is replaced after 1.1 s (at %i ms)', async (phaseMs) => {
+test.each(PHASES_MS)('an idle node is replaced after hanging for 1.1 s (%i ms into the heartbeat cycle)', async (phaseMs) => {
   const [first, second, ...others] = await idleCluster()
   await cluster.time.advance(phaseMs)
   second.host.pause()
@@ -177,7 +174,7 @@ test.each(PHASES_MS)('an idle node that hangs is replaced after 1.1 s (at %i ms)
   expect(primaries).toHaveLength(8)
 })
 
-test('a node contacts only the voters, but contacts all nodes while it cannot reach a majority of the voters', async () => {
+test('a node contacts non-voters only while it cannot reach a majority of the voters', async () => {
   const [first] = await idleCluster(8)
   const voters: string[] = first.core?.control.topology?.voters.map(({ nodeId }) => nodeId) ?? []
   const [node = first, ...others] = cluster.nodes.filter(({ nodeId }) => !voters.includes(nodeId))

@@ -9,7 +9,7 @@ import { GossipCluster } from '../harness/gossip-cluster.ts'
 const SIZES = [3, 4, 5, 7]
 
 describe('a killed process', () => {
-  it.each(SIZES)('in a cluster of %i nodes is proven dead on all other nodes within 100 ms', async (size) => {
+  it.each(SIZES)('is known to be dead by all other nodes within 100 ms (%i nodes)', async (size) => {
     for (let seed = 1; seed <= 5; seed++) {
       const cluster = await GossipCluster.started(size, seed)
       await cluster.time.advance(137 * seed)
@@ -24,7 +24,7 @@ describe('a killed process', () => {
     }
   })
 
-  it('is declared dead after the suspicion timeout, but not proven dead, if only one other node is left', async () => {
+  it('is detected only by the suspicion timeout in a cluster of two nodes', async () => {
     const cluster = await GossipCluster.started(2)
     cluster.kill(cluster.node(2))
     await cluster.time.advance(1900)
@@ -34,7 +34,7 @@ describe('a killed process', () => {
     expect(cluster.losses).toMatchObject([{ nodeId: 'n2', verdict: 'dead', proven: false }])
   })
 
-  it('is proven dead when its node restarts at once, and the new process counts as alive', async () => {
+  it('is known to be dead as soon as a new process of the same node appears', async () => {
     for (let seed = 1; seed <= 5; seed++) {
       const cluster = await GossipCluster.started(3, seed)
       const victim = cluster.node(3)
@@ -53,7 +53,7 @@ describe('a killed process', () => {
     }
   })
 
-  it('is declared dead about three seconds after a power loss, and is proven dead once its node restarts', async () => {
+  it('after a power loss, peers presume the process dead in about 3 s, and are certain once its node restarts', async () => {
     const cluster = await GossipCluster.started(3)
     const victim = cluster.node(3)
     const first = victim.incarnation
@@ -74,7 +74,7 @@ describe('a killed process', () => {
 
 describe('a hung process', () => {
   it.each(SIZES)(
-    'among %i nodes is declared dead after about three seconds, but not proven dead',
+    'is declared dead by timeout after about three seconds, without proof that it has ended (%i nodes)',
     async (size) => {
       for (let seed = 1; seed <= 4; seed++) {
         const cluster = await GossipCluster.started(size, seed)
@@ -94,7 +94,7 @@ describe('a hung process', () => {
     },
   )
 
-  it('that resumes after it was declared dead refutes the verdict and counts as alive again', async () => {
+  it('counts as alive again if it resumes after being declared dead', async () => {
     const cluster = await GossipCluster.started(3)
     const hung = cluster.node(2)
     hung.host.pause()
@@ -130,7 +130,7 @@ describe('a hung process', () => {
     },
   )
 
-  it('is not declared dead if its refutation waits unread in the socket of a briefly stalled peer', async () => {
+  it('a briefly stalled peer reads the pending refutation instead of declaring the process dead', async () => {
     const cluster = await GossipCluster.started(3)
     const [judge, accused] = [cluster.node(1), cluster.node(2)]
     accused.host.pause()
@@ -161,9 +161,9 @@ describe('a hung process', () => {
   })
 })
 
-describe('a network cut', () => {
+describe('network cuts', () => {
   it.each([3, 5])(
-    'between two of %i nodes causes no suspicion as long as both can reach the other nodes',
+    'a cut between two of %i nodes causes no suspicion while both can reach the other nodes',
     async (size) => {
       for (let seed = 1; seed <= 4; seed++) {
         const cluster = await GossipCluster.started(size, seed)
@@ -174,14 +174,14 @@ describe('a network cut', () => {
     },
   )
 
-  it('in only one direction causes no node to be suspected', async () => {
+  it('a one-way cut causes no node to be suspected', async () => {
     const cluster = await GossipCluster.started(3)
     cluster.network.cut('n1', 'n2')
     await cluster.time.advance(20_000)
     expect(cluster.changes).toEqual([])
   })
 
-  it('that isolates a node makes both sides declare each other dead until it heals', async () => {
+  it('an isolated node and its peers consider each other dead until the cut heals', async () => {
     const cluster = await GossipCluster.started(5)
     const lonely = cluster.node(3)
     for (const node of cluster.nodes) if (node !== lonely) cluster.cutBoth(node, lonely)
@@ -237,7 +237,7 @@ describe('a node that leaves', () => {
 })
 
 describe('a bad network', () => {
-  it('that delays every fifth frame causes no node to be declared dead', async () => {
+  it('no node is declared dead when every fifth frame is delayed', async () => {
     for (let seed = 1; seed <= 12; seed++) {
       // A slow frame models a lost packet, whose retransmission takes 10 to 50 times the latency.
       const network = { latencyMinMs: 0.5, latencyMaxMs: 6, slowShare: 0.2 }
@@ -264,7 +264,7 @@ describe('gossip', () => {
     expect(cluster.node(1).ahead.length).toBeGreaterThan(0)
   })
 
-  it('declares a process dead that is listed in the topology but has never answered', async () => {
+  it('declares a process dead if it is listed in the topology but has never answered', async () => {
     const cluster = new GossipCluster(3)
     cluster.startNode(cluster.node(1))
     cluster.startNode(cluster.node(2))

@@ -18,7 +18,7 @@ function setLink(cluster: ScriptedCluster, how: 'cut' | 'heal', a: TestNode, b: 
 }
 
 describe('the set of voters', () => {
-  it('keeps a long-absent node, whose return then restores the majority after another crash', async () => {
+  it('a long-absent node remains a voter, so its return restores the majority after a second node crashes', async () => {
     const cluster = await ScriptedCluster.start()
     await cluster.fill(['key'], 'value')
     cluster.killNode(cluster.node(0))
@@ -29,14 +29,14 @@ describe('the set of voters', () => {
     expect(await cluster.read(['key'])).toEqual(['value'])
   })
 
-  it('gains a fourth node before a voter that stays down is removed', async () => {
+  it('a non-voting node is made a voter to replace a voter that stays down', async () => {
     const cluster = await ScriptedCluster.start({ nodes: 4 })
     cluster.killNode(cluster.node(0))
     await cluster.waitFor(() => !votersOf(cluster).includes('node-1'), 45_000)
     expect(votersOf(cluster)).toEqual(['node-2', 'node-3', 'node-4'])
   })
 
-  it('does not shrink from three to two because of an outdated proposal', async () => {
+  it('an outdated proposal cannot reduce the voters from three to two', async () => {
     const cluster = await ScriptedCluster.start()
     for (const { nodeId, diskId } of cluster.record.voters)
       cluster.node(2).core?.control.propose({ kind: 'VoterRemoved', nodeId, diskId })
@@ -45,10 +45,10 @@ describe('the set of voters', () => {
   })
 })
 
-describe('a link that stays cut', () => {
+describe('a permanently cut link between two replicas', () => {
   const two = { node: { partitionCount: 1, replicationFactor: 2 } }
 
-  it('does not keep a partition with two copies from accepting writes', async () => {
+  it('a partition with only these two replicas still accepts writes', async () => {
     const cluster = await ScriptedCluster.start(two)
     const [primary, follower] = cluster.replicas()
     setLink(cluster, 'cut', primary, follower)
@@ -61,7 +61,7 @@ describe('a link that stays cut', () => {
     expect(cluster.content(follower).size).toBe(1)
   })
 
-  it('does not make a primary drop its only follower if the primary was also unable to reach the voters', async () => {
+  it('a primary does not drop its only follower right after regaining contact with the voters', async () => {
     const cluster = await ScriptedCluster.start(two)
     const [primary, follower] = cluster.replicas()
     const third = cluster.nodes.find((node) => node !== primary && node !== follower) as TestNode
@@ -74,7 +74,7 @@ describe('a link that stays cut', () => {
     expect(propose.mock.calls.map(([{ kind }]) => kind)).not.toContain('InSyncShrunk')
   })
 
-  it('does not keep a new primary waiting for a replica that the takeover does not need', async () => {
+  it('a new primary takes over without the unreachable replica if it does not need that replica', async () => {
     const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
     await cluster.fill(['key'], 'value')
     const [former, next, third] = cluster.replicas()
@@ -87,7 +87,7 @@ describe('a link that stays cut', () => {
     expect(cluster.replicas()).not.toContain(third)
   })
 
-  it('keeps a new primary waiting for a replica that may hold the only copy of an acknowledged write', async () => {
+  it('a new primary waits if the unreachable replica may hold the only copy of an acknowledged write', async () => {
     const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
     const [former, a, b] = cluster.replicas()
     setLink(cluster, 'cut', a, b)

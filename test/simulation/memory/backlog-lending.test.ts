@@ -65,7 +65,7 @@ it('watching one key makes all nodes keep their backlog, so that the watch can r
   expect((await cluster.run(resumed[Symbol.asyncIterator]().next())).value).toMatchObject({ type: 'set' })
 })
 
-it('a primary keeps the records that a stalled follower lacks, and shrinks its backlog after the catch-up', async () => {
+it('a primary shrinks its backlog only after a stalled follower has caught up', async () => {
   await start()
   await write(35)
   const ends = () =>
@@ -93,7 +93,7 @@ it('nodes keep their whole backlog while another node runs an older release', as
   expect(backlogMib().slice(1)).toEqual([8, 8])
 })
 
-it('a node recognizes a log as a prefix of its own if that log ends just before the oldest backlog record', async () => {
+it('the log prefix check accepts a log that ends directly before the oldest record in the backlog', async () => {
   await start()
   await write(10)
   for (const { replicator } of planes())

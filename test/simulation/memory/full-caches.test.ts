@@ -92,8 +92,8 @@ function contextOf(cache: StoredCache, nextVersion: StoredCache, call: ClientCal
   } satisfies CallContext
 }
 
-describe.each(CASES)('$nodes nodes of $limitMib MiB, full of values of $fillerBytes bytes', (given) => {
-  it('accept every kind of call', async () => {
+describe.each(CASES)('a full cluster ($nodes nodes of $limitMib MiB, values of $fillerBytes bytes)', (given) => {
+  it('accepts every kind of call', async () => {
     const { cluster, cache, fill } = await start(given)
     const store = memoryStore<unknown>()
     const plain = cache.region('default', { version: 'v1' }) as StoredCache
@@ -119,7 +119,7 @@ describe.each(CASES)('$nodes nodes of $limitMib MiB, full of values of $fillerBy
     expect(failures).toEqual([])
   })
 
-  it('accept the largest possible atomic group', async () => {
+  it('accepts the largest possible atomic group', async () => {
     const { cluster, cache } = await start(given)
     const group = cache.atomic()
     for (let i = 0; i < 8; i++) group.set(`{group}:${i}`, new Uint8Array(63 * KIB))
@@ -127,7 +127,7 @@ describe.each(CASES)('$nodes nodes of $limitMib MiB, full of values of $fillerBy
     cluster.close()
   })
 
-  it('evict entries to make room for a value that is larger than their free memory', async () => {
+  it('evicts entries to make room for a value that is larger than the free memory', async () => {
     const { cluster, cache } = await start(given)
     const value = new Uint8Array(Math.min(VALUE_BYTES_MAX - KIB, 0.4 * given.limitMib * MIB))
     await cluster.run(cache.set('large', value, { durability: 'all', timeout: 10_000 }))
@@ -137,7 +137,7 @@ describe.each(CASES)('$nodes nodes of $limitMib MiB, full of values of $fillerBy
     cluster.close()
   })
 
-  it('cache a value that is written through to the database', async () => {
+  it('caches a value that is written through to the database', async () => {
     const { cluster, cache } = await start(given)
     let loads = 0
     const rows = memoryStore<unknown>()
@@ -172,7 +172,7 @@ describe('a full node of 16 MiB', () => {
     expect(await run(us.cache.get('key'))).toBe('value')
   })
 
-  it('evicts nothing for a value that it could never keep', async () => {
+  it('evicts nothing for a value that is too large to be stored', async () => {
     const { cluster, cache } = await start(SMALL)
     const evictions = async (): Promise<number> => (await cluster.run(cache.region(PAGES).stats())).evictions
     await cluster.time.advance(1000)
@@ -222,7 +222,7 @@ describe('a full node of 16 MiB', () => {
     expect(mostBytes).toBe(2 * MIB)
   })
 
-  it('accepts writes as an embedded cache while a watch is open', async () => {
+  it('a full embedded cache accepts writes while a watch is open', async () => {
     const cache = await connect({ embedded: { memory: '16mb' }, compression: false })
     const watch = await cache.watch({ pattern: 'watched:*' })
     const value = new Uint8Array(50 * KIB)

@@ -91,8 +91,8 @@ async function findings(): Promise<string[]> {
   return checkMemory(topology, reports).map(({ code }) => code)
 }
 
-describe('a full cluster keeps its sessions and its newest pages', () => {
-  it('while a node with less memory joins', async () => {
+describe('a full cluster', () => {
+  it('keeps its budgeted region and its newest entries while a node with less memory joins', async () => {
     await start({ eachNode: limitOf('node-4', 12) })
     await write(700)
     cluster.startNode(cluster.addNode())
@@ -102,7 +102,7 @@ describe('a full cluster keeps its sessions and its newest pages', () => {
     expect(await findings()).toEqual(['memory-uneven'])
   })
 
-  it('while the copies of a dead node are created on the others', async () => {
+  it('keeps its budgeted region and its newest entries while it replaces the replicas of a dead node', async () => {
     await start({ nodes: 4 })
     await write(900)
     cluster.killNode(cluster.nodes[3] as TestNode)
@@ -111,7 +111,7 @@ describe('a full cluster keeps its sessions and its newest pages', () => {
     expect(await findings()).toEqual([])
   })
 
-  it('when a restarted node has taken its partitions back', async () => {
+  it('keeps its budgeted region and its newest entries when a restarted node takes its partitions back', async () => {
     await start({})
     await write(700)
     const node = cluster.nodes[2] as TestNode
@@ -122,7 +122,7 @@ describe('a full cluster keeps its sessions and its newest pages', () => {
     await expectKept(300)
   })
 
-  it('while one of its nodes does not support memory quotas', async () => {
+  it('keeps its budgeted region and its newest entries if one node does not support memory quotas', async () => {
     await start({ eachNode: (nodeId) => (nodeId === 'node-2' ? { featureLevels: { min: 1, max: 6 } } : {}) })
     const types = new Set<number | undefined>()
     cluster.network.onDelivery = (_from, _to, body) => types.add(body[0])
@@ -153,8 +153,8 @@ describe('a region that is close to its size limit', () => {
     await cluster.run(cache.mset(Array.from({ length: 1250 }, (_, i) => [`key-${i}`, i] as const)))
     for (const { replicator } of planes()) {
       const answered = replicator.peerAnswered.bind(replicator)
-      // Evict as a write would, directly after the peer's answer. A real event loop reads several sockets in one turn,
-      // but the simulated loop delivers only one frame.
+      // Run the eviction step of a write, to imitate a write that arrives in the same event-loop turn as the peer's
+      // answer. A real write cannot be used, because the simulated event loop delivers only one frame per turn.
       vi.spyOn(replicator, 'peerAnswered').mockImplementation((node, body) => {
         answered(node, body)
         replicator.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
@@ -175,7 +175,7 @@ describe('keys with one hash tag', () => {
   })
 })
 
-it('fragmentation left by evicted large values causes no evictions in a region within its budget', async () => {
+it('memory fragmentation causes no evictions in a region that is within its budget', async () => {
   const regions = [{}, { name: 'kept', sizeBytes: 8 * MIB }, { name: 'sessions', sizeBytes: 8 * MIB }]
   await start({ nodes: 1, node: { ...SMALL, memoryLimitBytes: 32 * MIB }, regions })
   const large = Buffer.alloc(100_000, 'abcdefg')

@@ -103,7 +103,7 @@ describe('a follower that runs out of memory in the middle of a batch', () => {
     expect(held).toBe(applied)
   })
 
-  it("never stores its position in another site's changes without the changes at that position", async () => {
+  it('never applies only part of a batch that comes from another site', async () => {
     const { eu, us } = await linkedSites(['eu', 'us'], {
       cluster: { nodes: 3, node: PAIR },
       client: { compression: false },
@@ -150,7 +150,7 @@ describe('a node without free memory', () => {
     expect(cluster.plane(primary).replicator.counters.lagging).toBe(0)
   })
 
-  it('keeps replicating a large value that it accepted, even after refusing another large value', async () => {
+  it('still receives an accepted large value after refusing a second large value', async () => {
     const cluster = await ScriptedCluster.start({ node: { partitionCount: 6 } })
     const [primary, full] = cluster.replicas()
     const [refused, taken] = cluster.plane(primary).replicator.primaries
@@ -203,7 +203,7 @@ describe('a node without free memory', () => {
   })
 
   it.each([1, 300_000])(
-    'gives up a takeover to the replica that holds the last value if that value (%i bytes) does not fit',
+    'lets another replica become primary if it has no room for the last written value (%i bytes)',
     async (bytes) => {
       const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
       const [primary, full, holder] = cluster.replicas()
@@ -220,7 +220,7 @@ describe('a node without free memory', () => {
     },
   )
 
-  it('does not cause the primary to leak a large value whose write has failed', async () => {
+  it('the primary frees a large value after failing to replicate it to the full node', async () => {
     const cluster = await ScriptedCluster.start({ node: PAIR })
     const [primary, full] = cluster.replicas()
     useUpMemory(full)

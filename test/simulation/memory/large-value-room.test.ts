@@ -1,6 +1,6 @@
 /**
- * Tests that a full node evicts entries for a large value only if it can keep that value, and never evicts them from a
- * region with a budget.
+ * Tests how a full node makes room for a large value. The node evicts entries only if it can then keep the value, and
+ * never evicts from a region that has a memory budget.
  */
 
 import { randomBytes } from 'node:crypto'

@@ -58,7 +58,7 @@ it('a write waits for a near cache that the stopping primary cannot reach', asyn
   expect(await write()).toBeGreaterThan(PAUSE_MS_MAX)
 })
 
-it('a write waits for the leases of a crashed primary, even if the next primary stops gracefully', async () => {
+it("a write waits for a crashed primary's leases to expire, even if a graceful handover follows the crash", async () => {
   const { cluster, primary, beginStop, write, cutOffReader } = await open()
   cutOffReader()
   cluster.killNode(primary())
@@ -67,7 +67,7 @@ it('a write waits for the leases of a crashed primary, even if the next primary 
   expect(await write()).toBeGreaterThan(PAUSE_MS_MAX)
 })
 
-it('a write waits for the leases of a crashed primary, even if the previous primary stopped gracefully', async () => {
+it("a write waits for a crashed primary's leases to expire, even if a graceful handover preceded the crash", async () => {
   const { cluster, primary, beginStop, read, write, cutOffReader } = await open()
   await beginStop()
   await cluster.time.advance(2000)

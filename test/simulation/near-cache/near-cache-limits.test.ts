@@ -12,8 +12,8 @@ function numbered(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, i) => `${prefix}${i}`)
 }
 
-describe('near caches at their limits', () => {
-  it('still learn of changes after a paused client has left too many notifications unread', async () => {
+describe('near cache limits', () => {
+  it('a near cache still learns of changes after its paused client has left too many notifications unread', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 1, node: { partitionCount: 1 } })
     const other = await cluster.connect({}, 'other')
     const idle = await cluster.connect({ nearCache: { maxEntries: 20_000 } }, 'idle')
@@ -35,9 +35,9 @@ describe('near caches at their limits', () => {
     expect(keys.filter((key) => idle.peek(key) !== undefined)).toEqual(['k0'])
   })
 
-  it('keep the entries that a client reads, however often these entries change', async () => {
-    // Disable random network delays, because a near cache is emptied by design once its client is 64 KiB behind in
-    // confirming changes.
+  it('a near cache in update mode keeps its entries, however often they change', async () => {
+    // Disable random network delays. They could leave 64 KiB of change notifications unconfirmed, and at that limit the
+    // near cache is emptied by design.
     cluster = await createTestCluster({ nodes: 1, network: { slowShare: 0 } })
     const near = await cluster.connect({ nearCache: { mode: 'update' }, compression: false })
     const other = await cluster.connect({ compression: false }, 'other')
@@ -53,7 +53,7 @@ describe('near caches at their limits', () => {
     expect(events).not.toContain('flush')
   })
 
-  it('report every locally read key to the nodes, so that the nodes do not evict the key', async () => {
+  it('a near cache reports every locally read key, so that the nodes do not evict these keys', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 3, regions: [{ maxEntries: 2000 }] })
     const near = await cluster.connect({ nearCache: true })
     const other = await cluster.connect({}, 'other')
@@ -68,7 +68,7 @@ describe('near caches at their limits', () => {
     expect(hot.filter((key) => near.peek(key) === undefined)).toEqual([])
   })
 
-  it('discard their entries of a region that is dropped and created again', async () => {
+  it('a near cache discards the entries of a region that is dropped and created again', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 4, regions: [{}, { name: 'short' }] })
     const near = await cluster.connect({ nearCache: true })
     const other = await cluster.connect({}, 'other')

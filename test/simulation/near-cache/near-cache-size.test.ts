@@ -9,7 +9,7 @@ it.each([
   ['a string of ASCII', 'x'.repeat(30_000), 3],
   ['another text', '€'.repeat(20_000), 2],
   ['an object', { text: 'x'.repeat(30_000) }, 1],
-])('a near cache counts %s by its size in memory, however well it compresses', async (_, value, kept) => {
+])('a near cache counts the uncompressed size of a value towards maxBytes (%s)', async (_, value, kept) => {
   cluster = await createTestCluster({ nodes: 3, seed: 1 })
   const cache = await cluster.connect({ nearCache: { maxBytes: 100_000 } })
   const keys = Array.from({ length: 10 }, (_, at) => `k${at}`)
