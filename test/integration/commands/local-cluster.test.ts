@@ -128,7 +128,7 @@ it('`up` preserves the log of a crashed node across repeated restarts', async ()
 it.each([
   ['down', 0],
   ['a crash', 3],
-])('after %s has ended all nodes, `up` exits with code %i', async (cause, code) => {
+])('when all nodes have ended because of %s, `up` exits with code %i', async (cause, code) => {
   await init(1)
   const { child, ended } = launch(['up', '--config', config], { stdio: ['ignore', 'pipe', 'ignore'] })
   let said = ''
@@ -158,12 +158,13 @@ it('`health` distinguishes a node that waits for its cluster from a node that is
     stdout: expect.stringContaining('alive'),
   })
 
-  // `up` must report the port as in use. The node on that port belongs to this cluster, but `up` did not start it.
+  // `up` must report the port as in use, because `up` did not start the node on that port. It makes no difference that
+  // the node belongs to this cluster.
   expect(await ringcache('up', '--detach')).toMatchObject({
     code: 1,
     stderr: expect.stringContaining(`Port ${PORT} for node1 is already in use`),
   })
-  // The repository's script `cluster.mjs` did not start the running node either, and therefore lists it as foreign.
+  // The script `cluster.mjs` must list the running node as "foreign", which means that the script did not start it.
   const script = [resolve(import.meta.dirname, '../../../scripts/cluster.mjs'), '--config', config, 'status']
   await expect.poll(() => spawnSync(process.execPath, script).stdout.toString()).toMatch(/node1 .* foreign/)
 })
@@ -226,7 +227,7 @@ it('`down` names the node that it waits for, and fails if that node dies while s
   await expect.poll(() => said).toContain('node1 died while it stopped')
 })
 
-it('a node that is slow to stop is killed only once its snapshot stops making progress', async () => {
+it("the launcher does not kill a stopping node while the node's snapshot is making progress", async () => {
   const node = await startFakeNode('')
   let looks = 0
   const failure = await node.stop({ limitMs: 0, stillMs: 10, saved: () => `${Math.min(++looks, 10)}` })
@@ -249,8 +250,8 @@ it('`down` does not stop an unrelated process that has the pid of a former node'
   expect(await stopsProcess(main, 'start', '--config', config)).toBe(0)
   expect(await stopsProcess(flag, main, 'start', '--config', join(folder, 'other.yaml'))).toBe(0)
   expect(await stopsProcess(flag, main, 'start', '--config', join(folder, 'inner/cluster.yaml'))).toBe(0)
-  // The launcher starts nodes with exactly these command lines, so these processes must be stopped. The second file is
-  // the configuration that the launcher generates for `--nodes 5`.
+  // Processes with these command lines must be stopped, because the launcher starts its nodes in exactly this way.
+  // `5-nodes.yaml` is the configuration that the launcher generates for `--nodes 5`.
   for (const file of [config, join(folder, '.ringcache/5-nodes.yaml')])
     expect(await stopsProcess(flag, main, 'start', '--config', file)).toBe(1)
 })

@@ -10,7 +10,7 @@ import { PATIENT } from '../../support/runner/patience.ts'
 
 const PORT = 8490
 const LONGEST = 'x'.repeat(1024)
-/** Keys with unusual characters, some of which would control the terminal, break the line or reverse its text. */
+/** Keys with unusual characters, such as a terminal escape sequence, a line break and a right-to-left override. */
 const ODD = ['a\u001b[2Jb', 'line\nbreak', 'tab\tquote"', 'rtl\u202etxt', ' space ', 'é漢😀']
 
 interface Listed {
@@ -92,7 +92,7 @@ it('`lock break` passes a lock to the next client, but only if --token matches t
   expect((await ringcache('break', 'report', '--token', 'x')).stderr).toContain('ringcache lock list')
 })
 
-it('locks with unusual or very long keys are listed on one line each, and can be broken', async () => {
+it('the `lock` commands can list and break locks with unusual or very long keys', async () => {
   const keys = [...ODD, LONGEST]
   for (const key of keys) await take(key)
   const { stdout } = await ringcache('list')

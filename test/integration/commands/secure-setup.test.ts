@@ -15,7 +15,7 @@ import { PATIENT, PATIENT_COMMAND } from '../../support/runner/patience.ts'
 
 const PORT = 17_960
 
-it('a cluster secured with `cert init` and `token create` gets its access rules back from a backup', async () => {
+it('restoring a backup brings back the access rules of a cluster that uses TLS and tokens', async () => {
   using setup = configure(PORT, 1, { backup: { storage: { type: 'directory', path: 'backups' } } })
   const config = join(setup.folder, 'cluster.yaml')
   const command = async (...args: string[]) => {

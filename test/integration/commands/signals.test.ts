@@ -20,8 +20,8 @@ const PORT = 9220
 /** A command prefix that runs a command as PID 1 of a new PID namespace, as in a container. */
 const CONTAINER = ['unshare', '--pid', '--fork', '--kill-child', '--mount-proc']
 /**
- * Delays after the launch that span a node's startup, in milliseconds. The startup phase that each delay hits depends
- * on the machine.
+ * The delays between launching a node and sending it a signal, in milliseconds. The delays are spread over the node's
+ * startup, but the phase in which a signal arrives depends on the machine.
  */
 const MOMENTS_MS = [0, 5, 50, 200, 750]
 
@@ -62,7 +62,7 @@ function waitForOutput(stream: Readable | null, text: string): Promise<string> {
 }
 
 describe('a node', () => {
-  it.each(MOMENTS_MS)('is ended by SIGTERM %i ms after it was launched', async (delayMs) => {
+  it.each(MOMENTS_MS)('exits on a SIGTERM that is sent %i ms after the launch', async (delayMs) => {
     using cluster = configure(PORT, 1)
     const node = launchForTest(cluster.start(1), 'ignore')
     await sleep(delayMs)
@@ -131,20 +131,20 @@ describe('a node', () => {
   )
 })
 
-describe('a node behind an init process, as compose.yaml starts it', () => {
+describe('running nodes under an init process', () => {
   // A shell loop that waits until the program has replaced the forked shell. Until then, that shell could catch a
   // signal that is meant for the program.
   const forked = 'while [ /proc/$node/exe -ef /proc/$$/exe ]; do :; done'
   const init = `trap "kill -TERM \\$node" TERM; "$@" & node=$!; ${forked}; echo up; wait $node; wait $node`
 
-  it('has `init: true` in every service of compose.yaml', () => {
+  it('compose.yaml sets `init: true` for every service', () => {
     const compose = parse(readFileSync(resolve(import.meta.dirname, '../../../compose.yaml'), 'utf8'), {
       merge: true,
     })
     for (const service of Object.values(compose.services)) expect(service).toMatchObject({ init: true })
   })
 
-  it.for(MOMENTS_MS)('is ended by SIGTERM %i ms after it was launched', async (delayMs, { skip }) => {
+  it.for(MOMENTS_MS)('a node exits on a SIGTERM that is sent %i ms after the launch', async (delayMs, { skip }) => {
     const problem = containerProblem()
     if (problem !== undefined) skip(problem)
     using cluster = configure(PORT + 6, 1)

@@ -103,7 +103,7 @@ it('`site add` asks before emptying the new site, and `site sync` sends changes 
   expect(sync.output()).toMatch(/stopped\n$/)
 })
 
-it('the examples of the guide warm a new site and merge a conflict', async () => {
+it("the guide's examples for warming a new site and for merging conflicting writes both work", async () => {
   const [merging, warming] = examples('ts').filter(({ name }) => name.startsWith('sites: ')) as [
     Example,
     Example,

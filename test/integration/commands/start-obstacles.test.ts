@@ -1,6 +1,6 @@
 /**
- * Tests that `ringcache up` reports why a node cannot serve, and exits if only an operator can fix the cause. The nodes
- * run with `log.level: silent`.
+ * Tests that `ringcache up` reports why a node cannot serve. The command must also exit if only an operator can fix the
+ * cause. The nodes run with `log.level: silent`.
  */
 
 import { readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
@@ -56,7 +56,7 @@ it('`up` fails while a decommissioned node is still running, and succeeds once t
   expect(await up()).toMatchObject({ code: 0 })
 })
 
-it('`up` reports a hung node and why its peer cannot serve, and waits until both nodes serve', async () => {
+it('`up` reports that a hung node keeps its peer from serving, and waits for both nodes', async () => {
   await start(2)
   await kill('node1')
   const pid = Number(new NodeProcess(homeOf(config), 'node2').pid())
@@ -87,7 +87,7 @@ it('`up` fails if the configured address of a running node has changed', async (
   expect(await up()).toMatchObject(failure(1, /node1 cannot serve: it was started at 127.0.0.1:24051/))
 })
 
-it('`up` fails if the running nodes refuse the node that it starts', async () => {
+it('`up` fails if the running nodes refuse the newly started node', async () => {
   await start(3)
   await kill('node3')
   await expect

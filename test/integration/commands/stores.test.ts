@@ -20,7 +20,7 @@ import { folderForSuite } from '../../support/runner/temporary-folder.ts'
 
 const PORT = 21_490
 const TOKENS = { admin: newToken(new SeededRandom(1)), web: newToken(new SeededRandom(2)) }
-/** A key with characters that would clear the screen, break the line or reverse its text. */
+/** A key that contains a clear-screen escape sequence, a line break and a right-to-left override. */
 const ODD = 'a\u001b[2Jb\nc\u202ed'
 // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters must not be printed
 const CONTROL_CHARACTERS = /[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u202a-\u202e]/
@@ -46,7 +46,7 @@ function rowsOf(store: Database): Record<string, number> {
   return Object.fromEntries(store.rows)
 }
 
-describe('on a cluster', () => {
+describe('data stores with a cluster', () => {
   const folder = folderForSuite()
   let cluster: NodeCluster
 
@@ -107,7 +107,7 @@ describe('on a cluster', () => {
     expect(rowsOf(store)).toEqual({ [ODD]: 1, kept: 1 })
   })
 
-  it("`store failed` shows the database's reason, and `store retry` queues the write for another flush", async () => {
+  it('`store failed` shows why the database refused a write, and `store retry` queues the write again', async () => {
     await using cache = await clientOf('admin')
     const store = database()
     const region = open(cache, 'refused', store)
@@ -201,7 +201,7 @@ describe('on a cluster', () => {
     expect(rowsOf(store)).toEqual({ flushed: 2, pending: 2 })
   })
 
-  it('a restore creates a missing region with its write mode', async () => {
+  it('a restore recreates a dropped write-through region as write-through', async () => {
     await json('region create lost --write through')
     await json('snapshot create two')
     await json('region drop lost --accept-loss')
@@ -211,7 +211,7 @@ describe('on a cluster', () => {
     )
   })
 
-  it('a role can write to and flush its permitted regions, but cannot see pending writes of other regions', async () => {
+  it('a role can use the data stores of only the regions that it is permitted to access', async () => {
     await using cache = await clientOf('web')
     const [carts, users] = [database(), database({ ada: 1 })]
     await cache.region<number>('carts', { store: carts, flushInterval: 50 }).set('1', 1)
@@ -242,7 +242,7 @@ describe('on a cluster', () => {
   })
 })
 
-describe('in an embedded cache', () => {
+describe('data stores with an embedded cache', () => {
   const regions = [
     { name: 'read' },
     { name: 'through', write: 'through' },

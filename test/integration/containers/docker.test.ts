@@ -42,7 +42,7 @@ describe('Dockerfile', () => {
     rmSync(folder, { recursive: true, force: true })
   })
 
-  it('starts from a pinned release of Node.js and does not run as root', () => {
+  it('builds a non-root image from a pinned release of Node.js', () => {
     expect(image.base).toMatch(/^node:2\d-/)
     expect(image.user).toBe('1000:1000')
   })
@@ -69,7 +69,7 @@ describe('Dockerfile', () => {
     expect(realpathSync(path.dirname(nodes[0]?.dataDir ?? ''))).toBe(realpathSync(path.join(app, 'data')))
   })
 
-  it('can start tracing with an exporter', () => {
+  it('builds an image in which tracing can start with an exporter', () => {
     const program = `const { startTracing } = await import('ringcache/otel')
       await (await startTracing({ endpoint: 'http://127.0.0.1:${PORT}', serviceName: 'image' })).stop()
       console.log('traced')`
@@ -77,7 +77,7 @@ describe('Dockerfile', () => {
     expect(execFileSync(process.execPath, ['--input-type=module', '-e', program], options)).toBe('traced\n')
   })
 
-  it('runs a node that passes the health check and shuts down cleanly on SIGTERM', async () => {
+  it('builds an image whose node passes the health check and shuts down cleanly on SIGTERM', async () => {
     const config = path.join(folder, 'cluster.yaml')
     // Enable JWT authentication to check that the image contains the package `jose`.
     const auth = `auth: { jwt: { secret: ${'s'.repeat(32)} } }`
@@ -107,7 +107,7 @@ describe('Dockerfile', () => {
 })
 
 describe('compose.yaml', () => {
-  it('starts the nodes of its configuration, each under its own name', () => {
+  it('defines a service for each node in the cluster configuration', () => {
     const compose = parse(readFileSync(path.join(ROOT, 'compose.yaml'), 'utf8'), { merge: true })
     const config = parseClusterConfig(
       readFileSync(path.join(ROOT, 'docker/cluster.yaml'), 'utf8'),
@@ -138,7 +138,7 @@ describe('compose.yaml', () => {
 })
 
 describe('the systemd unit', () => {
-  it('allows enough time for the final snapshot, and enough file descriptors for the highest default stream limit', () => {
+  it("sets a stop timeout and a file descriptor limit that are high enough for a node's defaults", () => {
     const unit = readFileSync(path.join(ROOT, 'deploy/ringcache@.service'), 'utf8')
     const setting = (name: string): number => Number(new RegExp(`^${name}=(.*)`, 'm').exec(unit)?.[1])
     const text = "{ nodes: [{ id: a, address: '127.0.0.1:1' }], snapshots: {}, memory: { limit: 1024gb } }"

@@ -97,7 +97,7 @@ it('an export from one cluster can be imported into another cluster, including i
   expect(await foreign.get('foreign')).toEqual([0xff, 0])
 })
 
-it('Ctrl-C, a full disk, a closed pipe and bad lines each end the command with a message and an exit code', async () => {
+it('export and import fail with a clear error on Ctrl-C, a full disk, a closed pipe or invalid lines', async () => {
   await using cluster = await startNodeCluster(PORT, 1, settings)
   await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   await fill(cache, 3000, () => 'x'.repeat(200))

@@ -1,6 +1,6 @@
 /**
- * Tests a Paxos voter that is killed some time after its real disk was full. The voter must still have every round that
- * it reported as written.
+ * Fills and frees the real disk of a Paxos voter, and then kills the voter. Every round that the voter reported as
+ * written must still be on the disk.
  */
 
 import { type ChildProcess, execFileSync, fork } from 'node:child_process'
@@ -47,8 +47,8 @@ async function roundAfterKill(dataDir: string): Promise<number | undefined> {
   const ended = once(voter, 'exit')
   voter.kill('SIGKILL')
   await ended
-  // Open the database with plain LevelDB first, so that a hole in its log makes the test fail. LevelDB discards the log
-  // records after a hole, whereas `LevelStore` would recover them.
+  // Open the database with plain LevelDB first, so that the test fails if the write-ahead log has a gap. LevelDB
+  // discards the records after a gap, whereas `LevelStore` would recover them and hide the problem.
   const level = new Level(dataDir)
   await level.open()
   await level.close()

@@ -65,7 +65,7 @@ it('a node whose output pipe is closed keeps serving, and shuts down cleanly', a
   expect(await node.ended).toEqual({ code: 0, signal: null })
 })
 
-it('a node whose output pipe is full because its reader hangs keeps serving, and shuts down cleanly', async () => {
+it('a node keeps serving and shuts down cleanly even if the reader of its output pipe hangs', async () => {
   using cluster = configure(PORT + 4, 1)
   const node = launchForTest(cluster.start(1), ['ignore', 'pipe', 'ignore'])
   node.child.stdout?.pause()
@@ -78,7 +78,7 @@ it('a node whose output pipe is full because its reader hangs keeps serving, and
   expect(await node.ended).toEqual({ code: 0, signal: null })
 })
 
-it('a log that becomes writable again reports the number of dropped lines, and records new lines', async () => {
+it('a node reports the number of dropped log lines once its log is writable again', async () => {
   using cluster = configure(PORT + 5, 1)
   const file = join(cluster.folder, 'node.log')
   const fd = openSync(file, 'a')

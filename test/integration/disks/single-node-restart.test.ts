@@ -6,7 +6,7 @@ import { expect, it } from 'vitest'
 import { startNodeProcesses } from '../../harness/node-processes.ts'
 import { ask } from '../../support/processes/commands.ts'
 
-it('a single node reports data loss after a restart unless it loads the snapshot of its last clean shutdown', async () => {
+it('a single node reports data loss after a restart, unless it shut down cleanly and can load its final snapshot', async () => {
   const more = { replication: { partitions: 8 }, snapshots: { interval: '1h' } }
   await using cluster = await startNodeProcesses(24_730, 1, more)
   const events = async () => (await ask(cluster.addresses, 'events', 'tail', '--kind', 'cluster')).stdout
@@ -21,8 +21,8 @@ it('a single node reports data loss after a restart unless it loads the snapshot
   const orderly = await restart('stop')
   expect(orderly).toMatch(/info.*cluster\.resumed/)
   expect(orderly).not.toContain('cluster.reset')
-  // After a crash the node must report a loss, although its newest snapshot still comes from the earlier clean
-  // shutdown.
+  // After a crash, the node must report data loss. It must do so even though its newest snapshot was written during an
+  // earlier clean shutdown.
   expect(await restart('kill')).toMatch(/error.*cluster\.reset/)
   const snapshots = join(cluster.folder, 'data', 'node1', 'snapshots')
   expect(await restart('stop', () => rmSync(snapshots, { recursive: true }))).toContain('cluster.reset')

@@ -41,8 +41,8 @@ it('a disk that is too small makes snapshots fail, but loses no data and blocks 
     await using node = await CacheNode.start({ config, nodeId: 'node1', log })
     await node.whenServing(WAIT_MS_MAX)
     await using cache = await connect({ ...PATIENT, nodes: [ADDRESS] })
-    // Fill the disk while the entries are written. Otherwise a snapshot of the first entries would fit, and would
-    // occupy the space that the final snapshot needs.
+    // Keep the disk full with a dummy file while the entries are written. Otherwise an early, small snapshot would
+    // succeed, and would occupy the space that the final snapshot needs.
     const ballast = join(disk.dataDir, 'ballast')
     writeFileSync(ballast, Buffer.alloc(80 * 2 ** 20))
     for (let at = 0; at < KEYS; at++) await cache.set(`key-${at}`, randomBytes(VALUE_BYTES))

@@ -30,7 +30,7 @@ it('a cluster recovers the contents of its snapshots after all its processes are
   expect(compareVersions(later, versions.get('key-7') as Version)).toBeGreaterThan(0)
 })
 
-it('a stopping node hands over the partitions of which it has the only copy', async () => {
+it('a stopping node hands over the partitions that have no other copy', async () => {
   const options = { replication: { partitions: 8, factor: 1 }, snapshots: { interval: '1h' } }
   await using processes = await startNodeProcesses(7810, 3, options)
   await using cache = await connect({ ...PATIENT, nodes: processes.addresses })
@@ -40,7 +40,7 @@ it('a stopping node hands over the partitions of which it has the only copy', as
   expect(await cache.mget(keys)).toEqual(keys)
 })
 
-it('a stopping node exits with code 3 if it runs out of time to hand over partitions that have no other copy', async () => {
+it('a stopping node exits with code 3 if the handover of its unreplicated partitions times out', async () => {
   const options = { replication: { partitions: 8, factor: 1 }, snapshots: { stopTimeout: '1s' } }
   await using processes = await startNodeProcesses(7810, 3, options)
   for (const { child } of processes.nodes.slice(0, 2)) child.kill('SIGSTOP')

@@ -10,7 +10,7 @@ import { Drill } from '../../support/processes/drill.ts'
 const replication = { partitions: 16, network: 'wan' }
 const ADVICE = 'ringcache group alter default --factor 3'
 
-it('a cluster that has grown from one node to three loses no acknowledged write when the first node is killed', async () => {
+it('a cluster that grew from one node to three survives the death of the original node without losing a write', async () => {
   await using drill = await Drill.start(22_600, { nodes: 1, replication })
 
   drill.configure({ nodes: 3, replication })
@@ -27,8 +27,8 @@ it('a cluster that has grown from one node to three loses no acknowledged write 
   await expect.poll(() => drill.log('node2')).toContain(ADVICE)
 
   await drill.follow('placement: Changing the replication factor 2')
-  // `cluster check` must no longer advise a higher replication factor. This holds although the answering node, node1,
-  // was started with a single-node configuration.
+  // `cluster check` must no longer advise a higher replication factor, even though it queries node1, which was started
+  // with a single-node configuration.
   expect((await drill.run('ringcache cluster check')).stdout).not.toContain('group alter')
 
   await drill.kill('node1')

@@ -12,7 +12,7 @@ import { until } from '../../support/runner/patience.ts'
 const PORT = 22_000
 const SECTION = 'operation: Recovering from a lost majority'
 
-it('a cluster that has lost its majority is recovered from the surviving node, and then rejects a former member', async () => {
+it('an operator can recover a cluster from the only surviving node, and former members are then rejected', async () => {
   await using drill = await Drill.start(PORT, { nodes: 3 })
   const carts = [...drill.customers.carts]
   // Wait until all replicas are in sync, which also gives the customers' carts time to reach node1.

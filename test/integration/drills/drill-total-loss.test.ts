@@ -16,8 +16,8 @@ it('the shop survives the loss of all disks, and gets its carts back from the ba
   await drill.succeed('ringcache backup create before-upgrade --to ./backups --timeout 30s')
   const backedUp = customers.carts.length
   await customers.served(20)
-  // Select carts that cannot be in the backup. Skip the first ten after the backup, because their writes may have begun
-  // before the backup ended.
+  // Select carts that were created too late to be in the backup. Skip the first ten new carts, because their writes may
+  // have begun before the backup ended.
   const unsaved = customers.carts.slice(backedUp + 10, backedUp + 20)
 
   await Promise.all(['node1', 'node2', 'node3'].map((nodeId) => drill.loseDisk(nodeId)))

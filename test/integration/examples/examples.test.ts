@@ -17,7 +17,7 @@ const REGIONS = ['products', 'views', 'limits']
 
 const run = (...args: string[]) => launchScript(args).finished
 
-describe.each(['in this process', 'on three nodes'])('the catalogue example with its cache %s', (where) => {
+describe.each(['in this process', 'on three nodes'])('the catalogue example (cache: %s)', (where) => {
   let cluster: NodeCluster | undefined
   let caches: Cache[]
   let sources: ProductSource[]
@@ -91,7 +91,7 @@ describe.each(['in this process', 'on three nodes'])('the catalogue example with
     expect(await seen.json()).toMatchObject({ priceCents: 999 })
   })
 
-  it('counts views of both servers together', async () => {
+  it('adds the product views of both servers to one counter', async () => {
     const posts = Array.from({ length: 20 }, (_, index) =>
       fetch(`${urls[index % 2]}/products/3/views`, { method: 'POST' }).then((response) => response.json()),
     )

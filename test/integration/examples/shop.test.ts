@@ -48,7 +48,7 @@ it('a new price shows at once on the page of the product and on the home page', 
   for (const path of ['/', '/products/3']) expect((await visit(path)).html).toContain('$12.34')
 })
 
-it('customers who buy at the same time get what is in stock, and no more', async () => {
+it('concurrent customers cannot buy more than is in stock', async () => {
   const receipts = await Promise.all(
     Array.from({ length: STOCK + 3 }, async (_, at) => {
       const visit = browser(`10.0.1.${at}`)
@@ -76,7 +76,7 @@ it.each([
   ['/products/1/price', 'cents=-1', 400, 'The price must be a whole number'],
   ['/cart', 'product=99999', 404, 'There is no product 99999'],
   ['/checkout', '', 409, 'Your cart is empty'],
-])('%s with the form %s is refused with a reason', async (path, form, status, reason) => {
+])('the shop refuses a request for %s with the form data %s, and gives the reason', async (path, form, status, reason) => {
   expect(await browser('10.0.0.4')(path, form)).toEqual({ status, html: expect.stringContaining(reason) })
 })
 
@@ -92,7 +92,7 @@ it('a second shop on the same port exits with the advice to set PORT', async () 
   expect(await second.finished).toEqual({ code: 1, output: expect.stringContaining('Set PORT') })
 })
 
-it('the shop ends on SIGTERM, and sells again when it is started with a new cache', async () => {
+it('the shop exits cleanly on SIGTERM, and works after a restart with a new cache', async () => {
   expect(await shop.end('SIGTERM')).toEqual({ code: 0, signal: null })
   await startShop()
   const visit = browser('10.0.0.5')

@@ -66,7 +66,7 @@ it('encrypted values reach the other site over TLS, although the synchronizers l
 })
 
 describe('two sites under faults', () => {
-  it('keep no outdated value after a long link outage or the crash of a synchronizer', async () => {
+  it('neither site keeps an outdated value after a long link outage or a synchronizer crash', async () => {
     await using sites = await TwoSites.start({ ...SMALL_SITES, firstPort: PORT + 20, queueBytes: 65_536 })
     await sites.synchronize()
 
@@ -94,7 +94,7 @@ describe('two sites under faults', () => {
     await expectValuesToTravel(sites)
   })
 
-  it('show a new price in both example shops once the link is restored, and sell from one shared stock', async () => {
+  it('the example shops at both sites share one stock, and agree on prices once the link is restored', async () => {
     await using shops = await startTwoShops({ firstPort: PORT + 40, nodes: 1, delayMs: 10 })
     for (const [product, writer] of SITE_NAMES.map((site, at) => [at + 1, site] as const)) {
       // Cache the page only at the other site, so that the writer's site has no entry with the invalidated tag.
