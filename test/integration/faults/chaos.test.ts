@@ -117,7 +117,7 @@ describe('a proxy between two processes', () => {
     await until(() => received() === 'A')
   })
 
-  it('delivers delayed bytes late, and does not let later bytes overtake them', async () => {
+  it('keeps bytes in order when it delays them', async () => {
     // Capture the proxy's timers, so that the delay ends only when the test releases them.
     const held: Parameters<DelayTimer['at']>[] = []
     let at: DelayTimer['at'] = (...wait) => void held.push(wait)
@@ -139,7 +139,7 @@ describe('a proxy between two processes', () => {
     await until(() => received() === 'ABC')
   })
 
-  it('resets connections, and refuses them while the node is down', async () => {
+  it('can reset open connections, and refuses new connections while its target is marked as down', async () => {
     const between = await open()
     const first = await dial()
     between.reset()

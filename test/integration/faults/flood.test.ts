@@ -1,7 +1,7 @@
 /**
- * Floods a real node from one address with connections, streams, requests whose responses are never read, and scans
- * with slow patterns. Clients at other addresses must be able to connect and finish their operations long before the
- * node has worked through the flood.
+ * Floods a real node from one IP address, and checks that clients at other addresses are served long before the node
+ * has worked through the flood. The flood consists of connections, streams, scans with slow patterns, and requests
+ * whose responses are never read.
  */
 
 import { platform } from 'node:os'
@@ -114,8 +114,8 @@ describe.runIf(platform() === 'linux')('a node that is flooded from one address'
     await expectServed(early, 50)
     await expectServed(late, 50)
     await expectServed(await honest(), 10)
-    // Check that most scanning streams are still waiting. A finished stream would have at least one response for each
-    // frame of scans.
+    // Check that the other clients were served while most of the flood's scans were still waiting. A stream whose scans
+    // had finished would have received at least one response for each frame that it sent.
     const answered = scanning.filter(
       ({ received }) => received.filter((type) => type === Http2Frame.data).length > FRAMES,
     )
@@ -124,9 +124,9 @@ describe.runIf(platform() === 'linux')('a node that is flooded from one address'
 })
 
 /**
- * Repeats the call while the node reports that it has lost contact with the cluster, as a real client does. Any other
- * error is returned. A node that has stalled for three seconds refuses all calls until it reaches the voters again,
- * even if it is the only voter.
+ * Retries the call, as a real client would, while the node reports that it has lost contact with the cluster. Any other
+ * error is returned. Retries are needed because a node that has stalled for three seconds refuses all calls until it
+ * has contacted the Paxos voters again. This happens even in a single-node cluster.
  */
 async function retryWhileIsolated(call: () => Promise<RawResult>): Promise<RawResult> {
   let result: RawResult | undefined

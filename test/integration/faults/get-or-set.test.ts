@@ -93,12 +93,12 @@ function expectAnswered({ loads, answers }: Outcome, processes: number): void {
   expect(loads).toBeLessThan(CALLERS)
 }
 
-describe('1,000 callers in 4 processes that ask for one missing key', () => {
-  it('get a loaded value', async () => {
+describe('getOrSet of one missing key by 1,000 callers in 4 processes', () => {
+  it('every caller gets a value from the database', async () => {
     expectAnswered(await askAll(FIRST_PORT, 0, async () => {}), NAMES.length)
   })
 
-  it('get the value of a second load if the process that runs the first load is killed', async () => {
+  it('a second load answers the callers if the loading process is killed', async () => {
     const outcome = await askAll(FIRST_PORT + 3, 1, async ({ loaders, killApplication }) => {
       await until(() => loaders.length >= 1)
       await killApplication(loaders[0] as string)
@@ -106,7 +106,7 @@ describe('1,000 callers in 4 processes that ask for one missing key', () => {
     expectAnswered(outcome, NAMES.length - 1)
   })
 
-  it("get a value if both the loading process and the key's primary are killed", async () => {
+  it("the surviving callers get a value if both the loading process and the key's primary are killed", async () => {
     const outcome = await askAll(FIRST_PORT + 6, 1, async ({ loaders, killApplication, killPrimary }) => {
       await until(() => loaders.length >= 1)
       await killApplication(loaders[0] as string)
@@ -117,8 +117,8 @@ describe('1,000 callers in 4 processes that ask for one missing key', () => {
   })
 })
 
-describe('an application that serves 1,000 requests per second while all cache nodes are killed', () => {
-  it('answers every request, and has hits again once the nodes are back', async () => {
+describe('killing all cache nodes at 1,000 requests per second', () => {
+  it('the application answers every request, and gets cache hits again once the nodes are back', async () => {
     const keys = 100
     await using processes = await startNodeProcesses(FIRST_PORT + 9, 3, NODES)
     await using application = startApplication('app')

@@ -66,7 +66,8 @@ describe('gossip between processes', () => {
         .size
     await until(() => [...children.keys()].every((nodeId) => linksTo(nodeId) === 2))
     await untilAllAlive()
-    // Keep only the latest verdicts, because a process that started late may have been suspected at first.
+    // Discard all but the latest report of each peer's state, because a process that started late may have been
+    // suspected at first.
     seen = [...children.keys()].flatMap(verdictsOn)
   })
 
@@ -80,7 +81,7 @@ describe('gossip between processes', () => {
     children.clear()
   })
 
-  it('proves a killed process dead, and accepts the restarted process as alive', async () => {
+  it('peers report a killed process as proven dead, and as alive once it restarts', async () => {
     child('n3').kill('SIGKILL')
     await until(() => bothPeersReport('n3', 'dead') && verdictsOn('n3').every(({ proven }) => proven))
     expect(provenDead()).toEqual(new Set(['n3']))
@@ -88,7 +89,7 @@ describe('gossip between processes', () => {
     await until(() => bothPeersReport('n3', 'alive'))
   })
 
-  it('declares a suspended process dead without proof, and accepts it as alive when it resumes', async () => {
+  it('peers report a suspended process as presumed dead, and as alive once it resumes', async () => {
     child('n2').kill('SIGSTOP')
     await until(() => bothPeersReport('n2', 'dead'))
     child('n2').kill('SIGCONT')
@@ -96,7 +97,7 @@ describe('gossip between processes', () => {
     expect(provenDead()).toEqual(new Set())
   })
 
-  it('suspects a process whose event loop stalls, and drops the suspicion when the stall ends', async () => {
+  it('peers suspect a process while its event loop is stalled, and stop suspecting it when the stall ends', async () => {
     child('n1').send('stall')
     await until(() => seen.some(({ of, verdict }) => of === 'n1' && verdict === 'suspect'))
     child('n1').stdin?.write('.')

@@ -29,7 +29,7 @@ async function untilSafe(addresses: readonly string[], restarted: string): Promi
 }
 
 describe('a job that is scheduled every second', () => {
-  it('runs once per scheduled time or is reported as missed, whichever node is killed', async () => {
+  it('each run either happens once or is reported as missed, whichever node is killed', async () => {
     await using processes = await startNodeProcesses(9600, 3, OPTIONS)
     const { addresses, nodes } = processes
     const ended = new Map<number, string>()
@@ -90,8 +90,8 @@ describe('a job that is scheduled every second', () => {
   })
 })
 
-describe('a backup on a schedule', () => {
-  it('retains the newest backups, and continues on another node when its node is killed', async () => {
+describe('scheduled backups', () => {
+  it('the cluster keeps making backups and deleting old backups when a node is killed', async () => {
     const folder = folderForTest()
     await using processes = await startNodeProcesses(9610, 3, {
       replication: { partitions: 64 },

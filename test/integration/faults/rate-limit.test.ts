@@ -10,7 +10,7 @@ import type { LimitedAnswer, LimitedReport, NamedLimit } from '../../support/pro
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url))
 const FIRST_PORT = 18_400
 const PROCESSES = 8
-/** The tolerance for the error of a partition's clock. */
+/** The allowed inaccuracy of the clock by which a partition measures rate limit windows. */
 const CLOCK_MS = 20
 
 /** Runs the processes that call `rateLimit`, and collects the answers that they receive. */
@@ -82,7 +82,7 @@ function mostWithin(ms: number, passed: readonly LimitedAnswer[]): number {
   return Math.max(...counts)
 }
 
-it('8 processes that share a rate limit get exactly the allowed number of calls, even when the primary fails', async () => {
+it('a rate limit that 8 processes share stays exact when the primary fails', async () => {
   await using processes = await startNodeProcesses(FIRST_PORT, 3, { replication: { partitions: 64 } })
   await using callers = new Callers(processes.addresses)
   const watch = await TopologyWatch.open(processes.addresses)
@@ -124,7 +124,8 @@ it('8 processes that share a rate limit get exactly the allowed number of calls,
     const child = processes.nodes.find(({ id }) => id === node)?.child
     child?.kill('SIGSTOP')
     await expect.poll(primary).not.toBe(node)
-    // The resumed node finds unread requests for keys that another node now serves.
+    // Resume the former primary. It then reads requests that arrived during its suspension, for keys that another node
+    // now serves.
     child?.kill('SIGCONT')
   })
 

@@ -23,7 +23,7 @@ async function valuesOf(cache: Cache): Promise<Set<unknown>> {
   return new Set(await Promise.all(KEYS.map((key) => cache.get(key))))
 }
 
-it('three TLS nodes with a tenth of a core each form a cluster, survive a killed node, and readmit that node', async () => {
+it('three TLS nodes survive a node crash and restart, even when each node gets only 10% of a core', async () => {
   const folder = folderForTest()
   const tls: TlsConfig = {
     mode: 'required',

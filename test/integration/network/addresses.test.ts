@@ -21,7 +21,7 @@ function forward(port: number, to: number): PairProxy {
   return proxy
 }
 
-it('a client keeps using the address that it was given when the node advertises a different address', async () => {
+it('a client keeps using its configured address for a node, even if the node advertises another address', async () => {
   // Nothing listens on the advertised port.
   const [listen, advertised] = [`127.0.0.1:${PORT}`, `127.0.0.1:${PORT + 1}`]
   await using _ = await startNodeCluster(PORT, 1, {
@@ -51,7 +51,7 @@ it('nodes reach each other through the ports that they advertise', async () => {
   await expect.poll(() => cache.get('k', { read: 'replica' })).toBe(1)
 })
 
-it('a client pings its connections with a short timeout after its machine wakes from suspension', async () => {
+it('a client checks its connections with a short ping timeout after its machine wakes from sleep', async () => {
   const proxy = forward(PORT + 31, PORT + 30)
   await using _ = await startNodeCluster(PORT + 30, 1)
   const dialer = new GrpcDialer()

@@ -78,8 +78,8 @@ afterAll(async () => {
   await cluster?.close()
 })
 
-describe('entries', () => {
-  it('can be removed or marked stale by tag, and removed by pattern', async () => {
+describe('gRPC calls on entries', () => {
+  it('a caller can invalidate entries by tag or by pattern', async () => {
     await cache.mset({ 'page:1': 1, 'page:2': 2 }, { tags: ['product:1'] })
     await cache.set('page:3', 3, { tags: ['product:3'], ttl: '1h', grace: '1h' })
     await cache.mset({ 'user:1': 1, 'user:2': 2, 'user:10': 10 })
@@ -94,7 +94,7 @@ describe('entries', () => {
     expect(await cache.keys('user:*')).toEqual(['user:10'])
   })
 
-  it('support Touch, GetAndDelete, DeleteIf, and majority and linearizable reads', async () => {
+  it('Touch, GetAndDelete, DeleteIf, majority reads and linearizable reads work', async () => {
     const entry = { region: 'other', key: 'k' }
     const { version: old } = await a.call('Set', { ...entry, value: text('1'), ttlMs: 600_000 })
     expect(await b.call('Touch', entry)).toEqual({ found: true })
@@ -112,7 +112,7 @@ describe('entries', () => {
     expect(takers.filter(({ found }) => found).map(({ value }) => String(value.data))).toEqual([compressed])
   })
 
-  it('support touch, getAndDelete, deleteIf and rateLimit in a batch', async () => {
+  it('a batch supports touch, getAndDelete, deleteIf and rateLimit', async () => {
     const other = cache.region('other')
     await other.mset({ b1: 'x', b2: 'y' })
     const operations = [
@@ -129,7 +129,7 @@ describe('entries', () => {
     ])
   })
 
-  it('change all together in an atomic group, or not at all', async () => {
+  it('an atomic group applies either all of its writes or none', async () => {
     await cache.mset({ '{c}:old': 'x', '{c}:coupon': 'ten' })
     const limit = { key: '{c}:limit', limit: 1, windowMs: 600_000 }
     const writes = [
@@ -171,7 +171,7 @@ it.each([
   ['ALGORITHM_FIXED', 'fixed'],
   ['ALGORITHM_SLIDING', 'sliding'],
   ['ALGORITHM_TOKEN_BUCKET', 'token-bucket'],
-] as const)('a rate limit is shared by all nodes and by clients: %s', async (name, algorithm) => {
+] as const)('gRPC calls to any node and ringcache clients count towards the same rate limit (%s)', async (name, algorithm) => {
   const request = { key: name, limit: 7, windowMs: 3_600_000, algorithm: name }
   await cache.rateLimit(name, { limit: 7, window: '1h', algorithm })
   const answers = await Promise.all(
@@ -308,7 +308,8 @@ describe('the gRPC streams Subscribe and Watch', () => {
     await processes.safe()
     const stub = new Stub(processes.addresses[0] as string)
     onTestFinished(() => stub.close())
-    // Open the streams without a deadline. The node then allows 2 seconds for each of its internal calls.
+    // Open the streams without a deadline. For such streams, the node applies a timeout of 2 seconds to each call that
+    // it makes on the stream's behalf.
     using quick = await stub.open('Watch', { pattern: '*' }, Number.POSITIVE_INFINITY)
     using paused = await stub.open('Watch', { pattern: '*' }, Number.POSITIVE_INFINITY)
     const keysOf = async (stream: OpenStream, count: number): Promise<string[]> => {
@@ -378,7 +379,7 @@ describe('the gRPC streams Subscribe and Watch', () => {
     expect(await codeOf(guest.open('Watch', { pattern: 'lent:*' }))).toBe('PERMISSION_DENIED')
   })
 
-  it('end when their own token is revoked, but not when another token of the same caller is revoked', async () => {
+  it('revoking a token ends only the streams that were opened with that token', async () => {
     const leaver = stubWith(await tokenOf('web', 'leaver'))
     using messages = await leaver.open('Subscribe', { channel: 'quiet' })
     using changes = await leaver.open('Watch', { key: 'quiet' })
@@ -388,7 +389,7 @@ describe('the gRPC streams Subscribe and Watch', () => {
     await cache.publish('quiet', 'still')
     expect((await staying.next()).message.value).toMatchObject(text('still'))
     await expect.poll(auditLog).toContain('client.expired')
-    // The lock releases in the earlier tests must not be audited as broken locks.
+    // The earlier tests released their locks normally, so the audit log must not show any lock as forcibly broken.
     expect(auditLog()).not.toContain('lock.broken')
   })
 
@@ -478,7 +479,7 @@ describe('refusals', () => {
   })
 })
 
-it('a node refuses streams and lock waiters beyond its limits, but still serves other calls on the connection', async () => {
+it('a node refuses excess streams and lock requests, but still serves other calls on the same connection', async () => {
   const many = <T>(start: (i: number) => T): T[] => Array.from({ length: 1024 }, (_, i) => start(i))
   const stub = stubWith(await tokenOf('web'))
   const streams = await Promise.all(many((i) => stub.open('Watch', { key: `many:${i}` })))
@@ -501,7 +502,7 @@ it('a node refuses streams and lock waiters beyond its limits, but still serves 
 })
 
 // This test must run last, because it stops a node.
-it('stopping a node ends the streams at that node, but not the locks that were acquired through it', async () => {
+it('stopping a node ends its streams, but locks that were acquired through the node stay valid', async () => {
   using messages = await c.open('Subscribe', { channel: 'last' })
   using changes = await c.open('Watch', { key: 'last' })
   using elsewhere = await a.open('Subscribe', { pattern: 'last*' })

@@ -78,7 +78,7 @@ describe('the unary gRPC API', () => {
     }
   })
 
-  it("applies the time to live of the write, and otherwise the region's default", async () => {
+  it("uses the region's default time to live unless the write specifies its own", async () => {
     const [stub] = stubs as [Stub]
     const before = Date.now()
     await call(stub, 'Set', { key: 'ttl', value: text('x'), ttlMs: 60_000 })

@@ -11,7 +11,7 @@ describe('connect() with the option embedded.join', () => {
   let cluster: NodeCluster | undefined
   afterEach(() => cluster?.close())
 
-  it('makes the process a member that holds a share of the data, and leaves the cluster on close', async () => {
+  it('joins the process to the cluster as a data-holding member until close() is called', async () => {
     cluster = await startNodeCluster(PORT, 3)
     await using client = await connect<number>({ ...PATIENT, nodes: cluster.addresses })
     const keys = Array.from({ length: 200 }, (_, i) => `k${i}`)
@@ -23,7 +23,8 @@ describe('connect() with the option embedded.join', () => {
     expect(await member.mget(keys)).toEqual(keys.map((_, i) => i))
     await member.set('from the member', 1)
     expect(await client.get('from the member')).toBe(1)
-    // Returns whether the member follows the logs of all other nodes, as it does once it has been assigned replicas.
+    // Returns whether the embedded member replicates from every other node. This shows that the member has been
+    // assigned replicas.
     const follows = (): boolean =>
       cluster?.nodes.every((node) =>
         node.status().peers.some((peer) => peer.nodeId === 'app' && peer.following),

@@ -10,12 +10,13 @@ import { WriteLoad } from '../../support/workloads/write-load.ts'
 const OPTIONS = { replication: { partitions: 64 } }
 
 describe('kill -9 of nodes under load', () => {
-  it("only delays the application's calls, and loses no acknowledged quorum write", async () => {
+  it("the application's calls succeed after a delay, and no acknowledged quorum write is lost", async () => {
     await using processes = await startNodeProcesses(7860, 3, OPTIONS)
     // This client has long timeouts, so that its calls outlast the failover. test/simulation/client/client.test.ts
     // asserts how long a failover delays calls.
     await using cache = await connect({ ...PATIENT, nodes: processes.addresses })
-    // This client keeps the default timeout, because its status changes only after a full timeout has passed.
+    // This client keeps the short default timeout, because a client reports a change of its connection status only
+    // after a full timeout has passed.
     await using observer = await connect({
       connectTimeout: PATIENT.connectTimeout,
       nodes: processes.addresses,
@@ -40,7 +41,7 @@ describe('kill -9 of nodes under load', () => {
   })
 
   it.runIf(isFull)(
-    "preserves the cluster's identity when all nodes die at once and restart from their disks",
+    'the cluster keeps its identity when all nodes die at once and restart from their disks',
     async () => {
       await using processes = await startNodeProcesses(7870, 3, OPTIONS)
       // Use one client throughout, because a client is bound to the cluster that it first connected to.

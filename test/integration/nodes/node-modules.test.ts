@@ -24,7 +24,7 @@ function startNode(): Promise<CacheNode> {
   return CacheNode.start({ config, nodeId: 'node1', log: silentLog })
 }
 
-it('a node that fails to listen ends the child processes that its modules have started', async () => {
+it('a node stops its child processes if it cannot listen on its port', async () => {
   const other = createServer().listen(PORT, '127.0.0.1')
   onTestFinished(() => new Promise<void>((resolve) => other.close(() => resolve())))
   await once(other, 'listening')

@@ -53,14 +53,14 @@ describe('an embedded cache without a socket', () => {
   })
 })
 
-describe('the process stays alive until close is called on', () => {
+describe('a cache that uses the network', () => {
   let cluster: NodeCluster | undefined
   afterEach(async () => {
     await cluster?.close()
     cluster = undefined
   })
 
-  it('a connected client', async () => {
+  it('a connected client keeps the process alive until close() is called', async () => {
     cluster = await startNodeCluster(PORT, 1)
     const { code, lines } = await run(`
       const cache = await connect({ nodes: ${JSON.stringify(cluster.addresses)}, connectTimeout: '60s' })
@@ -69,7 +69,7 @@ describe('the process stays alive until close is called on', () => {
     expect({ code, lines }).toEqual({ code: 0, lines: ['alive'] })
   })
 
-  it('a client that has not reached its cluster yet', async () => {
+  it('a client keeps the process alive even before it has reached its cluster', async () => {
     const { code, lines } = await run(`
       const cache = await connect({ nodes: ['127.0.0.1:${PORT + 1}'], lazy: true, ...${JSON.stringify(PATIENT)} })
       const end = () => { console.log(cache.status); return cache.close() }
@@ -77,7 +77,7 @@ describe('the process stays alive until close is called on', () => {
     expect({ code, lines }).toEqual({ code: 0, lines: ['alive', 'connecting'] })
   })
 
-  it('an embedded member of a cluster', async () => {
+  it('an embedded cluster member keeps the process alive until close() is called', async () => {
     cluster = await startNodeCluster(PORT, 1)
     const { code, lines } = await run(`
       const embedded = { join: ${JSON.stringify(cluster.addresses)}, address: '127.0.0.1:${PORT + 2}' }

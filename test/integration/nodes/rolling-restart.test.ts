@@ -6,7 +6,7 @@ import { PATIENT } from '../../support/runner/patience.ts'
 import { WriteLoad } from '../../support/workloads/write-load.ts'
 
 describe('a rolling restart with SIGTERM under load', () => {
-  it('fails no call and loses no write', async () => {
+  it('causes no failed call and no lost write', async () => {
     await using processes = await startNodeProcesses(7880, 3, { replication: { partitions: 64 } })
     await using cache = await connect({ ...PATIENT, nodes: processes.addresses })
     const load = new WriteLoad(cache)

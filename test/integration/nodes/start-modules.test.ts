@@ -77,7 +77,7 @@ it('a node does not load the AWS SDK for a backup into a folder', async () => {
   expect(loaded.filter((module) => module.includes('aws-sdk'))).toEqual([])
 })
 
-it('a client without its npm dependencies handles common values, and names the package that other values need', async () => {
+it('a client works without its npm dependencies, and names the missing package if a value needs it', async () => {
   using config = configure(9260, 1)
   cpSync(join(THIS_BUILD, 'dist/lib'), join(config.folder, 'lib'), { recursive: true })
   writeFileSync(join(config.folder, 'package.json'), '{ "type": "module" }')

@@ -1,6 +1,6 @@
 /**
- * Drives a proxy beyond each of its memory limits. The proxy is killed if it exceeds the resident size that the
- * reference documentation tells operators to allow.
+ * Tests the Redis proxy with workloads that hit each of its memory limits. The test kills the proxy if its resident
+ * memory exceeds the documented requirement.
  */
 
 import { randomBytes } from 'node:crypto'
