@@ -1,6 +1,6 @@
 /**
- * A ledger is a set of keys that a single writer overwrites in rotation. A read must return the last acknowledged
- * revision of a key, or a later revision that has been sent.
+ * A ledger detects lost writes. It overwrites a set of keys in rotation as their only writer, and numbers the values of
+ * each key. A read must return the last acknowledged value, or a newer value whose write has been sent.
  */
 
 import assert from 'node:assert/strict'
@@ -48,7 +48,7 @@ export class Ledger {
     row.acknowledged = revision
   }
 
-  /** Checks all keys, in the cache or in the rows of a database. */
+  /** Checks that no key has lost a write. Reads from `source`, which is the cache or a database. */
   async audit(source: Source = this.cache): Promise<void> {
     for (let at = 0; at < this.#rows.length; at += 32)
       await Promise.all(this.#rows.slice(at, at + 32).map((row) => this.#check(row, source)))

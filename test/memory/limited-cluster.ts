@@ -58,8 +58,8 @@ export class LimitedCluster implements AsyncDisposable {
   /**
    * The number of partitions. Even seeds use 1,024, and odd seeds use the much smaller default of a new cluster.
    *
-   * A run that includes the operation `join` always uses the default. Nodes under load hand over only a few partitions
-   * per second, so a join with 1,024 partitions would take minutes.
+   * A run in which a node joins always uses the default. Nodes under load hand over only a few partitions per second,
+   * so a join with 1,024 partitions would take minutes.
    */
   get partitionCount(): number {
     const { seed, operations } = this.#plan
@@ -124,8 +124,8 @@ export class LimitedCluster implements AsyncDisposable {
       retry: (attempt, error) => this.refusals.retry(attempt, error),
       ...(this.ca === undefined ? {} : { tls: { ca: this.ca } }),
       compression: this.#plan.content === 'compressed',
-      // Clients encrypt with the key `old`. CLI commands get the key `new` first (see `launch`), so that `key
-      // reencrypt` finds entries to re-encrypt.
+      // Clients encrypt with the key `old`, whereas CLI commands encrypt with the key `new` (see `launch`). This gives
+      // `key reencrypt` entries to re-encrypt.
       encryption: { keys: keysText('old', 'new'), enabled: this.#plan.isEncrypted },
       ...options,
     })
@@ -229,8 +229,8 @@ export class LimitedCluster implements AsyncDisposable {
       memory: { limit: limitBytes },
       replication: { ...PATIENT_REPLICATION, partitions: this.partitionCount },
       regions: { budgeted: { size: '16mb' }, behind: { write: 'behind' } },
-      // No command can trigger a snapshot. A run that tests snapshots therefore configures a short interval, which
-      // applies during all operations of the run.
+      // Use a short snapshot interval if this run tests snapshots, because no command can trigger a snapshot. The
+      // interval also applies during the run's other operations.
       snapshots: { interval: operations.includes('snapshots') ? '4s' : '1h' },
       maintenance: {
         tasks: [

@@ -38,7 +38,7 @@ export class MemoryGroup implements AsyncDisposable {
     return this.#figure(IS_VERSION_2 ? 'memory.events' : 'memory.oom_control', 'oom_kill')
   }
 
-  /** Wraps a command so that it enters the group before it allocates anything. */
+  /** Wraps a command so that its process joins the cgroup before allocating any memory. */
   enclose(command: string, args: readonly string[]): { command: string; args: string[] } {
     const members = join(this.#folder, 'cgroup.procs')
     return { command: 'sh', args: ['-c', 'echo $$ > "$0" && exec "$@"', members, command, ...args] }

@@ -29,7 +29,7 @@ async function securedCluster(port: number, more: object, clients: string) {
   return { ...PATIENT, nodes: cluster.addresses, tls, listenTls, listen: '127.0.0.1:0' }
 }
 
-it("a connection has the permissions of its own token, and never the proxy's permissions", async () => {
+it("a Redis connection gets the permissions of the token that it sent, never the proxy's own permissions", async () => {
   const [web, ops] = [newToken(systemRandom), newToken(systemRandom)]
   const tokens = [
     { name: 'web', hash: hashOfToken(web), roles: ['web'] },
@@ -124,7 +124,7 @@ it('`ringcache proxy` waits for its cluster, creates regions, reports its state 
   expect(await command.end('SIGTERM')).toMatchObject({ code: 0 })
 })
 
-it('the proxy is not ready while the cluster has no majority, even if no connection has sent a token', async () => {
+it("the proxy's readiness probe detects a lost majority even before any client has authenticated", async () => {
   const tokens = [{ name: 'ops', hash: hashOfToken(newToken(systemRandom)), roles: ['admin'] }]
   const cluster = await startNodeCluster(PORT, 3, { auth: { tokens } })
   onTestFinished(() => cluster.close())
@@ -194,7 +194,7 @@ it('the proxy does not mistake a revoked token for the loss of its cluster', asy
   expect(warnings).toEqual([])
 })
 
-it('the proxy serves 256 different tokens in less than 512 MiB, and refuses the 257th token', async () => {
+it('the proxy accepts at most 256 different auth tokens, and needs less than 512 MiB for them', async () => {
   const secrets = Array.from({ length: 257 }, () => newToken(systemRandom))
   const tokens = secrets.map((secret, i) => ({
     name: `app${i}`,

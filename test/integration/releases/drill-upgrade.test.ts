@@ -71,7 +71,8 @@ it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.without
       for (const nodeId of NODES) expect(drill.log(nodeId)).not.toContain('please report')
     } finally {
       isUpgraded = true
-      // Ignore errors from `close`, which cannot flush the write-behind rows of `ColdEntries`.
+      // Ignore errors from `close`. They occur because the test helper `ColdEntries` leaves write-behind writes that
+      // cannot be flushed.
       await cache.close().catch(() => {})
     }
   },

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../../src/client/cache.ts'
 import { until } from '../../support/runner/patience.ts'
 
-/** The pause between two rounds of one kind of call, which leaves CPU time for nodes that are starting. */
+/** The pause between two iterations of each loop of calls. The pause leaves CPU time for nodes that are starting. */
 const PAUSE_MS = 25
 /** The number of keys for each kind of call. With this many keys, every node is the primary of at least one key. */
 const KEYS = 16
@@ -20,7 +20,7 @@ export class MixedLoad {
   readonly #loops: Promise<void>[]
   #stop = false
 
-  /** @param near another client, which has a near cache */
+  /** @param near a second client, with the near cache (a local in-process cache) enabled */
   constructor(cache: Cache, near: Cache) {
     this.#loops = Object.entries(roundsOf(cache, near)).map(([kind, run]) => this.#repeat(kind, run))
   }

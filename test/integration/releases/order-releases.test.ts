@@ -29,7 +29,7 @@ async function start(old: 'client' | 'nodes') {
 describe.runIf(hasCommit(RELEASES.atLevel8)).each(['client', 'nodes'] as const)(
   'with the %s of version 1.0.0',
   (old) => {
-    it('a burst of reads and writes keeps its order, although answers are lost', async () => {
+    it('a burst of reads and writes runs in order, even if some responses are lost', async () => {
       const { cluster, cache } = await start(old)
       cluster.time.after(5, () => {
         const release = cluster.network.hold(({ to }) => to === 'app')
@@ -56,7 +56,7 @@ describe.runIf(hasCommit(RELEASES.atLevel8)).each(['client', 'nodes'] as const)(
       expect(await cluster.run(cache.keys())).toEqual([])
     })
 
-    it('callers of both releases share one load', async () => {
+    it('clients of the old and the new release share a single load of a missing key', async () => {
       const { cluster, cache } = await start(old)
       const other = await cluster.connect({}, 'other')
       let loads = 0

@@ -90,8 +90,8 @@ it.runIf(hasCommit(RELEASES.atLevel7))(
     expect([await eu.cache.get('kept'), await us.cache.get('kept')]).toEqual([1, 1])
     expect((await eu.site('status')).stdout).not.toContain('EMPTIED')
 
-    // The earlier release loses its log of changes in a restart. The site `eu` then cannot know which changes of `us`
-    // it has missed, and must empty the affected partitions.
+    // Restart the site `us`, whose earlier release loses its change log in a restart. The site `eu` then cannot know
+    // which changes it has missed, and must empty the affected partitions.
     await us.restart()
     await expect.poll(() => eu.cache.has('kept')).toBe(false)
     expect((await eu.site('status')).stdout).toMatch(

@@ -80,8 +80,9 @@ describe('a cluster of an earlier release', () => {
       const keys = Array.from({ length: 50 }, (_, i) => `k${i}`)
       const none = keys.map(() => undefined)
       /**
-       * The keys of untagged entries. For each key, a tag with the same name has been invalidated, so the entry must be
-       * hidden from reads that pass this tag, and visible to other reads.
+       * The keys of entries that were stored without tags. After storing each entry, the test invalidates a tag named
+       * after the key. A `get` with that tag in its `tags` option must then miss, while a plain `get` must still find
+       * the entry.
        */
       const hidden: string[] = []
       const invalidate = async (): Promise<void> => {
@@ -146,8 +147,8 @@ describe('a cluster of an earlier release', () => {
 
       await processes.command(earlier, 'cluster', 'pause')
       await rollingRestart(processes, THIS_BUILD)
-      // Check that a paused cluster does not enable the new release's features. Without the pause, the cluster would
-      // enable them within this time.
+      // Check that a paused cluster does not enable the new release's features. An unpaused cluster would enable them
+      // within these 7 seconds.
       await sleep(7000)
       expect(await processes.isHeldBack()).toBe(true)
       await rollingRestart(processes, earlier)
@@ -160,7 +161,7 @@ describe('a cluster of an earlier release', () => {
       const caches = [oldCache, newCache]
       for (const [i, load] of loads.entries()) expect(await load.lost(caches[i] ?? newCache)).toEqual([])
 
-      // A node of the earlier release is refused, and does no harm.
+      // The upgraded cluster must refuse a node of the earlier release, and must keep working.
       const last = processes.ids[2] as string
       await processes.stop(last)
       const child = processes.start(last, earlier)

@@ -1,7 +1,7 @@
 /**
  * Tests that the probes, the commands, the dashboard, the log and the troubleshooting guide agree about each state of a
- * node. `STATES` lists the expected reports about node1. Each test puts node1 into some of these states, and then
- * follows the advice in the reports. Commands contact node1 first, as they would for an operator.
+ * node. `STATES` lists what they should report about node1. Each test puts node1 into some of these states, and then
+ * follows the advice in the reports. The commands contact node1 first, as they would if an operator ran them.
  */
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -174,7 +174,7 @@ it('all status reports agree about a node that belongs to another cluster, and t
   await expectState('member')
 })
 
-it('a single-node cluster stays ready while newly configured nodes are missing, and lets them join', async () => {
+it('a single node stays ready when nodes are added to its configuration, and lets the new nodes join', async () => {
   await startCluster(1)
   await stop(1)
   configure(3)

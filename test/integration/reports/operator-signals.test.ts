@@ -103,7 +103,7 @@ it('metrics and logs show a cut link between two nodes, and the replica that lag
     'slow writes',
     async (node) => (await writesWithin(node, '+Inf')) - (await writesWithin(node, '0.1')) || 0,
   ).toBeGreaterThan(0)
-  // Suppress topology changes, because the gauge counts a lagging replica only until the topology drops that replica.
+  // Suppress topology changes, which would drop the lagging replica. The gauge would then stop counting that replica.
   for (const { control } of cores) vi.spyOn(control, 'propose').mockImplementation(() => {})
   for (const [key, value] of largeEntries(600)) await cache.set(key, value)
   await metric('ringcache_replication_lag_seconds').toBeGreaterThan(0.5)

@@ -98,7 +98,7 @@ it.each([
     ['import', '--file', join(folder, 'entries.jsonl')],
   ],
 ])(
-  'an entry restricted to one role stays hidden from other roles after it is saved with %j and reloaded',
+  'an entry keeps its role restriction when it is saved with %j and restored',
   async (save, load) => {
     await using admin = await connect({
       ...PATIENT,

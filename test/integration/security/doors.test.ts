@@ -92,7 +92,7 @@ const reflectionProto = loadSync(
   PROTOS,
 )
 
-describe('every entry point of a node', () => {
+describe('authentication at the entry points of a node', () => {
   const folder = new CertificateFolder()
   let authority: TestAuthority
   let cluster: NodeCluster
@@ -150,7 +150,7 @@ describe('every entry point of a node', () => {
   }
 
   // These tests run concurrently to save time, because a node delays its refusals.
-  describe.concurrent('admits only clients with the right credentials', () => {
+  describe.concurrent('client streams', () => {
     const OPERATIONS: Partial<Record<Permission, (cache: Cache) => Promise<unknown>>> = {
       read: (cache) => cache.get('key'),
       write: (cache) => cache.set('key', 1),
@@ -158,7 +158,7 @@ describe('every entry point of a node', () => {
       monitor: (cache) => cache.stats(),
     }
     for (const [permission, run] of Object.entries(OPERATIONS)) {
-      it.each(KINDS)(`for a stream operation that needs ${permission} (credentials: %s)`, async (kind) => {
+      it.each(KINDS)(`an operation succeeds only with the permission ${permission} (credentials: %s)`, async (kind) => {
         for (const address of all) {
           const shown = await tokenOf(kind, permission as Permission)
           const open = async (): Promise<void> => {
@@ -177,7 +177,7 @@ describe('every entry point of a node', () => {
     }
   })
 
-  describe.concurrent('checks the credentials of unary calls', () => {
+  describe.concurrent('plain gRPC calls', () => {
     const value = { data: Buffer.from('x'), encoding: 'TEXT' }
     const CALLS: readonly [Permission, ReturnType<typeof loadSync>, string, string, object][] = [
       ['read', cacheProto, 'Cache', 'Get', { key: 'key' }],
@@ -191,7 +191,7 @@ describe('every entry point of a node', () => {
     ]
     for (const [permission, proto, service, method, request] of CALLS) {
       it.each(KINDS)(
-        `allows ${method} only with the permission ${permission} (credentials: %s)`,
+        `${method} succeeds only with the permission ${permission} (credentials: %s)`,
         async (kind) => {
           for (const address of all) {
             const stub = stubOf(address, proto, service)
@@ -204,7 +204,7 @@ describe('every entry point of a node', () => {
       )
     }
 
-    it.each(KINDS)('offers gRPC reflection only to authenticated callers (credentials: %s)', async (kind) => {
+    it.each(KINDS)('only authenticated callers may use gRPC reflection (credentials: %s)', async (kind) => {
       for (const address of all) {
         const stub = stubOf(address, reflectionProto, 'grpc', 'reflection', 'v1', 'ServerReflection')
         const shown = await tokenOf(kind, 'read')
@@ -220,7 +220,7 @@ describe('every entry point of a node', () => {
     })
 
     it.each(KINDS)(
-      'answers health checks from anyone, since load balancers have no credentials (credentials: %s)',
+      'anyone may call the health check, since load balancers have no credentials (credentials: %s)',
       async (kind) => {
         for (const address of all) {
           const stub = stubOf(address, loadSync(healthProto, PROTOS), 'grpc', 'health', 'v1', 'Health')
@@ -231,12 +231,12 @@ describe('every entry point of a node', () => {
     )
   })
 
-  describe('refuses every peer that impersonates a node', () => {
+  describe('streams between nodes', () => {
     const LANES: readonly Lane[] = ['operations', 'bulk', 'gossip', 'control']
     const POSES = ['no certificate', 'a client', 'another authority', 'a node elsewhere', 'the node'] as const
 
     it.each(LANES.flatMap((lane) => POSES.map((pose) => [lane, pose] as const)))(
-      'on the %s lane (certificate: %s)',
+      'a node refuses the %s stream of a peer unless the peer has a valid node certificate (certificate: %s)',
       async (lane, pose) => {
         const own = await {
           'no certificate': () => undefined,
@@ -248,7 +248,7 @@ describe('every entry point of a node', () => {
         for (const address of all) {
           const dialer = new GrpcDialer(new TlsConnector(await authority.files(own)))
           const answer = greet(dialer, address, lane)
-          // Treat silence as success, because a node sends no reply when it accepts a stream on the gossip lane.
+          // Treat silence as success, because a node sends no reply when it accepts a gossip stream.
           const outcome = await (pose === 'the node' ? Promise.race([answer, sleep(1000, 'taken')]) : answer)
           dialer.close()
           if (pose === 'the node') expect(outcome).not.toBe('UNAUTHENTICATED')

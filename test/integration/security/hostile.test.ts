@@ -118,7 +118,7 @@ describe('a node among hostile clients', () => {
     for (const status of statuses) expect([3, 5, 9, 12, 13]).toContain(status)
   })
 
-  it('uses little buffer memory for a client that requests gigabytes and never reads the responses', async () => {
+  it('buffers little data if a client requests gigabytes but never reads the responses', async () => {
     const value = new Uint8Array(60_000).fill(1)
     expect(setResultOf(await honest.set('large', value))).toBeGreaterThan(0)
     const before = process.memoryUsage().arrayBuffers

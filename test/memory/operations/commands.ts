@@ -52,7 +52,7 @@ export const COMMANDS: Operations = {
     await cluster.run('region create linked --ttl 1h', `site add remote ${nodes[0]} --region linked --yes`)
     const synchronizers = [cluster.launch('site sync'), cluster.launch('site sync', nodes)]
     const [here, there] = [cache.region('linked'), remote.region('linked')]
-    // Cap the value size, because larger values would be sent to the other site as deletes.
+    // Cap the value size. For a larger value, the other site would receive a delete instead of the value.
     const valueBytes = Math.min(...plan.valueBytes, 60_000)
     await until(async () => {
       await pages.write(1, { cache: here, valueBytes })
