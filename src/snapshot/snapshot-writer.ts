@@ -55,8 +55,8 @@ export interface SnapshotSource {
   /** Returns the partition's current log position, or undefined if this node has no complete copy of the partition. */
   position(partition: number): SnapshotPosition | undefined
   /**
-   * Returns the cross-site replication state that a stopping node saves. The writer calls this in the event-loop turn
-   * in which it records the partition's final position.
+   * Returns the partition's cross-site replication state, which is saved when the node stops. The writer reads this
+   * state and the partition's final log position in the same event-loop turn.
    */
   stop?(partition: number): SnapshotPosition['stop']
   regions(): readonly RegionRecord[]
@@ -73,7 +73,7 @@ export interface SnapshotWriterOptions {
   readonly id: string
   readonly clusterId: string
   readonly node: string
-  /** The chain on which the snapshot builds, or undefined for a full snapshot. */
+  /** The earlier snapshots on which this incremental snapshot builds, or undefined for a full snapshot. */
   readonly base: SnapshotChain | undefined
   readonly store: SnapshotStore
   readonly compression: Compression
@@ -85,12 +85,13 @@ export interface SnapshotWriterOptions {
   readonly log: Log
   readonly onProgress?: ((progress: SnapshotProgress) => void) | undefined
   /**
-   * Lets tests override how many changed keys may be queued for rereading before the scan of a partition is abandoned.
+   * The scan of a partition is abandoned if more than this number of changed keys are waiting to be read again. Only
+   * tests set this option.
    */
   readonly changesMax?: number | undefined
 }
 
-/** The size at which a record of entries is closed and a new record begins. */
+/** Entries are stored in groups, called records. A new record begins when the current record reaches this size. */
 const RECORD_BYTES = 224 * 1024
 /**
  * The maximum number of attempts to read one partition. An attempt is repeated if too many entries changed during it.
@@ -175,8 +176,8 @@ export class SnapshotWriter {
   async #writePartition(partition: number): Promise<string | undefined> {
     const { engine } = this.#options.source
     if (this.#position(partition) === undefined) return NOT_HELD
-    // The base snapshot is not used for an empty partition, because writing an empty partition is cheaper than reading
-    // the base.
+    // An empty partition is written in full instead of incrementally, because that is cheaper than reading the base
+    // snapshot.
     let base = engine.entries(partition) === 0 ? undefined : await this.#baseOf(partition)
     if (this.#position(partition) === undefined) return NOT_HELD
     const tally: Tally = { crc: 0, rawBytes: 0, storedBytes: 0 }
@@ -248,7 +249,8 @@ export class SnapshotWriter {
       if (walk.overrun || (walk.passed && ++chases > REREAD_SLICES_MAX)) return giveUp('overrun')
       let seal: Seal | undefined
       if (walk.whole) {
-        // The position and digest must be captured in the same event-loop turn as the check of `walk.whole`.
+        // The data read so far matches the engine right now. Capture the log position and digest before yielding to the
+        // event loop, where a write could change them.
         const position = this.#position(partition)
         if (position === undefined) return giveUp('left')
         const { engine } = source
@@ -271,8 +273,8 @@ export class SnapshotWriter {
   }
 
   /**
-   * Writes the node's table of invalidated tags. This runs after the last partition, so that the table includes every
-   * invalidation that happened before any saved entry was written (R129).
+   * Writes the node's table of invalidated tags. The table is written after the last partition, so that it is at least
+   * as recent as every saved entry (R129).
    */
   async #writeInvalidationStamps(): Promise<void> {
     const { source, clock, pace, id } = this.#options

@@ -35,8 +35,8 @@ const Packing = { none: 0, lz4: 1, sealed: 0x10 } as const
 
 export const HEAD_BYTES = 10
 /**
- * The maximum size of a record before compression. The limit is generous, because entries with the same key hash must
- * share a record.
+ * The maximum size of a record before compression. It is far above the usual size, because entries with the same key
+ * hash cannot be split across records.
  */
 const RAW_BYTES_MAX = 64 * 1024 * 1024
 

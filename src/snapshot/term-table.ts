@@ -1,6 +1,6 @@
 /**
- * A multiset of 64-bit digest terms in typed arrays, with open addressing. It takes about 20 bytes per term. Terms are
- * hashes themselves, so their low bits select the slot.
+ * A multiset of terms, which are the 64-bit hashes of entries. The table uses open addressing in typed arrays, and
+ * takes about 20 bytes per term. The low bits of a term select its slot.
  *
  * A removed term stays in its slot with the count 0. Slots move only when the table grows.
  */

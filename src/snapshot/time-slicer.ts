@@ -1,6 +1,6 @@
 /**
- * Limits how long sliced work may block the event loop, and how many bytes per second it may move. One slice runs per
- * event-loop turn.
+ * Splits long-running work into short time slices, one per event-loop turn, so that the work does not block the event
+ * loop. Also limits the bytes processed per second.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -48,7 +48,7 @@ export class TimeSlicer {
     return this.#clock.monotonicMs() >= this.#sliceEndsMs
   }
 
-  /** Whether more bytes were moved than the rate permits by now. */
+  /** Whether the work has exceeded its limit of bytes per second, and must wait. */
   get isThrottled(): boolean {
     return this.#throttle.waitMs(this.#clock.monotonicMs()) > 0
   }

@@ -18,7 +18,7 @@ export interface DataStoreContractOptions<V> {
   value(n: number): V
   /** Returns a distinct key for each integer `n` from 1 to 20,000. The default is `String(n)`. */
   key?(n: number): string
-  /** A value that the database rejects. Without it, refusals are not tested. */
+  /** A value that the database refuses to store. If this is omitted, the tests of refused writes are skipped. */
   readonly refused?: V
 }
 
@@ -48,8 +48,8 @@ type Rules = Readonly<Record<string, (trial: Trial) => Promise<void>>>
 const KEYS_PER_TEST = 1_000
 const CALL_MS_MAX = 60_000
 /**
- * The number from `store.generation` is shifted left by this many bits to form a stamp (row version). The stamps are
- * thus so large that a store fails the tests if it keeps them in a double or a 64-bit integer.
+ * The tests build their row version numbers (stamps) by shifting the result of `store.generation` left by this many
+ * bits. The numbers are deliberately huge, to catch a store that keeps them in a double or a 64-bit integer.
  */
 const GENERATION_SHIFT = 96n
 
@@ -183,8 +183,8 @@ async function startTrial<V>(options: DataStoreContractOptions<V>, keysBefore: n
         rows.map(([key]) => key),
         signal(),
       )
-      // Both sides are cloned so that they have the same prototypes. In Jest, the objects of a database driver and of
-      // the test come from different realms.
+      // The actual and the expected rows are cloned to give them the same prototypes. Under Jest, the prototypes would
+      // differ, because the database driver and the test create their objects in different realms.
       const expected = new Map(rows.filter(([, value]) => value !== undefined))
       assert.deepEqual(structuredClone(new Map(loaded)), structuredClone(expected))
     },

@@ -21,8 +21,8 @@ interface Cluster {
 }
 
 /**
- * How long the cluster is checked for activity before a pause. This is deliberately not a multiple of the heartbeat
- * interval, because heartbeat frames in flight prevent a pause.
+ * How long the cluster is watched for activity before its nodes are paused. The time is not a multiple of the heartbeat
+ * interval, so that the checks do not keep coinciding with heartbeats in flight, which prevent a pause.
  */
 const AWAKE_MS = 2030
 /** How long nodes and clients need to reconnect after the nodes were paused. */

@@ -125,8 +125,8 @@ function write(state: KeyState, operation: HistoryOperation): KeyState | undefin
 }
 
 /**
- * Checks a value that a client read, and possibly its version, against the state. Returns the state with that version,
- * or undefined on a contradiction.
+ * Checks that a client could have read this value and version in `state`. If so, returns the state updated with the
+ * observed version, and otherwise undefined.
  */
 function observe(state: KeyState, value: HistoryValue, version: string | undefined): KeyState | undefined {
   if (state.value !== value) return undefined

@@ -95,8 +95,8 @@ export function describeViolation(violation: Violation): string {
 interface Move {
   readonly definite: number
   /**
-   * The operations with unknown outcome that this move uses, each given by the index of its class in
-   * `Search.#unknowns`.
+   * The operations with unknown outcome that this move applies. Each element is an index into `Search.#unknowns`, which
+   * groups identical operations.
    */
   readonly classes: readonly number[]
   readonly after: KeyState
@@ -106,7 +106,7 @@ interface Frame {
   readonly state: KeyState
   moves: Move[]
   next: number
-  /** Whether `moves` has been extended to moves that first apply operations with unknown outcome. */
+  /** Whether `moves` already includes the moves that begin with operations of unknown outcome. */
   widened: boolean
 }
 
@@ -226,8 +226,8 @@ class Search {
     if (lost.length === 0) return moves
     let untilCall = Number.POSITIVE_INFINITY
     for (const i of candidates) untilCall = Math.min(untilCall, this.#definite[i]?.return ?? untilCall)
-    // The search is breadth first, so that it uses few operations with unknown outcome. The unused operations may be
-    // needed later.
+    // Search breadth first, to find the shortest sequences of operations with unknown outcome. Each operation can be
+    // used only once, and may still be needed later.
     let chains: { classes: readonly number[]; state: KeyState }[] = [{ classes: [], state }]
     const reached = new Set<string>()
     while (chains.length > 0) {

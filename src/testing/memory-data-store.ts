@@ -15,9 +15,9 @@ export interface MemoryDataStore<V> extends Required<DataStore<V>> {
 }
 
 /**
- * Creates an in-memory store that implements `generation`, and ignores a write unless its stamp (version number) is
- * higher than the row's stamp. The store keeps and returns copies of values, and refuses values that the cache could
- * not store.
+ * Creates an in-memory `DataStore` that ignores outdated writes: a write applies only if its stamp (version number) is
+ * higher than the row's stamp. The store therefore implements `generation`. It keeps and returns copies of values, and
+ * refuses values that the cache could not store.
  * @param initial the initial rows
  */
 export function memoryStore<V = unknown>(initial: Readonly<Record<string, V>> = {}): MemoryDataStore<V> {

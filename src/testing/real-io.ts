@@ -1,14 +1,14 @@
 /**
- * Detects loaders, stores and `withLock` callbacks that wait for real I/O. Virtual time would otherwise reach their
- * timeouts within milliseconds.
+ * Detects loaders, stores and `withLock` callbacks that wait for real I/O, so that the simulation can wait for them.
+ * Otherwise, virtual time would race ahead, and such calls would time out within milliseconds.
  *
  * A promise does not reveal what it waits for. A call is therefore assumed to do real I/O if the process gains a timer,
  * a request or a handle during the call, or has an open TCP connection, as with a database pool. A call that begins by
  * arming a virtual timer is not classified before that timer is due.
  *
- * Other loaders that wait for virtual time, or hang on purpose, can be misclassified. Such a mistake changes no event
- * of the run and costs little time: after `DOUBT_MS`, a call is waited for only while the process has more active
- * resources than before the call.
+ * A loader that waits for virtual time, or hangs on purpose, can be wrongly classified as doing real I/O. This changes
+ * no simulated event, and costs little time: after `DOUBT_MS`, the simulation keeps waiting only while the process has
+ * more active resources than before the call.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -25,8 +25,8 @@ const DOUBT_MS = 3000
 export class RealIo {
   readonly #virtualClock: Clock
   /**
-   * The running calls that are not yet known to do real I/O. Each call maps to the virtual time at which checking it
-   * for real I/O begins.
+   * The running calls that are not yet known to do real I/O. The map's value is the virtual time before which the call
+   * is not checked.
    */
   readonly #undecided = new Map<object, number>()
   readonly #real = new Map<object, { readonly sinceMs: number; readonly countBefore: number }>()
@@ -63,9 +63,8 @@ export class RealIo {
   watch<T>(run: () => Promise<T>): Promise<T> {
     if (this.#undecided.size === 0) this.#resourceCount = resources().length
     let dueMs = 0
-    // Finds out whether this loader arms a virtual timer when it starts, which it does either synchronously or in the
-    // next microtask. `lastDueMs` is reset in the microtask just before that one and read in the microtask just after,
-    // so that timers of other code are not attributed to the loader.
+    // Find out whether the loader arms a virtual timer, either synchronously or in its first microtask. To exclude the
+    // timers of other code, `lastDueMs` is reset just before that microtask and read just after it.
     void Promise.resolve().then(() => {
       this.lastDueMs = dueMs
     })

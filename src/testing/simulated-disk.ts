@@ -37,8 +37,8 @@ interface Pending {
 interface Opened {
   readonly life: number
   /**
-   * The number of further batches that will survive although a failed write has left a gap in the log, or undefined if
-   * there is no gap.
+   * A failed write leaves a gap in the log, and only a few batches after the gap survive. This is the number of batches
+   * that can still survive, or undefined if there is no gap.
    */
   foundBehindHole: number | undefined
   /** Whether a sync failed, so that writes are refused. */
@@ -46,8 +46,8 @@ interface Opened {
 }
 
 /**
- * The maximum number of batches that survive after a failed write. Later writes land at offsets where LevelDB does not
- * look, but the first few may be aligned by chance.
+ * The maximum number of batches that survive if they are written after a failed write. The failure misaligns LevelDB's
+ * log, so recovery misses the later batches, apart from a few that may be aligned by chance.
  */
 const FOUND_BEHIND_HOLE_MAX = 3
 
@@ -168,13 +168,16 @@ export class SimulatedDisk {
     return this.#hangs
   }
 
-  /** While the disk hangs, no operation ends. Pending operations run when it recovers, unless the process has ended. */
+  /**
+   * Makes the disk hang or recover. No operation completes while the disk hangs. On recovery, the waiting operations
+   * run, unless their process has ended.
+   */
   set hangs(hangs: boolean) {
     this.#hangs = hangs
     if (!hangs) for (const goOn of this.#held.splice(0)) goOn()
   }
 
-  /** Changes the value of a key, as a failing medium does. */
+  /** Corrupts the stored value of a key, as a failing disk would. */
   damage(key: string, change: (value: Uint8Array) => Uint8Array): void {
     for (const map of [this.#durable, this.#visible]) {
       const value = map.get(key)

@@ -40,7 +40,10 @@ export class SimulatedHost implements Clock, Scheduler {
   #lostMs = 0
   /** Virtual time at which the clocks last resumed. */
   #wokeMs = Number.NEGATIVE_INFINITY
-  /** Set whenever a task runs on this host. The code that checks the flag must reset it. */
+  /**
+   * Set to true whenever a task runs on this host. The host never resets the flag, so an observer must reset it after
+   * each check.
+   */
   active = false
 
   constructor(name: string, time: VirtualTime) {
@@ -59,8 +62,8 @@ export class SimulatedHost implements Clock, Scheduler {
 
   after(delayMs: number, task: () => void): Timer {
     const armed = new HostTask(this, 'timers', task)
-    // The delay is converted from this machine's clock rate to virtual time, and is kept large enough for the clock to
-    // advance.
+    // Convert the delay to virtual time, since this machine's clock may run fast or slow. A positive delay is at least
+    // DELAY_MIN_MS, so that the clock really advances.
     armed.timer = this.#time.arm(delayMs > 0 ? Math.max(DELAY_MIN_MS, delayMs / this.#rate) : 0, armed)
     return armed
   }

@@ -126,7 +126,7 @@ export class SimulatedNetwork {
     }
   }
 
-  /** Lets frames pass that are no longer held. */
+  /** Delivers the frames that were held back, if their hold has ended. */
   release(): void {
     for (const pipe of this.#streams) pipe.pump()
   }
@@ -153,8 +153,8 @@ export class SimulatedNetwork {
   }
 
   /**
-   * Makes the machine disappear from the network without closing its streams. Call this together with `host.crash()`,
-   * as an alternative to this class's `crash`.
+   * Simulates a power failure: the machine disappears from the network without closing its streams. Call this together
+   * with `host.crash()`, and instead of `network.crash()`.
    */
   powerOff(host: SimulatedHost): void {
     this.#unlistenAll(host)
@@ -309,7 +309,7 @@ class End implements FrameStream {
     if (this.#pipe === undefined) this.#early.push(message)
     else this.#pipe.send(message)
     if (this.queuedBytes <= this.#bufferBytes) return true
-    // The flag stays set until the handler is notified by `drained`, even if a later send fits the buffer.
+    // `#full` stays set until `handler.drained` is called, even if a later frame fits into the buffer.
     this.#full = true
     return false
   }
@@ -358,8 +358,8 @@ class End implements FrameStream {
       const body = this.#inbox.shift()
       if (body === undefined) break
       this.unreadBytes -= body.length
-      // A handler may use some types of frame only until it returns, because a real socket reuses its buffer. Such
-      // frames are overwritten after the call, so that tests catch a handler that keeps them.
+      // For some frame types, the bytes are valid only until the handler returns, because a real socket reuses its
+      // buffer. Overwrite these bytes after the call, so that tests catch a handler that keeps them.
       const lent = isLent(body[0]) ? new Uint8Array(body) : undefined
       this.handler.frame(lent ?? body)
       lent?.fill(0xee)
