@@ -38,7 +38,8 @@ export interface TestClusterOptions {
   /** Number of nodes, 1..100. Default 3. */
   readonly nodes?: number
   /**
-   * The seed for every random choice of the run. The default is 1, or is derived from the seed of the `beside` cluster.
+   * The seed for every random choice of the run. Default 1. If the option `beside` is set, the default is derived from
+   * that other cluster's seed.
    */
   readonly seed?: number
   /**
@@ -76,7 +77,7 @@ export interface TestClusterOptions {
   readonly access?: (nodeId: string) => PeerAccess
 }
 
-/** How long an orderly stop waits for the streams to end. */
+/** How long a gracefully stopping node waits for its streams to end. */
 const LAST_FRAMES_MS = 100
 
 /** One machine of the test cluster. `core` is the node process, or undefined while no process is running. */
@@ -266,7 +267,7 @@ export class TestCluster {
     if (core === undefined) return undefined
     const unsaved = await stopGracefully(core, host, host)
     core.close()
-    // Lets the last frames arrive.
+    // Wait until the last frames that the node has sent have arrived.
     await sleep(host, LAST_FRAMES_MS)
     if (node.core === core) this.killNode(node)
     return unsaved
@@ -283,8 +284,8 @@ export class TestCluster {
   }
 
   /**
-   * Connects a client on a machine of its own (one per `host` name). Virtual time advances only in `run`, `waitFor` and
-   * the like, so pass the promises of the client's methods to `run`.
+   * Connects a client, which runs on the simulated machine named `host`. Wrap each call of the client in `cluster.run`,
+   * because virtual time advances only inside methods such as `run` and `waitFor`.
    */
   connect<V = unknown>(options: ConnectOptions = {}, host = 'app'): Promise<Cache<V>> {
     if (options.tls) ignoredArguments.warn('a test cluster ignored the option "tls"; its network has no TLS')

@@ -8,8 +8,8 @@ import { mistakesIn, mistakeText, settingsFrom, warnOfMistake } from '../topolog
 import { type NewRegion, storeDefaults } from '../topology/region-settings.ts'
 
 /**
- * A region as in `embedded.regions` of `connect`. Its name defaults to `default`. `sizeBytes` and `ttlMs` override
- * `size` and `ttl`.
+ * The options of a region, in the same form as `embedded.regions` in the options of `connect`. The name defaults to
+ * `default`. `sizeBytes` and `ttlMs` override `size` and `ttl`.
  */
 export interface TestRegion
   extends NewRegion,

@@ -19,7 +19,7 @@ const VIRTUAL_EPOCH_MS = 1_704_067_200_000
 const EVENTS_PER_TURN = 2000
 /** The minimum duration for which `advance` may skip idle time. With a shorter duration, `advance` runs every event. */
 const LONG_ADVANCE_MS = 600_000
-/** How much virtual time passes at once while a loader waits for real I/O. */
+/** While a loader waits for real I/O, virtual time advances in steps of this size. */
 const REAL_STEP_MS = 5
 
 export interface VirtualTimer extends Timer {
@@ -61,7 +61,10 @@ export class VirtualTime implements Clock, Scheduler {
   events = 0
   /** A hook for checking invariants, called after each task and the promise continuations that the task caused. */
   afterEvent: (() => void) | undefined
-  /** Replaces `advance` for durations of at least LONG_ADVANCE_MS, unless `afterEvent` is set. */
+  /**
+   * If this hook is set, `advance` delegates to it for durations of at least LONG_ADVANCE_MS. The hook is not used
+   * while `afterEvent` is set.
+   */
   longAdvance: ((durationMs: number) => Promise<void>) | undefined
   /** Detects whether a client's loader is waiting for real I/O. */
   readonly realIo: RealIo = new RealIo(this)

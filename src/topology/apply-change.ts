@@ -103,9 +103,9 @@ export function applyChange(
  * Applies the changes in order, and raises the epoch by one if any change applied. At most one voter is added or
  * removed per commit.
  *
- * `Recovered` restarts a partition with possible data loss, and applies only if the partition already lacked a valid
- * in-sync set before this commit. If another change in the same commit makes the set invalid, the proposer of
- * `Recovered` may not have known that, and the partition must first wait for its replicas to return.
+ * A `Recovered` change restarts a partition with possible data loss. It applies only if the partition had already lost
+ * too many replicas before this commit. A partition that loses them in this same commit must first wait for their
+ * return, because the proposer of `Recovered` may not have known of that loss.
  */
 export function applyAll(
   topology: Topology,
@@ -138,7 +138,10 @@ export function applyAll(
   return { topology: { ...at, epoch: (topology.epoch + 1) as Epoch }, applied, refused }
 }
 
-/** Restricts a `Recovered` change to the partitions that lack a valid in-sync set in `topology`. */
+/**
+ * Restricts a `Recovered` change to the partitions that need recovery in `topology`, because their live replicas may
+ * lack acknowledged writes.
+ */
 function onlyWithoutValidSet(
   topology: Topology,
   transform: Recovered,

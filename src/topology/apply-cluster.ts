@@ -156,9 +156,9 @@ function createRegion(topology: Topology, created: Omit<RegionRecord, 'regionId'
 }
 
 /**
- * Raises the feature level (features.ts). The change lists the processes that have announced the new level, and applies
- * only if the topology contains no other process. It is therefore refused if a process has since joined or restarted,
- * or has failed and might return with an older release.
+ * Raises the feature level (features.ts). The change lists the processes that have announced support for the new level.
+ * It is refused if a process is missing from that list, for example after a join or restart. It is also refused while a
+ * node has failed, because that node might return with an older release.
  */
 function raiseLevel(
   topology: Topology,

@@ -33,8 +33,8 @@ export type { JobChange } from './jobs-codec.ts'
 type JobOutcome = JobsRecord | Refused
 
 /**
- * The tolerated clock skew. If a job's schedule is recorded as handled (`accountedMs`) further into the future than
- * this, a wrong clock is assumed, and altering the job resets that time.
+ * The tolerated clock skew. A job's `accountedMs` is the time up to which its scheduled runs have been handled. If that
+ * time lies more than this far in the future, it came from a wrong clock, and altering the job resets it.
  */
 const CLOCK_ERROR_MS = 60_000
 

@@ -153,8 +153,8 @@ function withState(
 }
 
 /**
- * Returns the node record with a new state. The state `gone` also clears `kept`, the list of partitions that wait for
- * this process's saved data.
+ * Returns the node record with a new state. If the state is `gone`, partitions stop waiting for this process's saved
+ * data, so the list of these partitions (`kept`) is cleared.
  */
 function inState(node: NodeRecord, state: NodeState): NodeRecord {
   return state === 'gone' ? withKept({ ...node, state }, []) : { ...node, state }

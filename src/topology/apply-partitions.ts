@@ -44,8 +44,8 @@ export function applyToPartitions(
 
   switch (transform.kind) {
     case 'LearnerAdded': {
-      // Each attempt to copy data to a learner has an id, `session`. The id is the topology epoch that this commit
-      // creates.
+      // `session` identifies this attempt to copy data to the learners. The topology epoch that this commit creates
+      // serves as the id.
       const session = (topology.epoch + 1) as Epoch
       return changeEachPartition(topology, transform.learners, (partition, items) => {
         const added = items.map(({ node }): LearnerRecord => ({ node, session }))
@@ -84,9 +84,9 @@ export function applyToPartitions(
         if (leave.includes(primary) || !leave.every((node) => inSync.includes(node)) || !isServing(primary))
           return undefined
         const members = inSync.filter((node) => !leave.includes(node))
-        // The former in-sync sets in `unsettled` are updated to name the current primary as their primary. This is safe
-        // because only a serving primary proposes this change, and a serving primary holds all writes that those sets
-        // acknowledged.
+        // `unsettled` lists the former in-sync sets whose writes must be preserved. Record the current primary as the
+        // holder of these writes. This is safe because only a serving primary proposes this change, and a serving
+        // primary has all acknowledged writes.
         const unsettled = partition.unsettled.map((set) => ({ ...set, primary }))
         const rebased = { ...partition, unsettled }
         if (!validInSync(setsToHold(rebased, broken), members)) return undefined
@@ -107,9 +107,9 @@ export function applyToPartitions(
         const to = items[0]?.node as NodeIndex
         const { inSync, primary } = partition
         if (items.length > 1 || to === primary || !inSync.includes(to) || !isServing(to)) return undefined
-        // Unlike other changes, moving the primary is allowed before the previous change of the in-sync set is
-        // confirmed (`unsettled` is not empty). This is safe because the members stay the same, and the new primary
-        // first receives all their writes. Failover relies on this: a new primary that cannot fetch the longest log
+        // The primary may move even while the previous change of the in-sync set is unconfirmed (`unsettled` is not
+        // empty), unlike in other changes. This is safe because the members stay the same, and the new primary first
+        // receives all their writes. Failover needs this exception: a new primary that cannot fetch the longest log
         // hands its role to the node with that log.
         return validInSync(setsToHold(partition, broken), inSync)
           ? withSet(partition, inSync, to, broken)
@@ -183,8 +183,8 @@ function changeEachPartition<Item extends PartitionAt>(
 }
 
 /**
- * Replaces the reported nodes and epochs by each partition's current primary and epoch. This runs only in tests that
- * disable the rule `silent-names-epoch`.
+ * Makes each item refer to its partition's current primary and epoch, so that even an outdated change applies. This
+ * deliberate bug is used only by tests that disable the rule `silent-names-epoch`.
  */
 function currentPrimariesOf({ partitions }: Topology, items: readonly NodeAt[]): NodeAt[] {
   return items.flatMap(({ partition }) => {

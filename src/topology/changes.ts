@@ -43,10 +43,7 @@ export interface StartOver extends NodeAt {
 
 /** The feature level that a joining or restarted process announces. */
 interface AnnouncedLevel {
-  /**
-   * The highest feature level that the process supports. The field is present from level 2 on, and its absence means
-   * level 1.
-   */
+  /** The highest feature level that the process supports. A missing field means level 1. */
   readonly levelMax?: number
 }
 
@@ -163,8 +160,8 @@ export type TopologyChange =
   | { readonly kind: 'JobAltered'; readonly job: JobDefinition; readonly sinceMs: number }
   | { readonly kind: 'JobDropped'; readonly name: string }
   /**
-   * Assigns the job's run for the scheduled time `atMs` to the process `owner`. `atMs` is the next time in the schedule
-   * that follows `after`.
+   * Assigns a scheduled run of the job to the process `owner`. The run is due at `atMs`, which is the job's first
+   * scheduled time later than the time in `after`.
    */
   | {
       readonly kind: 'JobClaimed'
@@ -196,7 +193,7 @@ export type TopologyChange =
       readonly result: string
       readonly endedMs: number
     }
-  /** Marks the scheduled times after `after`, up to `toMs`, as missed. */
+  /** Marks the job's scheduled runs in the time interval (`after`, `toMs`] as missed. */
   | {
       readonly kind: 'JobMissed'
       readonly job: string

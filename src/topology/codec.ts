@@ -80,8 +80,8 @@ const RECOVERY_BYTES_MAX = 24
 const STATE = choice<NodeRecord['state']>(['active', 'leaving', 'failed', 'gone'], 'state of a node')
 const NODE = struct<NodeRecord>({ state: STATE, ...NODE_FIELDS })
 /**
- * A marker byte that differs from every node state. A node with a `kept` list is encoded as this byte, the list, and
- * then the usual fields.
+ * A marker byte for a node that has a `kept` list (the partitions that wait for its return). The marker is followed by
+ * the list and then by the node's usual fields. No node state is encoded as this byte.
  */
 const HAS_KEPT = 0x80
 const NODE_WITH_KEPT: Layout<NodeRecord> = {
@@ -100,8 +100,8 @@ const NODE_WITH_KEPT: Layout<NodeRecord> = {
   },
 }
 /**
- * A marker byte that introduces a partition's optional `abandoned` list. Without that list, the next byte is the length
- * of `unsettled`, which is always lower than this marker.
+ * A marker byte that introduces a partition's optional `abandoned` list. A partition without that list has the length
+ * of its `unsettled` list at this position. That length is always below 0x80, so the decoder can tell the two apart.
  */
 const HAS_ABANDONED = 0x80
 const NODES = list(NODE_WITH_KEPT, 'nodes', NODES_MAX)
@@ -255,14 +255,15 @@ function writeRegions(w: ByteWriter, topology: Topology, whole: boolean): void {
 }
 
 /**
- * Writes the parts that follow the partitions in the full record. At feature level 1, a cluster without jobs writes
- * nothing here. From level 2 on, a flag shows whether there are jobs, so that later levels can add fields.
+ * Writes the parts that follow the partitions in the full topology record, beginning with the jobs. At feature level 1,
+ * nothing is written if there are no jobs. From level 2 on, a flag says whether jobs follow, so that further fields can
+ * come after them.
  */
 export function writeTail(w: ByteWriter, topology: Topology): void {
   writeJobsPart(w, topology)
   if (isSupported(topology, 'security')) SECURITY.write(w, topology.security ?? NO_SECURITY)
-  // The alerts can be omitted only because they come last. A feature level that adds a field after them must always
-  // write the list, even if it is empty.
+  // An empty list of alerts is omitted, which works only because the list is the last field. If a later feature level
+  // appends a field, the list must always be written.
   if (topology.alerts !== undefined) ALERT_RULES.write(w, topology.alerts)
 }
 

@@ -32,7 +32,7 @@ const LEVEL_OF = {
    * The topology record contains its feature level, and a joining process announces the highest level that it supports.
    */
   levelInRecord: 2,
-  /** Entries have a grace period, in which they are stale. */
+  /** An entry can have a grace period, during which it stays available as a stale value. */
   grace: 3,
   /** Invalidations of tags are logged and copied with the data. */
   tagInvalidations: 3,
@@ -44,8 +44,8 @@ const LEVEL_OF = {
   /** The topology record is hashed per partition, and its changes are stored on disk per partition. */
   recordInParts: 4,
   /**
-   * The topology can mark a region as coherent, which makes writes wait for the clients that have the entry in a near
-   * cache.
+   * A region can be marked as coherent. A write to such a region waits for the clients that hold the entry in their
+   * near caches.
    */
   coherentRegions: 5,
   /**
@@ -66,13 +66,13 @@ const LEVEL_OF = {
    * Each node tells each primary how much of the node's memory that primary's partitions may use (frame MEMORY_QUOTA).
    */
   allowances: 7,
-  /** The ring names the nodes that an operator has failed over. */
+  /** The topology records manual failovers, in which an operator takes the primary roles away from a node. */
   failovers: 7,
   /** A placement group can be restricted to certain nodes, and its replication factor and nodes can be changed. */
   groupPlacing: 7,
   /**
-   * Nodes order tag invalidations by logical timestamps (invalidation stamps), which they exchange. Entries carry write
-   * stamps for comparison.
+   * Tag invalidations and writes carry logical timestamps, which show whether an entry was written before an
+   * invalidation. Nodes exchange the timestamps of the invalidations.
    */
   tagMarks: 7,
   /** A key can have several rate limits, each with its own state (replication/primary/key-limits.ts). */
@@ -87,13 +87,13 @@ const LEVEL_OF = {
    * time (cluster-id.ts).
    */
   foundingTime: 7,
-  /** The entry of a lock has the name and address of its holder. */
+  /** A stored lock includes the name and address of the client that holds it. */
   lockHolders: 7,
   /** The topology record holds the alert rules that were set at run time (alerts.ts). */
   alerts: 7,
   /**
-   * A region can be linked with the same region in other clusters. The topology lists these sites (sites.ts), and the
-   * log holds imported changes.
+   * A region can be linked with the same region in other clusters (sites). The topology lists these sites (sites.ts),
+   * and the log holds the changes received from them.
    */
   sites: 7,
   /** Regions can use the eviction policies s3-fifo and w-tinylfu, and can limit the size of an entry. */
@@ -101,7 +101,7 @@ const LEVEL_OF = {
   /** Replicas compare their values on request (frames VERIFY and VERIFIED). */
   contentCheck: 8,
   /**
-   * A clear can first hide its entries, and leave their removal to later log records
+   * Clearing a region can hide the entries at once, and then remove them in small, logged steps
    * (replication/primary/clear-steps.ts).
    */
   clearSteps: 8,

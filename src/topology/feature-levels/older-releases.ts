@@ -1,10 +1,10 @@
 /**
- * Makes releases that predate feature levels refuse a newer topology record (level 2 and up) with a useful message.
+ * Makes an old release print an upgrade hint when it is started on the data directory of a newer release. This concerns
+ * releases that predate feature levels, and topology records of level 2 and up.
  *
- * Such a release may be started on the data directory of a later release. It reads only records of format 2, and
- * reports what it cannot read. Each newer record is therefore prefixed by a dummy record of format 2 with a single,
- * empty placement group. The older release refuses the empty group and prints its name, which is an instruction to the
- * operator. Nodes of a cluster never send this prefix to such a release.
+ * The old release reads only records of format 2. Each newer record is therefore prefixed by a dummy record of format 2
+ * with a single, empty placement group. The old release rejects that group and prints the group's name, and the name is
+ * the upgrade hint. Nodes never send this prefix to an old release over the network.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
