@@ -33,9 +33,15 @@ export interface JobDefinition {
 }
 
 export interface JobRecord extends JobDefinition {
-  /** The wall-clock time up to which every scheduled time has been assigned to a run or reported as missed. */
+  /**
+   * The wall-clock time up to which the job's schedule has been handled. Every run that was due by then has been
+   * assigned to a node or reported as missed.
+   */
   readonly accountedMs: number
-  /** The time at which the job's last run ended, by its owner's wall clock, or 0 if no run has ended yet. */
+  /**
+   * The time at which the job's last run ended, or 0 if no run has ended yet. The time comes from the wall clock of the
+   * node that ran the job.
+   */
   readonly busyUntilMs: number
   readonly doneCount: number
   readonly failedCount: number
@@ -61,7 +67,7 @@ export interface OpenRun extends RunName {
   /** The number of the attempt, which starts at 1 and rises each time the run is taken over. */
   readonly attempt: number
   readonly startedMs: number
-  /** Whether the run was cancelled, so that its owner must end it. */
+  /** Whether the run was cancelled. The process that owns the run must then stop it. */
   readonly isCancelled: boolean
 }
 
@@ -94,7 +100,7 @@ export interface JobsRecord {
 export const NO_JOBS: JobsRecord = { jobs: [], runs: [], history: [] }
 
 export const JOBS_MAX: number = 32
-/** The maximum number of unfinished runs. It allows one run per job, and the same number of manual runs. */
+/** The maximum number of unfinished runs. This is twice the maximum number of jobs, to leave room for manual runs. */
 export const RUNS_MAX: number = 64
 export const HISTORY_MAX: number = 64
 export const JOB_NAME_MAX: number = 64

@@ -44,8 +44,8 @@ export function withKept({ kept: _, ...node }: NodeRecord, kept: readonly number
 }
 
 /**
- * Stops partitions from waiting for a stopped node if they were recovered between `before` and `after`. Such partitions
- * are removed from every node's `kept` list.
+ * Removes the partitions that were recovered between `before` and `after` from every node's `kept` list, so that they
+ * no longer wait for a stopped node to return.
  */
 export function withoutStartedOver(before: Topology, after: Topology): Topology {
   if (after.nodes.every(({ kept }) => kept === undefined)) return after

@@ -101,8 +101,8 @@ export function disproves(earlier: Topology, later: Topology): boolean {
 }
 
 /**
- * Checks a delta that is no newer than the known topology, and throws if the two contradict each other. They do so if a
- * partition has a higher epoch in the delta than in the topology (compare `disproves`).
+ * Throws if an old delta contradicts the known topology, which should already include that delta. They contradict each
+ * other if a partition has a higher epoch in the delta than in the topology (compare `disproves`).
  */
 function checkIncluded(r: ByteReader, { partitions }: Topology): void {
   for (let left = r.varint(); left > 0; left--) {

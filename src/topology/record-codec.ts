@@ -154,8 +154,8 @@ export const LATER_SETTINGS: Layout<LaterSettings> = {
 }
 
 /**
- * Returns whether a change of this region must be encoded with LATER_SETTINGS. `coherent` does not count, because it
- * has its own variant, `RegionCreated+coherent`.
+ * Returns whether a change of this region must be encoded with the layout LATER_SETTINGS. The setting `coherent` alone
+ * does not require that layout, because it has its own encoding, `RegionCreated+coherent`.
  */
 export function hasLaterSettings({ write, maxEntryBytes }: LaterSettings): boolean {
   return write !== undefined || maxEntryBytes !== undefined

@@ -25,8 +25,8 @@ export interface Mistake {
 }
 
 /**
- * The values besides 0 and 'none' that mean an unlimited duration. Infinity is included because `ttl()` returns it for
- * an entry without expiry.
+ * Further ways to specify an unlimited duration, besides 0 and 'none'. Infinity is accepted because `ttl()` returns it
+ * for an entry without expiry.
  */
 const NEVER: readonly unknown[] = ['never', Number.POSITIVE_INFINITY]
 
@@ -48,8 +48,8 @@ export function settingsFrom(
 }
 
 /**
- * Returns the mistakes in the given settings. The region's other settings are not checked, so that an old mistake does
- * not block unrelated changes.
+ * Validates the given settings, and returns the errors found. The region's other settings are not checked, so that an
+ * existing invalid setting does not block unrelated changes.
  * @param write the write mode of the region
  * @param factor the replication factor of the region's placement group
  */
@@ -63,8 +63,8 @@ export function mistakesIn(given: GivenSettings, write: unknown, factor: number)
 }
 
 /**
- * Returns whether the mistake is an out-of-range limit that earlier releases accepted from the admin service and in
- * embedded nodes.
+ * Returns whether an invalid setting is tolerated for compatibility. This applies to out-of-range limits that earlier
+ * releases accepted from the admin service and in embedded nodes.
  */
 export function isToleratedLimit({ setting, found }: Mistake): boolean {
   if (!Number.isSafeInteger(found) || Number(found) < 0) return false

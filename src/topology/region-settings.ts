@@ -116,8 +116,10 @@ export interface Setting {
   /** Set if the setting cannot change after the region is created. */
   readonly isFixed?: true
   /**
-   * `summary` is the help text of the command-line flag. The reference documentation of cluster.yaml also shows
-   * `details` and `otherwise`. `otherwise` describes the default value, and is omitted if the default is `none`.
+   * The help texts of the setting:
+   * - `summary` describes the command-line flag.
+   * - `details` is added in the reference documentation of cluster.yaml.
+   * - `otherwise` describes the default value in that documentation, and is omitted if the default is `none`.
    */
   readonly summary: string
   readonly details?: string
@@ -243,8 +245,8 @@ export const DEFAULT_SETTINGS: RegionSettings = {
 const UNSET = { size: 0, duration: 0, count: 0, choice: '', flag: false } as const
 
 /**
- * Returns the value of a setting, with 0, '' or false in place of an omitted setting. This allows comparing settings
- * from the topology, from messages and from files, each of which omits different settings.
+ * Returns the value of a setting, or 0, '' or false if the setting is omitted. The topology, messages and files omit
+ * different settings, so they can be compared only after this normalization.
  */
 export function settingOf(region: GivenSettings, name: SettingName): unknown {
   return region[name] ?? UNSET[SETTINGS[name].values.kind]

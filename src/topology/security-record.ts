@@ -22,7 +22,7 @@ export interface AccessRule {
   readonly roles: readonly string[]
 }
 
-/** A credential that is refused though it is valid otherwise. */
+/** A revoked credential, which nodes refuse even if it is otherwise valid. */
 export interface Revocation {
   /** The name of the caller, the id of a token (`jti`) or the SHA-256 of a certificate. */
   readonly id: string

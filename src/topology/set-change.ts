@@ -72,7 +72,7 @@ function withoutLostIn(
   if (partition.inSync.every(isNodeUp)) return kept
   const members = takeoverSet(kept, isNodeUp, broken)
   if (members === undefined) return kept
-  // Current in-sync members are preferred as the new primary, because they lack the fewest writes.
+  // Current in-sync members are preferred as the new primary, because they are the most up to date.
   const present = members.filter((node) => partition.inSync.includes(node))
   const candidates = present.length > 0 ? present : members
   const stays = isNodeUp(partition.primary)

@@ -25,9 +25,9 @@ export interface SiteMember {
   readonly name: string
   readonly clusterId: string
   /**
-   * The numeric id by which all sites refer to this site. A new id is higher than every earlier `version` of the site
-   * list. A site that is removed and added again therefore gets a new id, and its old replication progress is not
-   * reused.
+   * The numeric id by which all sites refer to this site. Ids are never reused, because a new id is chosen above every
+   * earlier `version` of the site list. A site that is removed and added again thus does not inherit its old
+   * replication progress.
    */
   readonly id: number
   /** The addresses of the site's nodes, such as `us1:7401,us2:7401`, or an empty string if they are unknown. */
@@ -72,7 +72,10 @@ export function isSender({ source }: Pick<SiteSettings, 'source'>, site: string)
 
 /**
  * Returns whether this site is still being added to the region. During that time, clearing the region here does not
- * clear the other sites. The list's version equals a member id until the site is fully added, and is higher afterwards.
+ * clear the other sites.
+ *
+ * The state is encoded in the site list's `version`, which equals a member's id during the addition, and exceeds all
+ * ids once the addition is complete.
  */
 export function isJoining({ members, version }: SitesMessage): boolean {
   return members.some(({ id }) => id === version)

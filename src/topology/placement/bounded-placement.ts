@@ -76,7 +76,7 @@ class Placing {
   }
 
   /**
-   * Assigns the key to its earlier holders, as far as the number of copies and the required spread over zones allow.
+   * Keeps the key on the members that held it before, unless that would give too many copies or cover too few zones.
    */
   keep(key: number, earlier: readonly number[]): void {
     const kept = this.members[key] as number[]

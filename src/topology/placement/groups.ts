@@ -22,8 +22,8 @@ export function dataNodesOf(ring: readonly RingNode[], group: GroupRecord): Ring
 }
 
 /**
- * Returns a placement group that the ring `next` would shrink to fewer nodes than the group's replication factor, if
- * there is such a group.
+ * Returns a placement group that would have fewer nodes than its replication factor if the ring shrank to `next`.
+ * Returns undefined if there is no such group.
  */
 export function starvedGroup({ groups, ring }: Topology, next: readonly RingNode[]): GroupRecord | undefined {
   return groups.find((group) => {

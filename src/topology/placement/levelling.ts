@@ -7,10 +7,10 @@
 /** The operations with which `level` finds and moves keys between members. */
 export interface Movable {
   /**
-   * Finds keys that the member `from` could hand to other members. The result has one element per member, which is a
-   * key that this member could take, or undefined.
-   * @param wanted flags the members to consider. The search may stop once it finds a key for a member flagged in
-   * `best`.
+   * Finds keys that the member `from` could hand to other members. Element `i` of the result is a key that member `i`
+   * could take, or undefined.
+   * @param wanted flags the members to consider as recipients
+   * @param best flags the preferred recipients. The search may stop once it finds a key for such a member.
    */
   moves(from: number, wanted: readonly boolean[], best: readonly boolean[]): readonly (number | undefined)[]
   move(key: number, from: number, to: number): void
@@ -29,7 +29,7 @@ export function boundsOf(share: number, factor: number): { readonly low: number;
 }
 
 /**
- * Moves keys until every load lies within its bounds, or no move helps.
+ * Moves keys between members until every member's load is within its bounds, or no move can improve the balance.
  * @param loads the load of each member, which is updated in place
  */
 export function level(

@@ -9,15 +9,15 @@ export const EXCESS_MAX = 0.15
 const PARTITIONS_MIN = 64
 
 /**
- * Returns the fraction by which the busiest node must exceed the mean load when whole partitions are divided among
- * nodes of equal weight.
+ * Returns the unavoidable imbalance when whole partitions are divided among nodes of equal weight. The result is the
+ * fraction by which the busiest node exceeds the mean load.
  */
 export function roundingExcess(partitionCount: number, nodeCount: number): number {
   const share = partitionCount / nodeCount
   return Math.ceil(share) / share - 1
 }
 
-/** Returns the number of nodes up to which every cluster with this many partitions is balanced. */
+/** Returns how many nodes a cluster with this many partitions can grow to while its load stays balanced. */
 export function balancedNodesMax(partitionCount: number): number {
   let nodeCount = 1
   while (roundingExcess(partitionCount, nodeCount + 1) <= EXCESS_MAX) nodeCount++

@@ -94,9 +94,10 @@ const NEXT = new WeakMap<
 >()
 
 /**
- * Returns the placement that results from changing the ring to `nodes`. The computation takes many milliseconds, so the
- * latest result is cached. This helps the coordinator, which needs the result twice, and lets a node compute it before
- * the change is decided (src/control/foreseen-ring.ts).
+ * Returns the placement that results from changing the ring to `nodes`.
+ *
+ * The computation takes many milliseconds, so the latest result is cached. The coordinator needs the same result twice,
+ * and other nodes compute it in advance, before the change is committed (src/control/foreseen-ring.ts).
  */
 export function nextPlacement(
   { ring, groups }: Pick<Topology, 'ring' | 'groups'>,
@@ -104,8 +105,8 @@ export function nextPlacement(
 ): RingPlacement {
   const known = NEXT.get(ring)
   if (known?.groups === groups && isSameRing(known.nodes, nodes)) return known.placement
-  // The previous placement is reused if it has the same nodes, because a cancelled rebalance must restore that
-  // placement exactly.
+  // If the ring returns to its previous nodes, the previous placement is reused. Cancelling a rebalance thus restores
+  // that placement exactly.
   const placement =
     placeAsBefore(nodes, { nodes: ring.previous, placement: ring.previousPlacement }) ??
     placeOnRing(nodes, groups, { nodes: ring.nodes, placement: ring.placement })

@@ -1,7 +1,8 @@
 /**
- * Computes how many of `total` copies each member should hold: in proportion to its weight, within what is possible. A
- * member holds a key at most once, and each key is spread over as many zones as possible. So a heavy member of a small
- * cluster gets less than its weight implies, and the others get the rest.
+ * Computes how many copies of keys each ring member should hold. The copies are divided by weight, with two
+ * constraints: a member holds a key at most once, and each key is spread over as many zones as possible. In a small
+ * cluster, a member with a high weight therefore gets less than its proportional share, and the other members get the
+ * rest.
  */
 
 export interface Allotted {
