@@ -104,7 +104,7 @@ export interface RingRecord {
  */
 export interface Failover {
   readonly from: NodeId
-  /** The node that takes over as primary from `from`. It does so only for the partitions that it already replicates. */
+  /** The node that replaces `from` as primary, in those partitions of which it already holds a replica. */
   readonly to: NodeId
 }
 
@@ -160,8 +160,8 @@ export interface PartitionRecord {
   readonly learners: readonly LearnerRecord[]
   readonly unsettled: readonly UnsettledSet[]
   /**
-   * The partition epoch at which the partition was last recovered after losing its in-sync set, or 0 if that never
-   * happened. Not sent to clients.
+   * The partition epoch of the last recovery, in which the partition restarted with possible data loss. It is 0 if the
+   * partition was never recovered. Not sent to clients.
    */
   readonly recoveredAt: number
   /**
@@ -212,7 +212,10 @@ export interface Topology {
   readonly ring: RingRecord
   readonly groups: readonly GroupRecord[]
   readonly regions: readonly RegionRecord[]
-  /** The id that the next new region gets, since ids are never reused. It is 0 in a client's topology. */
+  /**
+   * The id that the next new region gets. This counter ensures that ids are never reused. It is 0 in a client's
+   * topology.
+   */
   readonly nextRegionId: number
   /** All partitions, indexed by their cluster-wide number. */
   readonly partitions: readonly PartitionRecord[]

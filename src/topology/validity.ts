@@ -43,8 +43,8 @@ export function validInSync(
 }
 
 /**
- * Returns the in-sync sets whose acknowledged writes a new set must hold: the current set, and the former sets that are
- * still listed in `unsettled`.
+ * Returns the current in-sync set and the former sets that are still listed in `unsettled`. A new in-sync set must hold
+ * every write that any of these sets has acknowledged.
  */
 export function setsToHold(partition: PartitionRecord, broken?: BrokenRules): UnsettledSet[] {
   const current: UnsettledSet = { primary: partition.primary, members: partition.inSync }
@@ -99,7 +99,7 @@ export function isInUnsettledSet(partition: PartitionRecord, node: NodeIndex): b
  */
 export function lacksValidSet(topology: Topology, partition: PartitionRecord, broken?: BrokenRules): boolean {
   const { nodes } = topology
-  // This fast path handles the usual case in which all in-sync members are up, because the function is often called for
+  // Take a fast path in the usual case, in which all in-sync members are up. Speed matters because callers often check
   // every partition.
   let complete = true
   for (const node of partition.inSync) if (!isUp(nodes[node]?.state)) complete = false

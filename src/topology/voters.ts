@@ -26,8 +26,8 @@ type Voter = Pick<VoterRecord, 'nodeId' | 'diskId'>
 const VOTERS_MIN = 3
 
 /**
- * Returns the name of a voter in the consensus protocol. The name includes the disk id, which proves that the node
- * still has its stored Paxos promises.
+ * Returns the name of a voter in the consensus protocol. The name includes the disk id, so a node that has lost its
+ * disk, and with it its Paxos promises, no longer counts as the same voter.
  */
 export function voterName(nodeId: string, diskId: string): string {
   return `${nodeId}/${diskId}`
@@ -103,8 +103,8 @@ export function nextVoterChange(
 }
 
 /**
- * Returns whether a voter can be removed safely. The node that puts a removal to the vote checks this again, because
- * the proposal may be based on an older record or come from an earlier release.
+ * Returns whether a voter can be removed safely. The check is repeated just before the vote on a removal, because the
+ * proposer may have used an outdated topology or run an earlier release.
  */
 export function mayLoseVote(topology: Topology, voter: Voter): boolean {
   const left = topology.voters.filter(({ nodeId }) => nodeId !== voter.nodeId)

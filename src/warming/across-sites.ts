@@ -18,8 +18,9 @@ export interface AcrossRegionsOptions extends Pick<WarmOptions<string>, 'rate' |
   /** An admin client of any site. The region's 1,000 most used keys at that site are sent first. */
   readonly hotKeys?: HotKeyFinder
   /**
-   * A synchronizer whose bus is used to ask the other sites which entries have arrived. By default, the sites are asked
-   * without credentials, at the addresses that `ringcache site add` has recorded.
+   * If this is given, the warmer uses this synchronizer's message bus to ask the other sites which entries have
+   * arrived. By default, it connects to the sites without credentials, at the addresses that `ringcache site add` has
+   * recorded.
    */
   readonly synchronizer?: Copier
 }

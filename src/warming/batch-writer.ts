@@ -37,8 +37,8 @@ const FAILURES_MAX = 10
 /** The number of retries during an outage. Together with the client's own retries, they outlast a failover. */
 const RETRIES_MAX = 4
 /**
- * The `cacheTimeout` of warming loads. It lets a load wait for the cluster as long as the client's `timeout` allows,
- * because a value that cannot be stored is useless for warming.
+ * The `cacheTimeout` of warming loads. It is so high that a load waits for the cluster until the client's own
+ * `timeout`. Giving up on the cluster earlier would be pointless, because the loaded value could not be stored.
  */
 const CACHE_TIMEOUT_MS = 30_000
 const BACKOFF = { firstMs: 500, maxMs: 4000 }
@@ -67,8 +67,8 @@ export class BatchWriter<T> {
   }
 
   /**
-   * Whether the default time to live is still unknown, so that no jitter can be applied to it. The default is learned
-   * by reading back a stored entry. Rows stored before that get no jitter, and expire together.
+   * Whether the writer has yet to learn the default time to live, which it needs in order to add jitter. The writer
+   * learns the default by reading back a stored entry. Rows stored before that get no jitter, and expire together.
    */
   get lacksTtl(): boolean {
     return this.#plan.kind === 'rows' && this.#ttlMs === undefined && this.#plan.ttlJitter > 0
@@ -194,7 +194,7 @@ export class BatchWriter<T> {
   }
 
   /**
-   * Reads the keys, which makes a region with a store load any missing entries. Every key with a value counts as
+   * Reads the keys, so that a database-backed region loads any missing entries. Every key with a value is counted as
    * stored, because a read does not reveal whether it caused a load.
    */
   async #find(keys: string[]): Promise<string[]> {

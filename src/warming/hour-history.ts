@@ -52,8 +52,8 @@ export function withDay(
   read: Iterable<string>,
   { windowDays, keysMax }: HistoryLimits,
 ): HourHistory {
-  // A history dated far in the future is discarded. It was written with a wrong clock, and would block the updates of
-  // all other processes.
+  // Discard a history that is dated far in the future. A process with a wrong clock has written it, and processes with
+  // correct clocks could not add their reads to it.
   const newest = history.day - day >= windowDays ? day : Math.max(history.day, day)
   const window = 2 ** windowDays - 1
   const age = newest - history.day

@@ -17,16 +17,21 @@ import type { Services } from './services.ts'
 
 export interface SharedJob {
   readonly name: string
-  /** The key of the job's lock. It is also the prefix of the keys that mark finished occurrences. */
+  /**
+   * The key of the job's lock. It is also the key prefix of the entries that record which scheduled runs have finished.
+   */
   readonly key: string
   readonly schedule: Schedule
-  /** Runs one occurrence, and never rejects. `lost` aborts when another process may have taken the job's lock. */
+  /**
+   * Runs the job for one scheduled time, and never rejects. The signal `lost` aborts when another process may have
+   * taken the job's lock.
+   */
   run(plannedMs: number, lost: AbortSignal): Promise<void>
 }
 
 /**
- * How long the marker of a finished occurrence is kept. This is the largest tolerated clock difference between
- * processes.
+ * How long the cache remembers that a scheduled run has finished. The clocks of processes must not differ by more than
+ * this, or a late process would repeat the run.
  */
 const MARKER_TTL_MS = 86_400_000
 /**
@@ -34,7 +39,7 @@ const MARKER_TTL_MS = 86_400_000
  * the wall clock.
  */
 const SLEEP_MS_MAX = 60_000
-/** The retry policy for an occurrence, which waits about a minute for an unavailable cluster. */
+/** The retry policy for a scheduled run. If the cluster is unavailable, the run is retried for about a minute. */
 const RETRY: Retry = {
   firstMs: 1000,
   maxMs: 30_000,
@@ -94,8 +99,8 @@ async function runOnce(
 }
 
 /**
- * If the error shows that the warmer cannot use the region for its own state, adds the advice to choose another region
- * with the option `stateRegion`.
+ * Adds a hint about the option `stateRegion` to the error, if the error means that the warmer cannot keep its own state
+ * in the current region.
  */
 export function withAdvice(error: unknown): unknown {
   const codes = ['UNKNOWN_REGION', 'PERMISSION_DENIED', 'INVALID_ARGUMENT', 'UNSUPPORTED']

@@ -35,7 +35,8 @@ export type WarmSource<T> =
  * The options of a warming run. They select one of three modes:
  * - With `load`, the source yields keys, and the loader fetches their values.
  * - With `key` but without `load`, the source yields rows, which are stored.
- * - With neither option, the source yields keys that are just read, which makes a region with a store load them.
+ * - With neither option, the source yields keys, which are only read. A region that has a `store` then loads the
+ *   missing values itself.
  */
 export interface WarmOptions<T, V = unknown>
   extends Pick<SetOptions, 'ttl' | 'grace' | 'accessControl' | 'encryption'> {
@@ -158,7 +159,10 @@ export function planOf<T>(options: WarmOptions<T>, method: string, others: reado
   }
 }
 
-/** Determines the kind of run from the options, and throws for any option that this kind would ignore. */
+/**
+ * Determines from the options whether the run stores rows, loads keys or only reads keys. Throws if an option would
+ * have no effect in that mode.
+ */
 function kindOf<T>(options: WarmOptions<T>): Plan<T>['kind'] {
   const kind = options.load !== undefined ? 'load' : options.key !== undefined ? 'rows' : 'read'
   if (kind === 'rows' && options.refresh === true)

@@ -29,7 +29,7 @@ import { warmInBackground } from './warm-run.ts'
 
 /**
  * The options of `Warmer.predictive`. With `load`, `ttl` defaults to `predictionHorizon` plus 15 minutes. Without
- * `load`, the predicted keys are just read, which makes a region with a store load them.
+ * `load`, the predicted keys are only read. A region that has a `store` then loads the missing values itself.
  */
 export interface PredictiveOptions<V = unknown>
   extends Omit<WarmOptions<string, V>, 'key' | 'value' | 'refresh' | 'total'> {
@@ -147,7 +147,7 @@ export class Prediction {
       this.#history(hour).then(({ keys }) => {
         read.known = new Set(keys)
       }, report)
-      // An abort only ends this wait early, so that the reads of the partial hour are still saved.
+      // The error of an abort is ignored, so that the reads of the unfinished hour are still saved below.
       await sleepUntil(this.#services, this.#hours.next(startMs) ?? startMs + HOUR_MS, signal).catch(() => {})
       this.#read = new ReadKeys(this.#limits.keysMax)
       await saving

@@ -15,8 +15,8 @@ const KEY_LENGTH_MAX = 256
 
 export class ReadKeys {
   /**
-   * The keys in the history of earlier days. They are never dropped, so that a flood of new keys cannot hide an
-   * established pattern.
+   * The keys that were also read on earlier days. They are never dropped to save memory, so that a flood of new keys
+   * cannot hide an established read pattern.
    */
   known: ReadonlySet<string> = new Set()
   readonly #keysMax: number
@@ -34,8 +34,8 @@ export class ReadKeys {
       return
     }
     if (typeof key !== 'string' || key === '' || key.length > KEY_LENGTH_MAX || !isWellFormed(key)) return
-    // A full map is pruned to its most read keys. That removes at least a third of the keys, which amortizes the cost
-    // of sorting.
+    // When the map is full, only the most frequently read keys are kept. This frees at least a third of the map, so the
+    // costly sorting is rare.
     if (this.#reads.size >= 3 * this.#keysMax) this.#reads = new Map(this.#best())
     this.#reads.set(key, { count: 1 })
   }

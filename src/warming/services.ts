@@ -9,7 +9,7 @@ import type { Scheduler } from '../kernel/scheduler.ts'
 export interface Services {
   /** The region that is warmed. */
   readonly cache: Cache
-  /** The region that holds the locks and the stored state of schedules and predictions. */
+  /** The region in which scheduled and predictive jobs keep their locks and their state. */
   readonly state: Cache
   readonly clock: Clock
   /** The scheduler for waits within a run. Its timers keep the process alive. */

@@ -18,7 +18,10 @@ import { follow, type Services, whenAborted } from './services.ts'
  */
 const LINGER_MS = 50
 const PROGRESS_MS = 1000
-/** The maximum number of rows in the first batch, if that batch is needed to discover the default time to live. */
+/**
+ * The size limit of the first batch while the default time to live is unknown. The run stores these few rows first, and
+ * learns the default by reading a stored row back.
+ */
 const SAMPLE_SIZE = 8
 
 export class WarmRun<T> {

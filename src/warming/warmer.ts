@@ -32,8 +32,8 @@ export interface WarmerOptions {
    */
   readonly onError?: (error: unknown, job: string) => void
   /**
-   * The region that holds the locks and state of schedules and predictions. It must not have a store. Default
-   * `default`.
+   * The region in which scheduled and predictive jobs keep their locks and their state. It must not be backed by a
+   * database (`store`). Defaults to the region `default`.
    */
   readonly stateRegion?: string
   /**
@@ -69,7 +69,10 @@ export class Warmer<V = unknown> implements AsyncDisposable {
   readonly #services: Services
   /** The active runs and jobs. Each task's abort controller maps to the promise of its completion. */
   readonly #tasks = new Map<AbortController, Promise<unknown>>()
-  /** The state keys of the active schedules and predictions, used to reject duplicate names. */
+  /**
+   * The cache keys under which the active scheduled and predictive jobs keep their state. The set is used to reject
+   * duplicate job names.
+   */
   readonly #keys = new Set<string>()
   /**
    * The functions that remove this warmer's listeners from the client. The listeners exist only while tasks run, so an
