@@ -49,6 +49,6 @@ function defaultFolder(): string {
 
 // Turn signals into `process.exit`, so that the exit handlers kill the node and client processes.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))
-// Exit explicitly, because sockets left open by a network cut could keep the process alive. All output is written by
-// then.
+// Exit explicitly once `main` has written all output. Sockets that a network cut has left open could otherwise keep the
+// process alive.
 process.exit(await main(process.argv.slice(2)))

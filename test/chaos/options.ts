@@ -20,7 +20,7 @@ export interface ChaosOptions {
   readonly faults: readonly FaultName[]
   readonly network: NetworkKind
   readonly firstPort: number
-  /** The checkout whose dist is run. */
+  /** The folder of the checkout under test. The run uses the compiled code in that checkout's `dist` folder. */
   readonly build: string
   readonly outFolder: string | undefined
   readonly timeoutMs: number

@@ -41,8 +41,8 @@ export class Safety {
 
   /** Detects whether the build under test has the command `cluster safe`. */
   async detect(): Promise<void> {
-    // Search the list of subcommands, because `--help` on an unknown command prints the general help instead of
-    // failing.
+    // Look for `safe` in the list of subcommands. Trying `cluster safe --help` would prove nothing, because an unknown
+    // command prints the general help instead of failing.
     const { output } = await this.#commandLine.run('cluster', '--help')
     this.#hasCommand = /^\s+safe\b/m.test(output)
   }

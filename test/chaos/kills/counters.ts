@@ -20,15 +20,15 @@ interface Acknowledged {
 interface Counter {
   readonly key: string
   next: number
-  /** The acknowledged writes of this key, oldest first. Writes that are too old for any check to need are dropped. */
+  /** The acknowledged writes of this key, oldest first. Old writes are dropped once no check needs them. */
   acknowledged: Acknowledged[]
   newest: Version
 }
 
 const WORKERS = 8
 /**
- * The number of workers that keep rewriting the constant entries with the same values, so that snapshots have much to
- * write.
+ * The number of workers that keep rewriting entries without changing their values. These writes give each snapshot
+ * plenty of data to save.
  */
 const REPEATERS = 2
 const KEPT_MS = 60_000

@@ -35,7 +35,7 @@ export interface KillOptions {
   readonly firstPort: number
   /** The folder for logs, data and the report. */
   readonly folder: string
-  /** The checkout whose dist is run. */
+  /** The folder of the checkout under test. The run uses the compiled code in that checkout's `dist` folder. */
   readonly build: string
   /** The number of constant 4 KiB entries, which make snapshots take long enough to be interrupted. */
   readonly still: number
@@ -85,7 +85,10 @@ const INTERVAL_MS = 1000
 const BYTES_PER_SECOND = 2 * 1024 * 1024
 const SNAPSHOTS = { interval: '1s', keep: 1, bytesPerSecond: '2mb' }
 const STILL_BYTES = 4096
-/** A margin for the delay between recording the time and actually killing the nodes. */
+/**
+ * Extra time added to the window in which writes may be lost. The margin is needed because the nodes die a little later
+ * than the recorded time of the kill.
+ */
 const SLACK_MS = 500
 const PROBLEMS_MAX = 20
 
@@ -310,8 +313,8 @@ class KillRun {
   async #verify(name: string, place: readonly string[]): Promise<void> {
     const { code, output } = await this.#commandLine.ask('snapshot', 'verify', name, ...place)
     this.#verified++
-    // Report a failure only if the backup still exists, because the retention policy may have removed it since it was
-    // listed.
+    // Ignore a failed verification if the backup no longer exists. The retention policy may have removed the backup in
+    // the meantime.
     if (code !== 0 && (await this.#isListed(name, place)))
       this.#problems.push(`the backup ${name} is not good: ${output}`)
   }

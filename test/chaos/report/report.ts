@@ -12,7 +12,7 @@ export interface FaultRecord {
   readonly name: FaultName
   readonly what: string
   readonly startMs: number
-  /** When the fault itself was over. */
+  /** The time at which the injected fault ended. The cluster may take longer to recover. */
   readonly endMs: number
   /** When the cluster had fully recovered, or undefined if it did not recover in the allowed time. */
   readonly safeMs: number | undefined

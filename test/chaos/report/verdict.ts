@@ -58,8 +58,8 @@ function withoutFound(operation: HistoryOperation): HistoryOperation {
 }
 
 /**
- * Describes the reads that returned a value which no client had tried to write. Counters are skipped, because their
- * valid sums are not known here.
+ * Describes each read that returned a value which no client had tried to write. Reads of counters are skipped, because
+ * this function does not know which sums the increments can produce.
  */
 function inventedReads(history: readonly HistoryOperation[]): string[] {
   const asked = new Map<string, number>()

@@ -47,7 +47,7 @@ describe('an atomic group', () => {
     expect(set).toThrow(CacheError)
   })
 
-  it('with keys in different partitions fails with an error that explains hash tags', async () => {
+  it('fails if its keys are in different partitions, and explains hash tags in the error', async () => {
     const { cache, failure } = await open()
     const error = (await failure(cache.atomic().set('a', 1).set('b', 1).set('c', 1).execute())) as CacheError
     expect(error.code).toBe('INVALID_ARGUMENT')

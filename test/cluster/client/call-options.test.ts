@@ -19,7 +19,7 @@ async function open(): Promise<Bench & { untyped: Untyped }> {
   return { ...bench, untyped: bench.cache as unknown as Untyped }
 }
 
-describe('set rejects unsupported arguments instead of ignoring them', () => {
+describe('unsupported arguments of set', () => {
   const date = new Date(0)
   const cases: [args: unknown[], use: string][] = [
     [[60], "ttl: '60s' for seconds, or ttl: 60 for milliseconds"],
@@ -51,7 +51,7 @@ describe('set rejects unsupported arguments instead of ignoring them', () => {
     [[{ durabilty: 'all' }], 'durability'],
   ]
   for (const [args, use] of cases) {
-    it(`given ${JSON.stringify(args)}, the error suggests ${use}`, async () => {
+    it(`set rejects ${JSON.stringify(args)} and suggests ${use}`, async () => {
       const { untyped, failure, cluster } = await open()
       const error = (await failure(untyped['set']?.('k', 1, ...args) as Promise<unknown>)) as CacheError
       expect(error).toMatchObject({ code: 'INVALID_ARGUMENT', operation: 'set', key: 'k' })
@@ -60,7 +60,7 @@ describe('set rejects unsupported arguments instead of ignoring them', () => {
     })
   }
 
-  it('such as a boolean, bigint, symbol, array or Map in place of the options', async () => {
+  it('set rejects a boolean, bigint, symbol, array or Map in place of the options', async () => {
     const { untyped, failure, cluster } = await open()
     for (const given of [true, 5n, Symbol('s'), [], ['a'], new Map([['ttl', 5]])]) {
       const error = await failure(untyped['set']?.('k', 1, given) as Promise<unknown>)
@@ -69,7 +69,7 @@ describe('set rejects unsupported arguments instead of ignoring them', () => {
     expect(cluster.received).toHaveLength(0)
   })
 
-  it('such as nx: true, even after it has accepted nx: false', async () => {
+  it('set rejects nx: true, even after an earlier call with nx: false has succeeded', async () => {
     const { untyped, run, failure } = await open()
     await run(untyped['set']?.('k', 1, { nx: false }) as Promise<unknown>)
     expect(await failure(untyped['set']?.('k', 2, { nx: true }) as Promise<unknown>)).toMatchObject({
@@ -79,7 +79,7 @@ describe('set rejects unsupported arguments instead of ignoring them', () => {
   })
 })
 
-describe('writes other than set also reject unsupported arguments', () => {
+describe('unsupported arguments of writes other than set', () => {
   const cases: [method: string, args: unknown[], use: string][] = [
     ['delete', ['a', 'b'], 'mdelete([key, …]) for several keys'],
     ['delete', ['a', 0, ['a']], 'keys.map((key) => cache.delete(key)) for several keys'],
@@ -103,7 +103,7 @@ describe('writes other than set also reject unsupported arguments', () => {
     })
   }
 
-  it('in an entry of mset, an operation of a batch and a step of an atomic group', async () => {
+  it('mset, batches and atomic groups reject unsupported arguments for an individual key', async () => {
     const { cache, run, cluster } = await open()
     const entries = await run(cache.mset([['a', 1, { EX: 60 } as never]]))
     expect(entries.get('a')).toMatchObject({ code: 'INVALID_ARGUMENT', key: 'a' })
@@ -120,8 +120,8 @@ describe('writes other than set also reject unsupported arguments', () => {
   })
 })
 
-describe('harmless extra arguments of a call', () => {
-  it('cause no warning if they are null, undefined, an empty object or undefined properties', async () => {
+describe('harmless extra arguments', () => {
+  it('a call does not warn about null, undefined, an empty object or undefined properties', async () => {
     const { untyped, run, cluster } = await open()
     const none = [
       null,
@@ -143,7 +143,7 @@ describe('harmless extra arguments of a call', () => {
     expect(warnings()).toEqual([])
   })
 
-  it('cause one warning per unknown option, however often the write is repeated', async () => {
+  it('a repeated write warns only once about each unknown option', async () => {
     const { untyped, run, cluster } = await open()
     const job = { id: 7, next: 'mail', ttl: 5000 }
     for (let i = 0; i < 3; i++) await run(untyped['set']?.('k', 1, job) as Promise<unknown>)
@@ -155,7 +155,7 @@ describe('harmless extra arguments of a call', () => {
     expect(warn.mock.calls[0]?.[1]).toEqual({ type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
   })
 
-  it('are ignored by read methods, which warn once and suggest the correct usage', async () => {
+  it('a read ignores extra arguments, and suggests the correct usage in a single warning', async () => {
     const { cache, untyped, run } = await open()
     await run(cache.mset({ a: 1, b: 2 }))
     for (let i = 0; i < 2; i++)
@@ -173,17 +173,17 @@ describe('harmless extra arguments of a call', () => {
     ])
   })
 
-  it('cause warnings for at most 256 different option names', async () => {
+  it('a client warns about at most 256 different unknown options', async () => {
     const { untyped, run } = await open()
     for (let i = 0; i < 300; i++) await run(untyped['get']?.('k', { [`user ${i}`]: 1 }) as Promise<unknown>)
     expect(warnings()).toHaveLength(256)
   })
 })
 
-describe('a time to live', () => {
+describe('the ttl option', () => {
   const connect = shareCluster()
 
-  it('can be set to any value that ttl() has returned, including Infinity', async () => {
+  it('accepts any result of ttl(), including Infinity', async () => {
     const { cache, run } = await connect({ ttl: '1h' })
     await run(cache.set('for ever', 1, { ttl: Number.POSITIVE_INFINITY }))
     await run(cache.set('for a minute', 1, { ttl: '1m' }))
@@ -207,7 +207,7 @@ describe('a time to live', () => {
     }
   })
 
-  it('of Infinity is accepted by connect(), whereas an infinite call timeout is rejected', async () => {
+  it('may be Infinity in connect(), unlike the timeout of a call', async () => {
     const { cache, run, failure } = await connect({ ttl: Number.POSITIVE_INFINITY })
     await run(cache.set('k', 1))
     expect(await run(cache.ttl('k'))).toBe(Number.POSITIVE_INFINITY)

@@ -52,7 +52,7 @@ it('client metrics count a cluster timeout as an error, even if getOrSet recover
   expect(clientMetrics(cache).errors).toEqual({ TIMEOUT: 1 })
 })
 
-it('client metrics count every call under load, and sample latencies evenly when get and has calls alternate', async () => {
+it('client metrics count every call, and sample the latencies of alternating get() and has() calls evenly', async () => {
   const cache = await openObserved(cluster, { nearCache: true })
   await cluster.run(cache.get('k'))
   const ROUNDS = sized(30_000, 100_000)

@@ -3,8 +3,8 @@ import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 
 const open = shareCluster()
 
-describe('a conditional write', () => {
-  it("with when: 'absent' succeeds for the first writer, and returns the existing value to later writers", async () => {
+describe('conditional writes', () => {
+  it("set with when: 'absent' succeeds for the first writer, and returns the existing value to later writers", async () => {
     const { cache, run } = await open()
     expect(await run(cache.set('k', 1, { when: 'absent' }))).toMatchObject({ ok: true })
     expect(await run(cache.set('k', 2, { when: 'absent' }))).toMatchObject({
@@ -14,7 +14,7 @@ describe('a conditional write', () => {
     expect(await run(cache.get('k'))).toBe(1)
   })
 
-  it("with when: 'present' replaces an existing entry, but does not create a missing entry", async () => {
+  it("set with when: 'present' replaces an existing entry, but does not create a missing entry", async () => {
     const { cache, run } = await open()
     expect(await run(cache.set('k', 1, { when: 'present' }))).toEqual({ ok: false, current: undefined })
     expect(await run(cache.has('k'))).toBe(false)
@@ -23,7 +23,7 @@ describe('a conditional write', () => {
     expect(await run(cache.get('k'))).toBe(3)
   })
 
-  it('with a version succeeds for only one of two writers that pass the same version', async () => {
+  it('only one of two writers succeeds if both expect the same version', async () => {
     const { cache, run } = await open()
     const version = await run(cache.set('k', 1))
     const results = await run(
@@ -37,7 +37,7 @@ describe('a conditional write', () => {
     ])
   })
 
-  it('deletes an entry only if the entry has the given version', async () => {
+  it('delete removes an entry only if the entry has the expected version', async () => {
     const { cache, run } = await open()
     const older = await run(cache.set('k', 1))
     const newer = await run(cache.set('k', 2))
@@ -47,7 +47,7 @@ describe('a conditional write', () => {
     expect(await run(cache.has('k'))).toBe(false)
   })
 
-  it('in an mset fails without affecting the other entries', async () => {
+  it('a failed condition on one entry of an mset does not affect the other entries', async () => {
     const { cache, run } = await open()
     const version = await run(cache.set('a', 1))
     const outcomes = await run(
@@ -64,11 +64,11 @@ describe('a conditional write', () => {
   })
 })
 
-describe('a write whose condition fails on a large existing entry', () => {
+describe('a failed write condition on a large entry', () => {
   const large = Buffer.alloc(100_000, 'x')
   const uncompressed = { compression: false } as const
 
-  it('returns the existing entry', async () => {
+  it('set returns the existing entry', async () => {
     const { cache, run } = await open(uncompressed)
     const version = await run(cache.set('k', large, { tags: ['t'] }))
     for (const value of [1, Buffer.alloc(100_000)]) {
@@ -79,7 +79,7 @@ describe('a write whose condition fails on a large existing entry', () => {
     }
   })
 
-  it('leaves the entry in place if the write is a delete that expects an older version', async () => {
+  it('a delete that expects an older version leaves the entry in place', async () => {
     const { cache, run } = await open(uncompressed)
     const version = await run(cache.set('k', 1))
     await run(cache.set('k', large))
@@ -87,7 +87,7 @@ describe('a write whose condition fails on a large existing entry', () => {
     expect(both).toEqual([false, true])
   })
 
-  it('does not download the entry when the write is part of an mset', async () => {
+  it('mset does not download the existing entry', async () => {
     const { cache, run, cluster } = await open(uncompressed)
     await run(cache.mset({ a: large, b: large }))
     let receivedBytes = 0
@@ -116,7 +116,7 @@ describe('a write whose condition fails on a large existing entry', () => {
     return opened
   }
 
-  it('returns the newer entry if the large entry is replaced before the client fetches it', async () => {
+  it('set returns the newer entry if the large entry is replaced before the client downloads it', async () => {
     const { cache, run, time, connect } = await openWithDelayedRequests()
     const other = await connect()
     const refused = cache.set('k', 1, { when: 'absent' })
@@ -125,7 +125,7 @@ describe('a write whose condition fails on a large existing entry', () => {
     expect(await run(refused)).toMatchObject({ ok: false, current: { value: 'newer' } })
   })
 
-  it('returns no entry if the large entry is deleted before the client fetches it', async () => {
+  it('set returns no entry if the large entry is deleted before the client downloads it', async () => {
     const { cache, run, time, connect } = await openWithDelayedRequests()
     const other = await connect()
     const refused = cache.set('k', 1, { when: 'absent' })
@@ -134,7 +134,7 @@ describe('a write whose condition fails on a large existing entry', () => {
     expect(await run(refused)).toEqual({ ok: false, current: undefined })
   })
 
-  it('can time out while fetching the entry, and reports that nothing was written', async () => {
+  it('set reports that nothing was written if the download of the existing entry times out', async () => {
     const { cache, failure, time } = await openWithDelayedRequests()
     const startedMs = time.monotonicMs()
     const late = cache.set('k', 1, { when: 'absent', timeout: 75 })
@@ -142,7 +142,7 @@ describe('a write whose condition fails on a large existing entry', () => {
     expect(time.monotonicMs() - startedMs).toBeLessThan(100)
   })
 
-  it('can be aborted while fetching the entry, and reports that nothing was written', async () => {
+  it('set reports that nothing was written if the download of the existing entry is aborted', async () => {
     const { cache, failure, time } = await openWithDelayedRequests()
     const controller = new AbortController()
     time.after(75, () => controller.abort())

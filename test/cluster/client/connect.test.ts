@@ -65,11 +65,11 @@ describe('connect refuses', () => {
   })
 })
 
-describe('connect fails', () => {
+describe('connect', () => {
   let server: Server | undefined
   afterEach(() => server?.close())
 
-  it('with UNAVAILABLE and lists each address if no server listens', async () => {
+  it('fails with an UNAVAILABLE error that lists each address if no server listens', async () => {
     const error = await cacheErrorOf(
       connect({ nodes: ['127.0.0.1:7549', '127.0.0.1:7548'], connectTimeout: 300 }),
     )
@@ -78,7 +78,7 @@ describe('connect fails', () => {
     expect(error.message).toContain('127.0.0.1:7548')
   })
 
-  it('with UNAVAILABLE if the server accepts the connection but never answers', async () => {
+  it('fails with UNAVAILABLE if the server accepts the connection but never answers', async () => {
     server = createServer()
     await new Promise<void>((resolve) => server?.listen(7547, '127.0.0.1', resolve))
     const error = await cacheErrorOf(connect({ nodes: ['127.0.0.1:7547'], connectTimeout: 300 }))
@@ -86,7 +86,7 @@ describe('connect fails', () => {
     expect(error.message).toContain('127.0.0.1:7547')
   })
 
-  it('with a CacheError that names the address if the server speaks another protocol', async () => {
+  it('names the address in a CacheError if the server speaks another protocol', async () => {
     server = createServer((socket) => {
       socket.on('error', () => {})
       socket.end('HTTP/1.1 400 Bad Request\r\n\r\n')

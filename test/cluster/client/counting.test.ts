@@ -130,7 +130,7 @@ describe('a rate limit in an atomic group', () => {
     })
   })
 
-  it('with a cost of 0 checks the limit without consuming it or counting a refusal', async () => {
+  it('only checks the remaining quota if the cost is 0, and counts no refusal', async () => {
     const { cache, run } = await open()
     const ask = cache.atomic().rateLimit('r', { ...minute, cost: 0 })
     expect(await run(ask.execute())).toMatchObject({ ok: true, results: [{ allowed: true, remaining: 2 }] })
@@ -153,7 +153,7 @@ describe('a rate limit in an atomic group', () => {
     expect(counted.toSorted((a = 0, b = 0) => a - b)).toEqual(Array.from({ length: 40 }, (_, i) => i + 1))
   })
 
-  it('fails if the group also changes the key, the options are invalid, or the key holds another type of value', async () => {
+  it('rejects invalid options, a key with another type of value, and a key that the group also writes', async () => {
     const { cache, run } = await open()
     await run(cache.set('text', 'x'))
     await expect(run(cache.atomic().rateLimit('text', minute).execute())).rejects.toMatchObject({
@@ -336,7 +336,7 @@ describe('several rate limits on one key', () => {
   it.each([
     { limit: 100, window: 100 },
     { limit: 100, window: '1h', algorithm: 'token-bucket' },
-  ] as const)('are counted separately, for a limit of 5 per hour combined with %j', async (general) => {
+  ] as const)('a limit of 5 per hour is counted separately from the limit %j', async (general) => {
     const { cluster, cache, run } = await open()
     let passed = 0
     for (let i = 0; i < 20; i++, await cluster.time.advance(60)) {
@@ -346,7 +346,7 @@ describe('several rate limits on one key', () => {
     expect(passed).toBe(5)
   })
 
-  it('can number at most 16, not counting limits whose window has expired', async () => {
+  it('a key holds at most 16 unexpired rate limits', async () => {
     const { cluster, cache, run } = await open()
     for (let i = 0; i < 16; i++) await run(cache.rateLimit('k', { limit: 1, window: 5000 * (i + 1) }))
     const further = () => run(cache.rateLimit('k', { limit: 1, window: '1h' }))

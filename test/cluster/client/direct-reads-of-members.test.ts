@@ -91,7 +91,7 @@ describe('a client in the same process as a cluster node', () => {
     await bench.run(written)
   })
 
-  it('does not read directly from a local node that has lost contact with the cluster while the client was idle', async () => {
+  it('does not read directly if the local node lost contact with the cluster during an idle period', async () => {
     const cache = await open({ timeout: 500 })
     const key = bench.keyOf(0)
     await bench.run(cache.set(key, 1))

@@ -94,7 +94,7 @@ describe('a read that follows an unawaited write', () => {
     await run(written)
   })
 
-  it('returns the same result with and without direct reads, for any mix of calls', async () => {
+  it('returns the same result through direct access to the node as through a request, for any mix of calls', async () => {
     const step = fc.record({
       kind: fc.constantFrom(
         ...(['get', 'has', 'set', 'tagged', 'delete', 'increment', 'mget', 'mset', 'atomic'] as const),
@@ -135,9 +135,9 @@ describe('a read that follows an unawaited write', () => {
           return cache[kind](key as never)
       }
     }
-    // `ordered` removes the calls that would make the result ambiguous. A write that follows a read may wait for that
-    // read, and so may run before or after an unawaited clear or invalidation. Such writes are removed from every burst
-    // of calls that contains a clear or an invalidation.
+    // `ordered` removes the writes whose timing would be unpredictable from a burst of unawaited calls. A write that
+    // follows a read may have to wait for that read. If the burst also contains a clear or an invalidation, the write
+    // could then run either before or after that removal.
     const isRead = ({ kind }: { kind: string }) => ['get', 'has', 'getEntry', 'mget'].includes(kind)
     const isRemoval = ({ kind }: { kind: string }) => kind === 'clear' || kind === 'invalidateTags'
     const ordered = <S extends { kind: string }>(burst: S[]): S[] =>
@@ -207,7 +207,7 @@ describe('values that were read directly from a node in the same process', () =>
   })
 })
 
-describe('a failing read that accesses the in-process node directly', () => {
+describe('errors of direct reads from the in-process node', () => {
   const cases: readonly [string, (client: EmbeddedClient) => Promise<unknown>][] = [
     ['an empty key', ({ cache }) => cache.get('')],
     ['a key that is not a string', ({ cache }) => cache.get(7 as unknown as string)],
@@ -231,7 +231,7 @@ describe('a failing read that accesses the in-process node directly', () => {
       },
     ],
   ]
-  it.each(cases)('gives the same error as an ordinary request, given %s', async (_what, read) => {
+  it.each(cases)('a direct read fails like an ordinary request when given %s', async (_what, read) => {
     const outcomes: unknown[] = []
     for (const isDirect of [true, false]) {
       const client = await openEmbedded({}, isDirect)
@@ -240,7 +240,7 @@ describe('a failing read that accesses the in-process node directly', () => {
     expect(outcomes[0]).toEqual(outcomes[1])
   })
 
-  it('gives the same error as an ordinary request if the serializer cannot decode the value', async () => {
+  it('a direct read fails like an ordinary request if the serializer cannot decode the value', async () => {
     const serializer = {
       encode: () => Buffer.from('x'),
       decode: () => {
