@@ -57,8 +57,8 @@ const VALUES: Readonly<Record<string, unknown>> = {
   large: randomHex(new SeededRandom(1), 200_000),
 }
 
-describe('values of a client with encryption', () => {
-  it('are decrypted by every call that returns them, and are never stored as plaintext', async () => {
+describe('a client with encryption', () => {
+  it('stores no plaintext, and decrypts values in every call that returns them', async () => {
     const keys = Object.keys(VALUES)
     for (const [key, value] of Object.entries(VALUES)) {
       await run(cache.set(key, value))
@@ -82,7 +82,7 @@ describe('values of a client with encryption', () => {
     }
   })
 
-  it('are decrypted in batches and atomic groups, but cannot be compared by value in an atomic check', async () => {
+  it('decrypts values in batches and atomic groups, but rejects an atomic check that compares values', async () => {
     const version = await run(cache.set('{a}1', 'one'))
     const batch = await run(cache.batch().set('b', { n: 1 }).get('{a}1').execute())
     expect(batch[1]).toEqual({ ok: true, value: 'one' })
@@ -94,7 +94,7 @@ describe('values of a client with encryption', () => {
     )
   })
 
-  it('are encrypted when getOrSet loads them, and decrypted on a hit', async () => {
+  it('encrypts a value that getOrSet loads, and decrypts the value on a hit', async () => {
     expect(await run(cache.getOrSet('user:1', () => ({ name: 'Ada' })))).toEqual({ name: 'Ada' })
     expect(await run(cache.getOrSet('user:1', () => 'not asked'))).toEqual({ name: 'Ada' })
     expect((await failure(plain.get('user:1'))).message).toMatch(/key k1/)
@@ -102,7 +102,7 @@ describe('values of a client with encryption', () => {
     expect(await run(plain.get('public'))).toBe('all may read')
   })
 
-  it.each(['copy', 'frozen'] as const)('are decrypted in the near cache (%s)', async (values) => {
+  it.each(['copy', 'frozen'] as const)('returns decrypted values from its near cache (values: %s)', async (values) => {
     const near = await connect(['k1'], {}, { nearCache: { mode: 'update', values } })
     await run(cache.mset(VALUES))
     for (const [key, value] of Object.entries(VALUES)) {
@@ -115,7 +115,7 @@ describe('values of a client with encryption', () => {
     expect(near.peek('text')).toBe('Grace')
   })
 
-  it('are decrypted in watch events and in published messages', async () => {
+  it('decrypts the values in watch events and in published messages', async () => {
     const watched = await run(cache.watch({ pattern: 'w*' }))
     const subscription = await run(cache.subscribe({ pattern: 'news:*' }))
     await run(cache.set('w1', { n: 1 }))
@@ -129,7 +129,7 @@ describe('values of a client with encryption', () => {
     expect((await run(messages.next())).value).toEqual({ channel: 'news:2', message: 'open' })
   })
 
-  it('cannot be incremented, and counters are never encrypted', async () => {
+  it('stores counters unencrypted, and cannot increment an encrypted value', async () => {
     expect(await run(cache.increment('hits', 2))).toBe(2)
     expect(await run(plain.get('hits'))).toBe(2)
     const strict = await connect(['k1'], { required: true })
@@ -142,7 +142,7 @@ describe('values of a client with encryption', () => {
     expect(await failure(run(cache.atomic().increment('n').execute()))).toMatchObject({ code: 'WRONG_TYPE' })
   })
 
-  it('can be read back with a keyPrefix and with hashed long keys', async () => {
+  it('reads its values back when it uses a keyPrefix and hashes long keys', async () => {
     const own = await connect(['k1'], {}, { keyPrefix: 'app:', longKeys: 'hash' })
     const long = 'k'.repeat(2000)
     await run(own.set(long, 'v'))

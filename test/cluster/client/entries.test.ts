@@ -4,7 +4,7 @@ import { shareCluster } from '../../support/clients/client-on-cluster.ts'
 const open = shareCluster({ regions: [{}, { name: 'brief', ttlMs: 300 }] })
 
 describe('an entry', () => {
-  it('that one client has written is read unchanged by another client', async () => {
+  it('is unchanged when one client writes it and another client reads it', async () => {
     const { cache, run, connect } = await open()
     const other = await connect()
     expect(await run(other.get('k'))).toBeUndefined()

@@ -146,7 +146,7 @@ it('a client warns only once about an ignored option, even across several region
   expect(warnings.filter((message) => message.includes('colour'))).toHaveLength(1)
 })
 
-describe('a lazily created client component (feature)', () => {
+describe('a lazily created client component', () => {
   it('is built once, on first use', () => {
     const { core } = open()
     let built = 0
@@ -154,7 +154,7 @@ describe('a lazily created client component (feature)', () => {
     expect([core.features.get(feature), core.features.get(feature)]).toEqual([{ number: 1 }, { number: 1 }])
   })
 
-  it('can still use the connections and other features in its beforeClose hook', async () => {
+  it('can still use the connections and other components in its beforeClose hook', async () => {
     const { core, cache } = open()
     await cluster.run(cache.withLock('first use', () => {}))
     core.features.get(() => ({
@@ -168,7 +168,7 @@ describe('a lazily created client component (feature)', () => {
     await expect(cluster.run(cache.get('flushed'))).rejects.toMatchObject({ code: 'CLOSED' })
   })
 
-  it('whose beforeClose hook fails makes close() reject, but the client is still closed', async () => {
+  it('does not keep the client open if its beforeClose hook fails, but makes close() reject', async () => {
     const { core, cache } = open()
     const held = await cluster.run(cache.lock('k'))
     core.features.get(() => ({ beforeClose: () => Promise.reject(new Error('not flushed')) }))

@@ -9,8 +9,8 @@ import { connect } from '../../../src/client/connect.ts'
 import { PATIENT } from '../../support/runner/patience.ts'
 
 /**
- * The maximum number of calls, which ends the test's loop if the event loop is starved. Without starvation, the test
- * finishes after a few event-loop turns, long before any machine reaches this number.
+ * The maximum number of calls in the test's loop. This limit ends the test if the calls starve the event loop. A
+ * passing test stops much earlier, after a few event-loop turns.
  */
 const CALLS_MAX = 300_000
 const TURNS = 5

@@ -108,8 +108,8 @@ describe('a missing entry', () => {
   })
 })
 
-describe('a loader', () => {
-  it('that throws makes all waiting calls fail with its error, and runs again on the next call', async () => {
+describe('loaders', () => {
+  it('all waiting calls fail with the error of the loader, and the next call loads again', async () => {
     const bench = await openBench()
     const source = new FakeDatabase(bench)
     source.error = new Error('no database')
@@ -121,7 +121,7 @@ describe('a loader', () => {
     expect(await bench.run(bench.cache.getOrSet('k', source.load))).toBe('v3')
   })
 
-  it('that returns undefined stores nothing, unless negativeTtl is set', async () => {
+  it('getOrSet caches a result of undefined only if negativeTtl is set', async () => {
     const bench = await openBench()
     const source = new FakeDatabase(bench)
     source.value = undefined
@@ -135,7 +135,7 @@ describe('a loader', () => {
     expect(source.loads).toBe(3)
   })
 
-  it('receives the key in its context, and can set the ttl and tags or skip storing', async () => {
+  it('a loader receives the key in its context, and can set the ttl and tags or skip storing', async () => {
     const bench = await openBench()
     const load = (context: LoaderContext<string>): string => {
       context.set({ ttl: '5s', tags: ['t'] })
@@ -152,7 +152,7 @@ describe('a loader', () => {
     expect(await bench.run(bench.cache.has('skipped'))).toBe(false)
   })
 
-  it('receives a context object that can be copied, and whose signal can be replaced', async () => {
+  it('a loader can copy its context object and replace the signal in it', async () => {
     const bench = await openBench()
     const signal = AbortSignal.abort()
     const loading = bench.cache.getOrSet('k', (context) => [
@@ -163,7 +163,7 @@ describe('a loader', () => {
     expect(await bench.run(loading)).toEqual([false, true, true])
   })
 
-  it('times out after hardTimeout, which aborts its signal', async () => {
+  it('getOrSet aborts the signal of a loader after hardTimeout', async () => {
     const bench = await openBench()
     const source = new FakeDatabase(bench, 60_000)
     const error = await bench.run(settled(bench.cache.getOrSet('k', source.load, { hardTimeout: '1s' })))
@@ -172,7 +172,7 @@ describe('a loader', () => {
     expect(bench.time.monotonicMs()).toBeLessThan(1500)
   })
 
-  it('that hangs makes every call fail within timeout + hardTimeout, even if several clients wait for the key', async () => {
+  it('the calls of all waiting clients fail within timeout + hardTimeout if the loader hangs', async () => {
     const bench = await openBench({ timeout: '1s' }, 3)
     const others = ['b', 'c', 'd'].map((name) => bench.cluster.connect({ timeout: '1s' }, name))
     const caches = [bench.cache, ...(await Promise.all(others))]
@@ -187,7 +187,7 @@ describe('a loader', () => {
     for (const ms of await bench.run(Promise.all(caches.map(call)))) expect(ms).toBeLessThanOrEqual(6000)
   })
 
-  it('is not called during the retryAfter period once consecutive failures have opened the circuit breaker', async () => {
+  it('after consecutive failures, the circuit breaker blocks the loader for the retryAfter period', async () => {
     const bench = await openBench({ circuitBreaker: { failures: 3, retryAfter: '10s' } })
     const source = new FakeDatabase(bench)
     source.error = new Error('down')
@@ -281,7 +281,7 @@ describe('a fresh entry', () => {
     expect(source.loads).toBe(2)
   })
 
-  it('is more likely to be refreshed by earlyExpiration the longer its load takes', async () => {
+  it('is refreshed early more often if its loader is slow (earlyExpiration)', async () => {
     const refreshes = async (loadMs: number): Promise<number> => {
       const bench = await openBench()
       const source = new FakeDatabase(bench, loadMs)

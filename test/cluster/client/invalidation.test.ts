@@ -50,7 +50,7 @@ describe('invalidateTags', () => {
     expect(new Set(await cluster.run(cache.mget(KEYS)))).toEqual(new Set([undefined]))
   })
 
-  it("with mode 'stale' keeps entries as stale for their grace period, or until expireAfter", async () => {
+  it("keeps entries as stale in mode 'stale', until their grace period or expireAfter ends", async () => {
     const { cluster, cache } = await open()
     const options = { ttl: '1h', grace: '1m', tags: 't' }
     await cluster.run(cache.mset(KEYS.map((key): Entries[number] => [key, key, options])))
@@ -67,7 +67,7 @@ describe('invalidateTags', () => {
     expect(await cluster.run(cache.getOrSet('k1', () => 'loaded', { grace: '1m' }))).toBe('loaded')
   })
 
-  it('makes an older untagged entry a miss for reads that list the invalidated tag in their tags option', async () => {
+  it('hides an existing untagged entry from reads that pass the invalidated tag in their tags option', async () => {
     const { cluster, cache } = await open()
     await cluster.run(cache.set('page', 'old'))
     expect(await cluster.run(cache.get('page', { tags: ['layout'] }))).toBe('old')
@@ -182,7 +182,7 @@ describe('invalidate', () => {
       ['tag', 'user:2', 'user:1'],
       ['a*b:1', 'user:10', 'user:1:cart', 'user:1:cart:2'],
     ],
-  ] as const)('with the arguments %j removes only the matching keys', async ([strategy, ...args], left) => {
+  ] as const)('removes only the matching keys when called with %j', async ([strategy, ...args], left) => {
     const { cluster, cache } = await open()
     await cluster.run(cache.mset(NAMES.map((name): Entries[number] => [name, 1, { tags: [name] }])))
     await cluster.run(cache.invalidate(strategy, ...args))
@@ -190,7 +190,7 @@ describe('invalidate', () => {
   })
 
   it.each(['cascade', 'pattern', 'clear'])(
-    'by %s prevents a load in progress from storing its value, even if the partition is empty',
+    'prevents a running load from storing its value, even in an empty partition (invalidation by %s)',
     async (how) => {
       const { cluster, cache } = await open(3)
       const value = cache.getOrSet(

@@ -18,7 +18,7 @@ describe('large values', () => {
     expect((b as Buffer).equals(large) && (d as Buffer).equals(medium)).toBe(true)
   })
 
-  it('keep their pooled buffers for retries, and release the buffers when the write completes', async () => {
+  it('stay in pooled buffers for retries until the write completes', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     const value = (n: number): Buffer => Buffer.alloc(10_000, n)
@@ -49,7 +49,7 @@ describe('large values', () => {
     expect(largest.equals((await run(cache.get('k'))) as Buffer)).toBe(true)
   })
 
-  it('beyond the limit of the cluster are refused before anything is sent', async () => {
+  it('are refused before anything is sent if they exceed the size limit of the cluster', async () => {
     const limited = { nodes: 1, node: { valueBytesMax: 100_000 } }
     const { cache, run, failure, requests } = await openOwnCluster({ compression: false }, limited)
     expect(await failure(cache.set('k', Buffer.alloc(100_001)))).toMatchObject({ code: 'VALUE_TOO_LARGE' })
@@ -58,8 +58,8 @@ describe('large values', () => {
   })
 })
 
-describe('with a slow node or a broken stream, large values', () => {
-  it('are uploaded again under the same operation id after the connection is lost', async () => {
+describe('large values with a slow node or a broken stream', () => {
+  it('the client repeats an upload under the same operation id after losing the connection', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     node.behave = (op) => (op.opcode === Opcode.setUploaded ? 'hold' : undefined)
@@ -75,7 +75,7 @@ describe('with a slow node or a broken stream, large values', () => {
     expect(((await run(cache.get('k'))) as Buffer).equals(value)).toBe(true)
   })
 
-  it('that were already uploaded are discarded by the node if the set call is aborted or times out', async () => {
+  it('the node discards an uploaded value if the set call is aborted or times out', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     await run(cache.set('open', Buffer.alloc(100_000)))
@@ -98,7 +98,7 @@ describe('with a slow node or a broken stream, large values', () => {
     expect(node.uploadsHeld).toBe(0)
   })
 
-  it('that were being read when the stream broke are requested again exactly once', async () => {
+  it('the client repeats each unfinished read exactly once after the stream breaks', async () => {
     const { cache, run, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     const value = Buffer.alloc(100_000, 9)
@@ -118,7 +118,7 @@ describe('with a slow node or a broken stream, large values', () => {
     expect([asked('a'), asked('b')]).toEqual([3, 2])
   })
 
-  it('can still be read after an earlier write has timed out and an earlier read was aborted', async () => {
+  it('reads still work after a timed-out write and an aborted read', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ compression: false }, { nodes: 1 })
     const node = cluster.node(0)
     await run(cache.set('k', Buffer.alloc(2_000_000)))

@@ -27,8 +27,8 @@ async function stale(value: unknown): Promise<void> {
   await cluster.time.advance(50)
 }
 
-describe('a stale entry', () => {
-  it('is kept if the loader calls skip(), and removed if the loader finds nothing', async () => {
+describe('loading over a stale entry', () => {
+  it('the stale entry is kept if the loader calls skip(), and removed if the loader finds nothing', async () => {
     await stale('old')
     await run(cache.getOrSet('k', ({ skip }) => void skip(), { grace: '1h' }))
     expect(await run(cache.get('k', { allowStale: true }))).toBe('old')
@@ -36,7 +36,7 @@ describe('a stale entry', () => {
     expect(await run(cache.getEntry('k', { allowStale: true }))).toBeUndefined()
   })
 
-  it('is not removed by a load that finds nothing if the key was overwritten during that load', async () => {
+  it('a load that finds nothing does not remove a value that was written during the load', async () => {
     await stale('old')
     const load = cache.getOrSet('k', () => later(100, undefined))
     await cluster.time.advance(50)
@@ -45,7 +45,7 @@ describe('a stale entry', () => {
     expect(await run(cache.get('k'))).toBe('new')
   })
 
-  it('is passed to the caller and to the loader as separate copies', async () => {
+  it('the caller and the loader get separate copies of the stale value', async () => {
     await stale({ list: [] })
     const got = await run(
       cache.getOrSet<{ list: number[] }>('k', ({ previous }) => later(900, previous?.value as never), {
@@ -72,7 +72,7 @@ describe('a load', () => {
     expect(await run(cache.get('k'))).toBe('slow')
   })
 
-  it('whose loader throws an AbortError emits a loaderError event, and is not retried at once', async () => {
+  it('emits loaderError and is not retried at once if the loader throws an AbortError', async () => {
     await stale('old')
     const failed = vi.fn()
     cache.on('loaderError', failed)
@@ -82,13 +82,13 @@ describe('a load', () => {
     expect([load.mock.calls.length, failed.mock.calls.length]).toEqual([1, 1])
   })
 
-  it('that hangs blocks other callers in its process for at most 30 s', async () => {
+  it('blocks other callers in its process for at most 30 s, even if the loader hangs', async () => {
     void cache.getOrSet('k', () => new Promise(() => {}))
     await cluster.time.advance(5000)
     expect(await run(cache.getOrSet('k', () => 'own'))).toBe('own')
   })
 
-  it('whose value is not stored emits a notStored event with the reason', async () => {
+  it('emits a notStored event with the reason if the loaded value is not stored', async () => {
     const events: NotStored[] = []
     cache.on('notStored', (event) => events.push(event))
     await run(cache.getOrSet('superseded', () => cache.delete('superseded')))
@@ -106,7 +106,7 @@ describe('a load', () => {
 describe('the loader of getOrSetMany', () => {
   const rows = (keys: readonly string[]): string[] => keys.map((key) => `row ${key}`)
 
-  it('may sort its keys only if it returns a Map', async () => {
+  it('may reorder the array of requested keys only if it returns the values in a Map', async () => {
     const sorted = (keys: readonly string[]): string[] => (keys as string[]).sort().reverse()
     await expect(
       run(cache.getOrSetMany(['a', 'c', 'b'], (keys) => rows(sorted(keys)))),
@@ -127,7 +127,7 @@ describe('the loader of getOrSetMany', () => {
 })
 
 describe('a wrapped function', () => {
-  it('is called with the same "this" as its wrapper, and so is the key function', async () => {
+  it('receives the "this" value of the call, as does the function that computes the cache key', async () => {
     const find = cache.wrap(
       function (this: { tenant: string }, id: number) {
         return `${this.tenant} ${id}`
@@ -144,7 +144,7 @@ describe('a wrapped function', () => {
     ])
   })
 
-  it('fails if the caller mutates an argument after the call in a way that changes the cache key', async () => {
+  it('fails if a later mutation of an argument changes the cache key of a running call', async () => {
     const find = cache.wrap(({ id }: { id: number }) => id, { key: ({ id }) => `user:${id}` })
     const query = { id: 1 }
     const found = find(query)

@@ -71,8 +71,8 @@ describe('very long lists of keys', () => {
   })
 })
 
-describe('a short list of keys', () => {
-  it('makes mget return values in order, mset return an outcome per key, and mdelete return a count', async () => {
+describe('calls with a short list of keys', () => {
+  it('mget returns the values in order, mset returns an outcome per key, and mdelete returns a count', async () => {
     const { cache, run } = await open()
     const outcomes = await run(
       cache.mset([
@@ -89,14 +89,14 @@ describe('a short list of keys', () => {
     expect(await run(cache.mdelete(['a', 'b', 'x']))).toBe(2)
   })
 
-  it('may be empty', async () => {
+  it('mget, mset and mdelete accept an empty list', async () => {
     const { cache, run } = await open()
     expect(await run(cache.mget([]))).toEqual([])
     expect(await run(cache.mset({}))).toEqual(new Map())
     expect(await run(cache.mdelete([]))).toBe(0)
   })
 
-  it('is sent immediately, so neither later calls nor later mutations of the values affect the call', async () => {
+  it('a call is sent at once, before later calls or mutations of its values can affect it', async () => {
     const { cache, run } = await open()
     const value = { n: 1 }
     const all = [cache.mset({ a: value, b: value }), cache.set('a', 'later')]
@@ -107,7 +107,7 @@ describe('a short list of keys', () => {
     expect(await run(cache.mget(['a', 'b']))).toEqual(['kept', undefined])
   })
 
-  it('that contains a key twice stores the last value of that key', async () => {
+  it('mset stores the last value of a key that occurs twice', async () => {
     const { cache, run } = await open()
     const outcomes = await run(
       cache.mset([
@@ -122,7 +122,7 @@ describe('a short list of keys', () => {
   })
 })
 
-describe('in a multi-key call,', () => {
+describe('failures of multi-key calls', () => {
   const wrong = [...keys, 'half \ud800']
 
   it('nothing is sent if any key in the list is invalid', async () => {
@@ -224,7 +224,7 @@ describe('in a multi-key call,', () => {
     })
   })
 
-  it('an error thrown by the key iterator becomes the cause, and an invalid key closes the iterator', async () => {
+  it('a call reports an error of its key iterator as error.cause, and closes the iterator after an invalid key', async () => {
     const { cache, failure } = await open()
     const cause = new Error('no more')
     const broken = function* (): Iterable<string> {

@@ -19,7 +19,7 @@ const CLIENTS: [string, ConnectOptions][] = [
   ['encryption and near cache', { nearCache: true, encryption: { keys: [keyNamed('k1')] } }],
 ]
 
-describe('a write to a region with a schema', () => {
+describe('a region with a schema', () => {
   it('takes its TypeScript value type from the schema', async () => {
     const { cache } = await open()
     expectTypeOf(cache.region('default', { schema: User })).toEqualTypeOf<Cache<z.output<typeof User>>>()
@@ -30,7 +30,7 @@ describe('a write to a region with a schema', () => {
     ['Zod', User],
     ['Valibot', v.object({ name: v.string(), roles: v.array(v.string()) })],
   ] as const)(
-    'that does not match a %s schema is rejected with the path of the invalid field',
+    'rejects a value that violates a %s schema, and reports the path of the invalid field',
     async ([, schema]) => {
       const { cache, run, failure } = await open()
       const users = cache.region<unknown>('default', { schema })
@@ -49,14 +49,14 @@ describe('a write to a region with a schema', () => {
     },
   )
 
-  it('whose condition fails is rejected with SERIALIZATION if the existing entry does not match the schema', async () => {
+  it('throws SERIALIZATION if a failed conditional write would return an entry that violates the schema', async () => {
     const { cache, run, failure } = await open()
     await run(cache.set('a', 7))
     const write = cache.region('default', { schema: User }).set('a', ADA, { when: 'absent' })
     expect(await failure(write)).toMatchObject({ code: 'SERIALIZATION', outcome: 'none' })
   })
 
-  it('is refused if the validator is asynchronous', async () => {
+  it('refuses writes if the validator is asynchronous', async () => {
     const { cache, failure } = await open()
     const names = cache.region('default', { schema: z.string().refine(async () => true) })
     expect(await failure(names.set('a', 'Ada'))).toMatchObject({
@@ -135,7 +135,7 @@ describe.for(CLIENTS)('in a region with a schema (client: %s)', ([, options]) =>
 })
 
 describe('a near cache', () => {
-  it('serves hits without validating again, even through another region handle with the same schema', async () => {
+  it('does not repeat schema validation on a hit, even through another region handle with the same schema', async () => {
     const { cache, run, requests } = await open({ nearCache: true })
     const check = vi.fn(() => true)
     const schema = z.object({ at: z.date() }).refine(check)
@@ -148,7 +148,7 @@ describe('a near cache', () => {
     expect(requests).toEqual([])
   })
 
-  it('in update mode validates the new values that nodes push', async () => {
+  it('validates the new values that nodes push in update mode', async () => {
     const { cache, run, connect, time } = await open({ nearCache: { mode: 'update' } })
     const users = cache.region('default', { schema: User })
     const writer = await connect()
@@ -170,7 +170,7 @@ describe('a near cache', () => {
   })
 })
 
-it('getOrSet runs its own loader if a concurrent call with a different schema loads a value without storing it', async () => {
+it('getOrSet does not reuse the unstored result of a concurrent load that has a different schema', async () => {
   const { cache, run } = await open()
   const skipping = cache.getOrSet('b', (context) => context.skip() ?? 7)
   const typed = cache.region('default', { schema: User }).getOrSet('b', () => ADA)
