@@ -45,15 +45,15 @@ beforeEach(() => {
   garbage = new Garbage()
 })
 
-describe('a value codec releases for garbage collection', () => {
-  it('a value that was rejected as too large', async () => {
+describe('a value codec', () => {
+  it('keeps no reference to a value that was rejected as too large', async () => {
     const { cache, run } = await openOwnCluster({ compression: false }, SINGLE_NODE)
     const refused = cache.publish('c', garbage.watch(Buffer.alloc(MIB))).catch(({ code }) => code)
     expect(await run(refused)).toBe('VALUE_TOO_LARGE')
     expect(await garbage.kept()).toEqual([false])
   })
 
-  it('a large raw value', async () => {
+  it('keeps no reference to a large raw value after encoding it', async () => {
     const values = new RawValueCodec()
     values.encode(new RawValue(0, garbage.watch(Buffer.alloc(MIB))))
     expect(await garbage.kept()).toEqual([false])
@@ -63,7 +63,7 @@ describe('a value codec releases for garbage collection', () => {
   it.for([
     ['compressed', () => randomBytes(100_000).toString('hex').repeat(2) + PAGE],
     ['read by msgpackr', () => new Map([[1, randomBytes(200_000)]])],
-  ] as const)('the bytes of a large value that was %s', async ([, make]) => {
+  ] as const)('keeps no reference to the bytes of a large value that was %s', async ([, make]) => {
     const [writer, reader] = [new ValueCodec(FORM), new ValueCodec(FORM)]
     const read = (): void => {
       writer.encode(make())
@@ -76,7 +76,7 @@ describe('a value codec releases for garbage collection', () => {
     reader.encode(1)
   })
 
-  it('a large value that it has decrypted', async () => {
+  it('keeps no reference to a large value after decrypting it', async () => {
     const values = await codecWith(['k'])
     values.encodeFor(REGION, 'k', randomBytes(MIB))
     const read = (): void => {
@@ -93,7 +93,7 @@ describe('a value codec releases for garbage collection', () => {
     [5, true],
     [24, false],
   ] as const)(
-    'the msgpackr buffer only if that buffer has grown very large (value of %i MiB)',
+    'frees the msgpackr buffer only if that buffer has grown very large (value of %i MiB)',
     async ([mib, isKept]) => {
       const write = (): void => {
         const range = { bytes: new Uint8Array(0), start: 0, end: 0 }
@@ -127,7 +127,7 @@ describe('published messages', () => {
     expect(() => publish(1000)).not.toThrow()
   })
 
-  it('are freed when they are aborted while queued behind a hanging request', async () => {
+  it('are freed if the publish call is aborted while it waits behind a hanging request', async () => {
     const { cache, cluster, time } = await openOwnCluster({}, SINGLE_NODE)
     for (const { host } of cluster.nodes) cluster.network.cut('app', host.name)
     cache.publish('c', 1).catch(() => {})
@@ -258,7 +258,8 @@ describe('the code that runs loaders', () => {
     }
     const ask = (): Promise<string> => cache.getOrSet('k', load).catch((error: Error) => error.message)
     expect(await run(Promise.all([ask(), ask(), ask()]))).toEqual(['502', '502', '502'])
-    // The three callers shared one load, and the running load of another key does not keep the error alive.
+    // The three callers shared one load, so there is only one error object. That error must have been freed, although
+    // the load of another key is still running.
     expect(await garbage.kept()).toEqual([false])
     await run(slow)
   })
@@ -353,7 +354,7 @@ it('the BentoCache bus limits its memory by forgetting the least recently change
   expect([emptied.includes(0), emptied.includes(300), emptied.includes(999)]).toEqual([false, true, true])
 })
 
-it("the Next.js 'use cache' handler forgets old reads once their soft tags take too much memory", async () => {
+it("the Next.js 'use cache' handler drops its oldest records of reads when their tags take too much memory", async () => {
   const results = { read: async () => {}, begin: async () => {} } as unknown as Results
   const handler = createUseCacheHandler(results, { clock: new VirtualTime() } as unknown as NextPorts)
   await handler.get('first', garbage.watch(['t']))

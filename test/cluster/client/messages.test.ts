@@ -64,7 +64,7 @@ describe('a subscription', () => {
     expect(await cluster.run(cache.publish('news', 'late'))).toBe(0)
   })
 
-  it('to a pattern receives all matching channels, but only under the keyPrefix of its client', async () => {
+  it('receives all channels that match its pattern, but only under the keyPrefix of its client', async () => {
     const own = await cluster.connect({ keyPrefix: 'a*:' }, 'own')
     const seen: unknown[] = []
     await cluster.run(
@@ -144,7 +144,7 @@ describe('a subscription', () => {
     expect(kept.map(({ message }) => message)).toEqual(Array.from({ length: BUFFERED_MAX }, (_, i) => i))
   })
 
-  it('calls onMissed only after the application has read all messages that came before the dropped message', async () => {
+  it('reports a dropped message to onMissed only after the application has read all earlier messages', async () => {
     const copies = new Map<string, number>()
     const store = (id: string, price: number): Promise<number> =>
       cluster.run(cache.publish('prices', [id, price]))
@@ -190,7 +190,7 @@ describe('a subscription', () => {
     expect(inbox.dropped).toBe(6)
   })
 
-  describe('whose subscribe call has not resolved yet', () => {
+  describe('before the subscribe call resolves', () => {
     function held(handler: (message: unknown, inbox: Inbox<unknown>) => unknown, onMissed: () => void) {
       const inbox: Inbox<unknown> = new Inbox({
         handler: (message) => handler(message, inbox),
@@ -202,7 +202,7 @@ describe('a subscription', () => {
       return inbox
     }
 
-    it('buffers messages up to a limit, and reports the overflow to onMissed after delivering the buffer', async () => {
+    it('messages are buffered up to a limit, and onMissed reports an overflow after the buffered messages', async () => {
       const events: unknown[] = []
       const inbox = held(
         (n) => events.push(n),
@@ -218,7 +218,7 @@ describe('a subscription', () => {
       expect(inbox.dropped).toBe(2)
     })
 
-    it('still delivers a message whose decryption finishes just as the subscribe call resolves', async () => {
+    it('a message is not lost if its decryption finishes just as the call resolves', async () => {
       const events: unknown[] = []
       const inbox = held(
         (n) => events.push(n),
@@ -231,7 +231,7 @@ describe('a subscription', () => {
       expect(events).toEqual([1])
     })
 
-    it('delivers no further buffered events once the handler has closed the subscription', async () => {
+    it('buffered events are discarded if the handler closes the subscription', async () => {
       const events: unknown[] = []
       const inbox = held(
         (n, own) => {
@@ -249,7 +249,7 @@ describe('a subscription', () => {
     })
   })
 
-  it('in a paused process drops messages, without delaying the publisher or other subscribers', async () => {
+  it('drops messages while its process is paused, without delaying the publisher or other subscribers', async () => {
     const slow = await cluster.connect({}, 'slow')
     const seen = { slow: [] as unknown[], quick: [] as unknown[] }
     const subscription = await cluster.run(slow.subscribe<[number]>('n', ([n]) => seen.slow.push(n)))
@@ -291,8 +291,8 @@ describe('an exception in a message handler', () => {
   })
 })
 
-describe('publish and subscribe refuse', () => {
-  it('invalid channels and oversized messages, with errors that say what to do', async () => {
+describe('publish and subscribe', () => {
+  it('refuse invalid channels and oversized messages, with errors that say what to do', async () => {
     expect(await failure(cache.publish('news:*', 1))).toMatchObject({
       code: 'INVALID_ARGUMENT',
       operation: 'publish',
@@ -318,15 +318,15 @@ describe('publish and subscribe refuse', () => {
     })
   })
 
-  it('to work with nodes of an earlier release, and fail with UNSUPPORTED', async () => {
+  it('fail with UNSUPPORTED on nodes of an earlier release', async () => {
     const { cache: old, failure: failed } = await openBench()
     expect(await failed(old.publish('a', 1))).toMatchObject({ code: 'UNSUPPORTED' })
     expect(await failed(old.subscribe('a'))).toMatchObject({ code: 'UNSUPPORTED' })
   })
 })
 
-describe('a message', () => {
-  it('that may already have been delivered is not sent again after a lost connection', async () => {
+describe('publish', () => {
+  it('does not resend a message after a lost connection if the message may already have been delivered', async () => {
     const seen: unknown[] = []
     await cluster.run(cache.subscribe('a', (message) => seen.push(message)))
     const own = await cluster.connect({}, 'own')
@@ -341,7 +341,7 @@ describe('a message', () => {
     expect(seen).toEqual(['once'])
   })
 
-  it('fails within the timeout of its own publish call while the cluster is unreachable', async () => {
+  it('fails within the timeout of the call while the cluster is unreachable', async () => {
     const own = await cluster.connect({}, 'own')
     cluster.network.cut('own', 'node-1')
     cluster.network.reset('own', 'node-1')
@@ -358,7 +358,7 @@ describe('a message', () => {
     for (const [i, limit] of [1500, 300, 900].entries()) expect(all[i]).toBeLessThan(limit + 50)
   })
 
-  it('that is published before a lazy client has connected is sent after it connects', async () => {
+  it('holds a message until a lazy client has connected, and then sends the message', async () => {
     const machine = cluster.clientHost('lazy')
     const ports = {
       clock: machine,

@@ -54,7 +54,7 @@ describe.concurrent('self-deadlock detection', () => {
     )
   })
 
-  it('does not reject waiting for the loader of an unrelated call, or for a lock that the caller later releases', async () => {
+  it('lets a call wait for an unrelated loader, or for a lock that the enclosing call will release', async () => {
     await using one = await own()
     const slow = one.getOrSet('k', () => sleep(700, 1))
     expect(await one.getOrSet('outer', () => one.getOrSet('k', () => 2))).toBe(await slow)

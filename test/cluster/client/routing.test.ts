@@ -24,7 +24,7 @@ async function writeAndFindReplicas(
 }
 
 describe('a client', () => {
-  it('reaches keys on every node through one address', async () => {
+  it('reaches keys on every node when given the address of only one node', async () => {
     const { cache, run, requests } = await open({ nodes: ['10.0.0.1:7401'] })
     await run(cache.mset(KEYS.map((key, i) => [key, i] as const)))
     expect(await run(cache.mget(KEYS))).toEqual(KEYS.map((_, i) => i))
@@ -39,19 +39,19 @@ describe('a client', () => {
 })
 
 describe('reads', () => {
-  it.each(['primary', 'majority', 'linearizable'] as const)("with '%s' go to the primary", async (read) => {
+  it.each(['primary', 'majority', 'linearizable'] as const)("go to the primary in read mode '%s'", async (read) => {
     const { cache, run, requests, primary } = await writeAndFindReplicas(await open())
     for (let i = 0; i < 3; i++) expect(await run(cache.get('k', { read }))).toBe('v')
     expect(requests).toEqual([primary, primary, primary])
   })
 
-  it("with 'replica' are spread evenly over the followers", async () => {
+  it("are spread evenly over the followers in read mode 'replica'", async () => {
     const { cache, run, requests, followers } = await writeAndFindReplicas(await open())
     for (let i = 0; i < 4; i++) expect(await run(cache.get('k', { read: 'replica' }))).toBe('v')
     expect(requests.sort()).toEqual([...followers, ...followers].sort())
   })
 
-  it("with 'nearest' go to the node that answers fastest", async () => {
+  it("go to the fastest node in read mode 'nearest'", async () => {
     const { cache, run, requests, cluster, followers } = await writeAndFindReplicas(await open())
     const [near] = followers
     for (const node of NODES) cluster.network.delay('app', node, node === near ? 1 : 10)
@@ -61,7 +61,7 @@ describe('reads', () => {
     expect(requests).toEqual([near, near, near])
   })
 
-  it("with 'nearest' do not wait for a dead primary to be replaced", async () => {
+  it("do not wait for the replacement of a dead primary in read mode 'nearest'", async () => {
     const { cache, run, cluster, time, primary } = await writeAndFindReplicas(await openOwnCluster())
     for (const node of cluster.nodes) if (node.nodeId === primary) cluster.killNode(node, { what: 'power' })
     cluster.network.reset('app', primary)

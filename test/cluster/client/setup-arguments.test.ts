@@ -68,8 +68,8 @@ it('setup calls such as connect and new Warmer fail only with INVALID_ARGUMENT w
   const newWarmer = (...args: unknown[]): unknown => Reflect.construct(Warmer, args)
   const node = cluster.addNode()
   const rows: [object, string, ...unknown[]][] = [
-    // Test only how `connect` resolves its options, so that no connection is opened. Missing options are replaced by
-    // `{}`, because the real `connect` rejects them before this step.
+    // Call only `resolveSettings` instead of the real `connect`, so that no connection is opened. Pass `{}` for missing
+    // options, because `connect` never calls `resolveSettings` without options.
     [{ connect: (options: object) => resolveSettings(options ?? {}) }, 'connect', CONNECT],
     [{ newWarmer }, 'newWarmer', cache, { onError: ignore, stateRegion: 'default' }],
     [warmer, 'warm', ['key'], WARM],

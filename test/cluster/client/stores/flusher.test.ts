@@ -85,7 +85,7 @@ describe('a write-behind flush', () => {
     await run(lazy.close())
   })
 
-  it('emits only one storeError event if the client keeps lacking write permission', async () => {
+  it('emits only one storeError event for repeated failures due to a missing write permission', async () => {
     const guarded = await GuardedCluster.open({ regions: [{}, { name: 'users', ...region }] })
     onTestFinished(() => guarded.cluster.close())
     await guarded.allow({ pattern: '*', permissions: ['read'], roles: ['reader'] })

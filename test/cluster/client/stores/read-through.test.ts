@@ -67,7 +67,7 @@ describe('a region backed by a data store', () => {
     expect((await run(users.stats())).mismatches).toBe(1)
   })
 
-  it('rejects set and makes delete drop only the cached copy, if no write mode is configured', async () => {
+  it('never writes to the store without a write mode: set fails, and delete drops only the cached copy', async () => {
     const { users, store, run, failure } = await openStored({ rows: { a: 1 } })
     expect(await failure(users.set('a', 2))).toMatchObject({
       message: expect.stringContaining('created without `write`'),

@@ -7,8 +7,8 @@ const options = { flushInterval: 1000 }
 const rowsOf = (prefix: string, count: number) =>
   Array.from({ length: count }, (_, i) => [`${prefix}${i}`, ADA] as const)
 
-describe('when the database refuses a write-behind row,', () => {
-  it('a row without its parent row is marked as failed after some retries, but is stored once the parent exists', async () => {
+describe('write-behind rows that the database refuses', () => {
+  it('a child row is marked as failed while its parent row is missing, and is stored once the parent exists', async () => {
     const { users, table, run, time, errors, records } = await openTable('behind', { options })
     table.refusesForNow = ({ key }) => key === 'child'
     await run(users.mset({ child: ADA, good: ADA }))
@@ -22,7 +22,7 @@ describe('when the database refuses a write-behind row,', () => {
     expect([table.rows.get('child'), await records('failed')]).toEqual([ADA, []])
   })
 
-  it('a row without its parent row is stored by the same flush that stores the parent', async () => {
+  it('the flush that stores a missing parent row also stores the refused child row', async () => {
     const { users, table, run, time } = await openTable('behind')
     table.refusesForNow = ({ key }) => key === 'child' && !table.rows.has('parent')
     await run(users.set('child', ADA))
@@ -34,7 +34,7 @@ describe('when the database refuses a write-behind row,', () => {
   it.each([
     ['refuses', 'Ada'],
     ['refusesForNow', 'Eve'],
-  ] as const)('the refused fields are merged into the next write of the key only if the refusal was temporary (%s)', async (kind, name) => {
+  ] as const)('the next write of a key includes the refused fields only if the refusal was temporary (%s)', async (kind, name) => {
     const { users, table, run, failure } = await openTable('behind')
     table[kind] = () => true
     await run(users.set('a', { name: 'Eve' }))
@@ -44,7 +44,7 @@ describe('when the database refuses a write-behind row,', () => {
     expect(table.rows.get('a')).toEqual({ name, city: 'Rome', role: 'admin' })
   })
 
-  it('the next write of the key drops the field that has no column, and keeps the other refused fields', async () => {
+  it('the next write of a key includes the refused fields, except for a field that has no column', async () => {
     const { users, table, run, failure } = await openTable('behind')
     await run(users.set('a', { name: 'Eve', ctiy: 'Rome' }))
     await failure(users.flush())
@@ -52,7 +52,7 @@ describe('when the database refuses a write-behind row,', () => {
     expect(table.rows.get('a')).toEqual({ name: 'Eve', city: 'Rome', role: 'admin' })
   })
 
-  it('a field without a column is kept while the database is down, because the column may have been added', async () => {
+  it('a write during a database outage keeps a refused field, because its missing column may have been added', async () => {
     const { users, table, run, failure } = await openTable('behind')
     await run(users.set('a', { email: 'ada@example.com' }))
     await failure(users.flush())
@@ -64,12 +64,12 @@ describe('when the database refuses a write-behind row,', () => {
     expect(table.rows.get('a')).toEqual({ ...ADA, city: 'Rome', email: 'ada@example.com' })
   })
 
-  it('valid rows do not fail if the retry period of refused rows ends in the middle of a flush', async () => {
+  it('valid rows are still stored if the time for retrying refused rows runs out during a flush', async () => {
     const { users, table, run, time, errors } = await openTable('behind', { options })
     table.refusesForNow = ({ key }) => key.startsWith('bad')
     await run(users.mset([...rowsOf('bad', 200), ...rowsOf('good', 50)]))
-    // Slow down one database write, so that the retry period ends in the middle of the first flush. By then, that flush
-    // has stopped searching for the rows that caused the refusal.
+    // Slow down one database write, so that the time for retrying refused rows runs out during the first flush. At that
+    // point, the flush has already stopped searching the batch for the rows that the database refuses.
     table.beforeWrite = () =>
       sleep(time, table.writes.length > 2 && table.writes.at(-1)?.length === 125 ? 1500 : 0)
     await time.advance(10_000)
@@ -92,12 +92,12 @@ describe('when the database refuses a write-behind row,', () => {
   })
 })
 
-describe('a write that the database rolls back because of a lock', () => {
+describe('writes that fail on a database lock', () => {
   it.each([
     ['the locked rows', (keys: string[]) => keys, 2],
     ['no row', () => undefined, 16],
     ['an empty list', () => [], 16],
-  ])('stays pending while the other rows are stored (the database error names %s)', async (_, blames, callsMax) => {
+  ])('a write to a locked row stays pending while the other rows are stored (the database error names %s)', async (_, blames, callsMax) => {
     const { users, table, run, time, errors, records } = await openTable('behind', { options })
     table.locked.add('a')
     table.blames = (keys) => (table.writes.length > 1000 ? 'table' : blames(keys))
@@ -118,7 +118,7 @@ describe('a write that the database rolls back because of a lock', () => {
     [undefined, 70],
     ['table', 10],
   ] as const)(
-    'causes a bounded number of database calls even if 500 rows are locked (reported lock scope: %s)',
+    'the number of database calls stays bounded even if 500 rows are locked (reported lock scope: %s)',
     async (of, callsMax) => {
       const { users, table, run, time, records } = await openTable('behind', { options })
       const rows = rowsOf('k', 500)
@@ -131,7 +131,7 @@ describe('a write that the database rolls back because of a lock', () => {
     },
   )
 
-  it('is retried by flush(), which fails and names the key if the row stays locked', async () => {
+  it('flush() retries a locked row, and fails with an error that names the key if the lock remains', async () => {
     const { users, table, run, time, failure } = await openTable('behind', {
       options: { flushInterval: '1h' },
     })
@@ -144,7 +144,7 @@ describe('a write that the database rolls back because of a lock', () => {
   })
 
   it.each([(keys: string[]) => keys, () => undefined])(
-    'fails as "not applied" in write-through mode, and does not block later writes of the key',
+    'a write-through call fails as "not applied", and does not block later writes of the key',
     async (blames) => {
       const { users, table, run, records } = await openTable('through')
       table.locked.add('a')
@@ -163,7 +163,7 @@ describe('a write that the database rolls back because of a lock', () => {
     [500, undefined],
     [2000, 'none'],
   ])(
-    'is retried only briefly in write-through when the whole table is locked for %i ms',
+    'a write-through call retries only briefly when the whole table is locked for %i ms',
     async (ms, outcome) => {
       const { users, table, run, time } = await openTable('through')
       table.trigger = () => {

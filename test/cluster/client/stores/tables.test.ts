@@ -46,7 +46,7 @@ describe.each(['behind', 'through'] as const)('a region with write-%s to a datab
     await expectRow(own, { name: null, city: 5, role: 6 })
   })
 
-  it('reports an error for a key that occurs twice in an mset if the first write fails and the second succeeds', async () => {
+  it('reports a key as failed if an mset writes it twice and only the second write succeeds', async () => {
     const { users, run } = await openTable(mode)
     const outcomes = await run(
       users.mset([
@@ -185,8 +185,8 @@ describe.each(['behind', 'through'] as const)('a region with write-%s to a datab
   })
 })
 
-describe('a write-behind write that has not yet reached the database table', () => {
-  it('can be overwritten with a single request if the new write sets the same fields', async () => {
+describe('unflushed write-behind writes to a database table', () => {
+  it('a new write needs only one request if it sets the same fields as the unflushed write', async () => {
     const { users, run, requests } = await openTable('behind')
     await run(users.set('a', { name: 1, city: 1 }))
     requests.length = 0
@@ -194,7 +194,7 @@ describe('a write-behind write that has not yet reached the database table', () 
     expect(requests.length).toBe(1)
   })
 
-  it('is visible to a later read in the same process', async () => {
+  it('a read sees the unflushed writes of its own process', async () => {
     const { users, run } = await openTable('behind')
     const results = await run(
       users.batch().set('a', { name: 'Eve' }).set('a', { city: 'Rome' }).get('a').execute(),
@@ -202,7 +202,7 @@ describe('a write-behind write that has not yet reached the database table', () 
     expect(results[2]).toEqual({ ok: true, value: { name: 'Eve', city: 'Rome', role: 'admin' } })
   })
 
-  it('is flushed by close(), even if the write is still queued behind an earlier write', async () => {
+  it('close() also flushes a write that is still queued behind an earlier write', async () => {
     const { users, cache, table, run, time } = await openTable('behind')
     table.createsRows = false
     await run(users.has('b'))
@@ -212,7 +212,7 @@ describe('a write-behind write that has not yet reached the database table', () 
     expect(table.rows.get('a')).toEqual({ name: 'Eve', city: 'Rome', role: 'admin' })
   })
 
-  it('is not mistaken for the whole row by a near cache if it sets only some fields', async () => {
+  it('a near cache does not mistake a partial write for the whole row', async () => {
     const { users, run, time } = await openTable('behind', { connect: { nearCache: true } })
     await run(users.get('a').then(() => users.get('a')))
     expect(users.peek('a')).toEqual(ADA)
@@ -223,7 +223,7 @@ describe('a write-behind write that has not yet reached the database table', () 
     expect(users.peek('a')).not.toEqual({ name: 'Eve' })
   })
 
-  it('does not get schema defaults for the fields that it omits, even while the database is down', async () => {
+  it('a partial write gets no schema defaults for its omitted fields, even while the database is down', async () => {
     const schema = z.object({
       name: z.string(),
       city: z.string().default(''),
@@ -238,7 +238,7 @@ describe('a write-behind write that has not yet reached the database table', () 
     expect(await run(users.get('a'))).toEqual({ name: 'Eve' })
   })
 
-  it('is merged with later writes even if the database has been down from the start', async () => {
+  it('partial writes are merged even if the client has never reached the database', async () => {
     const own = await openTable('behind')
     const { users, table, run, time } = own
     table.isDown = true
@@ -249,7 +249,7 @@ describe('a write-behind write that has not yet reached the database table', () 
     await expectRow(own, { name: 'Eve', city: 'Rome', role: 2 })
   })
 
-  it('does not bring back the fields of a deleted row, even if an earlier flush finishes late', async () => {
+  it('the fields of a deleted row do not reappear, even if an earlier flush finishes late', async () => {
     const own = await openTable('behind')
     const { users, table, run, time } = own
     const other = await own.other()
@@ -263,7 +263,7 @@ describe('a write-behind write that has not yet reached the database table', () 
     await expectRow(own, { name: 'Eve', city: 'Rome', role: 'guest' })
   })
 
-  it('does not delete the row if converting its value to a newer format version returns undefined', async () => {
+  it('a flush does not delete the row if the format migration of the written value returns undefined', async () => {
     const own = await openTable('behind', { options: { version: 'v2', migrate: { v1: () => undefined } } })
     const older = await own.other({ version: 'v1', migrate: {} })
     await own.run(older.set('a', { name: 'Eve' }))
@@ -272,7 +272,7 @@ describe('a write-behind write that has not yet reached the database table', () 
     expect(own.table.rows.get('a')).toEqual({ ...ADA, name: 'Eve' })
   })
 
-  it('is rejected at once for a new key if only the database may create keys', async () => {
+  it('a write to a new key fails at once if only the database may create keys', async () => {
     const own = await openTable('behind')
     own.table.createsRows = false
     expect(await own.failure(own.users.set('b', ADA))).toMatchObject({ code: 'INVALID_ARGUMENT' })
@@ -281,7 +281,7 @@ describe('a write-behind write that has not yet reached the database table', () 
   })
 
   it.each(['after', 'during'])(
-    'is replaced instead of merged if a new write comes %s a restart of all nodes from snapshots',
+    'a write %s a cluster restart discards the unflushed write that was restored from a snapshot',
     async (when) => {
       const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
       const node = { snapshots, onMajorityLoss: 'serve', partitionCount: 1 } as const

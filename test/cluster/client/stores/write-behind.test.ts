@@ -139,7 +139,7 @@ describe('write-behind', () => {
     expect(store.rows.size).toBe(400)
   })
 
-  it('accepts writes up to maxPendingBytes while the store is down, and stores them afterwards', async () => {
+  it('accepts writes up to maxPendingBytes during a database outage, and flushes them when the database is back', async () => {
     const { users, store, run, time, errors, failure } = await open({
       region: { maxPendingBytes: 64 * 1024 },
     })
@@ -210,7 +210,7 @@ describe('write-behind', () => {
     expect(await run(users.mget(['k3', 'k17']))).toEqual(['old', 'mended'])
   })
 
-  it('stores a corrected value that replaces a refused row while a flush is already running', async () => {
+  it('stores the correction of a refused row, even if the correction arrives during a flush', async () => {
     const { users, store, run, failure, cluster, time } = await open()
     const other = (await cluster.connect({}, 'other')).region('users', { store })
     store.refuses = ({ value }) => value === 'refused'
@@ -243,7 +243,7 @@ describe('write-behind', () => {
     for (const [key, value] of written) expect(store.rows.get(key)).toEqual(value)
   })
 
-  it('supports version conditions, and rejects operations that have no meaning for the database row', async () => {
+  it('supports version conditions, but rejects cache-only operations such as touch and increment', async () => {
     const { users, copies, run, failure } = await open({ rows: { a: 1 } })
     const { version } = (await run(users.getEntry('a'))) ?? expect.fail()
     const first = await run(users.set('a', 2, { when: { version } }))
@@ -306,7 +306,7 @@ describe('write-behind', () => {
     expect(store.rows.get('a')).toBe('one')
   })
 
-  it('stores all fields of a value, even if the flushing process has an older Avro schema that lacks some', async () => {
+  it('stores all fields of a value, even fields that the Avro schema of the flushing process lacks', async () => {
     const { store, run, connect } = await open()
     const name = { name: 'name', type: 'string' }
     const first = { type: 'record', name: 'User', fields: [name] }
@@ -329,7 +329,7 @@ describe('write-behind', () => {
       expect(() => cache.region('users', { store, ...options })).toThrow('another version or serializer')
   })
 
-  it('skips a write that the flushing process cannot decrypt, so that a process with the key can flush it', async () => {
+  it('leaves an encrypted write pending until a process with the decryption key flushes it', async () => {
     const { users, store, run, failure, connect } = await open()
     const other = await connect({ encryption: { keys: [{ id: 'k1', key: randomBytes(32) }] } })
     const encrypted = other.region('users', { store })
