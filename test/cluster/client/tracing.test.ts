@@ -90,8 +90,8 @@ describe('the diagnostics channel', () => {
   })
 })
 
-describe('spans', () => {
-  it('of two concurrent getOrSet calls are each nested under the span of their own caller', async () => {
+describe('tracing', () => {
+  it('nests the spans of two concurrent getOrSet calls under their respective callers', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced()
     const request = (name: string): Promise<unknown> =>
@@ -109,7 +109,7 @@ describe('spans', () => {
     )
   })
 
-  it('record how long a node waited for its replicas, or for another client to load the key', async () => {
+  it('records how long a node waited for its replicas, or for another client to load the key', async () => {
     const [cache, other] = [await openObserved(cluster), await openObserved(cluster)]
     const slow = other.getOrSet('slow', () => sleep(cluster.time, 300).then(() => 1))
     await cluster.time.advance(100)
@@ -123,7 +123,7 @@ describe('spans', () => {
     expect(cluster.nodes.map(({ nodeId }) => nodeId)).toContain(wrote?.attributes['ringcache.node'])
   })
 
-  it('join the trace of a W3C traceparent header, propagate it to the loader, and respect its sampling flag', async () => {
+  it('continues the trace of a W3C traceparent header into the loader, and respects the sampling flag', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced()
     const outgoing: Record<string, string> = {}
@@ -144,7 +144,7 @@ describe('spans', () => {
     expect(outgoing['traceparent']).toBe(`00-${TRACE_ID}-${loader?.spanContext().spanId}-01`)
   })
 
-  it('of store loads and writes are children of their calls, while flushes are separate traces', async () => {
+  it('nests database loads and writes under their cache calls, but starts a separate trace for a flush', async () => {
     const cache = await openObserved(cluster)
     const through = cache.region('through', { store: instrumentedStore() })
     const behind = cache.region('behind', { store: instrumentedStore() })
@@ -165,7 +165,7 @@ describe('spans', () => {
   })
 
   it.each(['get', 'getEntry', 'has'] as const)(
-    'record a miss when %s() has to load the value from the database',
+    'records a miss when %s() has to load the value from the database',
     async (method) => {
       const store = { load: async (keys: readonly string[]) => new Map(keys.map((key) => [key, 1])) }
       const rows = (await openObserved(cluster)).region('default', { store })
@@ -177,7 +177,7 @@ describe('spans', () => {
     },
   )
 
-  it('are limited in number for multi-key calls, and are also created for large values', async () => {
+  it('limits the number of spans for a multi-key call, and also covers requests for large values', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced()
     const keys = Array.from({ length: 100 }, (_, i) => `many${i}`)
@@ -194,7 +194,7 @@ describe('spans', () => {
     expect(count('get default > node read')).toBe(2)
   })
 
-  it('contain no keys or values by default, even when the call fails', async () => {
+  it('records no keys or values by default, even when the call fails', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced()
     const fail = (): never => {
@@ -223,14 +223,14 @@ describe('spans', () => {
     ])
   })
 
-  it('contain the key if recordKeys is set', async () => {
+  it('records the key if recordKeys is set', async () => {
     const cache = await openObserved(cluster)
     const spans = await traced({ recordKeys: true })
     await cluster.run(cache.get('user:1'))
     expect(spans().at(-1)?.attributes['ringcache.key']).toBe('user:1')
   })
 
-  it('do not corrupt other calls in the same request frame when a traced call is aborted before it is sent', async () => {
+  it('leaves the other calls in a request frame intact when a traced call is aborted before sending', async () => {
     const cache = await openObserved(cluster)
     await traced()
     const abort = new AbortController()
@@ -264,7 +264,7 @@ describe('startTracing', () => {
   it('samples the given share of new traces', async () => {
     const tracing = await startTracing({ endpoint, serviceName: 'shop', samplingRate: 0.25 })
     onTestFinished(() => tracing.stop())
-    // The spans are not ended, so nothing is sent.
+    // The test never ends these spans, so they are not exported to the endpoint.
     const spans = Array.from({ length: 4000 }, () => trace.getTracer('test').startSpan('request'))
     expect(spans.filter((span) => span.isRecording()).length / spans.length).toBeCloseTo(0.25, 1)
   })

@@ -22,8 +22,8 @@ import { openStored } from './stores/stored-cluster.ts'
 
 const [KEY, OTHER, COUNTER, ABSENT] = ['{k}a', '{k}b', '{k}n', '{k}x']
 /**
- * The placeholder for arguments that accept any value. The only possible mistake there is a promise from a forgotten
- * `await`.
+ * A placeholder for an argument that accepts any value. The only wrong input for such an argument is a promise that the
+ * caller forgot to await.
  */
 const VALUE = 'new'
 const TTL = { ttl: '5h' }
@@ -233,7 +233,9 @@ async function openSubject({ nearCache, hasStore, keyPrefix }: (typeof SETUPS)[n
     .concat(hasStore ? [] : Object.keys(partitioned).map((method) => `partitioner.${method}`))
     .filter((path) => !INTERNAL_METHODS.includes(path))
 
-  /** Makes the call and then uses its result, because some mistakes surface only when the result is used. */
+  /**
+   * Makes the call and then uses its result, because some wrong arguments cause an error only when the result is used.
+   */
   const perform = async (
     path: string,
     args: readonly unknown[],

@@ -84,7 +84,7 @@ describe('KeyvRingcache', () => {
     expect(await cache.keys('*')).toEqual(['other'])
   })
 
-  it('switches deleteMany from one boolean to a boolean per key once Keyv 6 has read the capabilities property', async () => {
+  it('returns a boolean per key from deleteMany once Keyv 6 has read the capabilities property', async () => {
     const store = new KeyvRingcache(cache)
     await store.set('a', 1)
     expect(await store.deleteMany(['a', 'b'])).toBe(false)

@@ -123,13 +123,13 @@ it('a prerendered page is served with the modification time of the build, and on
   expect(await a.get('/other')).toBeNull()
 })
 
-it('an invalidation before the first request applies to the prerendered pages of running builds, not later builds', async () => {
+it('an invalidation before the first page request affects the running build, but not a later build', async () => {
   await run(a.cache.invalidateTags('products'))
   expect([await a.built(), await (await instance()).built()]).toEqual(['/about,/terms', '/about,/terms'])
   expect(await (await instance({ build: 'two' })).built()).toBe('/about,/terms,/shop')
 })
 
-it('an invalidation before the first request applies even if the entries that track invalidations are evicted', async () => {
+it('an invalidation before the first page request survives the eviction of the entries that track invalidations', async () => {
   await run(a.cache.invalidateTags('products'))
   await evict('next:{start}:*')
   expect([await a.built(), await b.built()]).toEqual(['/about,/terms', '/about,/terms'])
@@ -148,7 +148,7 @@ it.each(
     ['*', 'next:{start}:*', 'next:build:*'].map((lost) => ({ ...end, lost })),
   ),
 )(
-  'after $cause has made a prerendered page outdated, evicting the keys $lost does not bring the page back',
+  'a prerendered page stays outdated after $cause, even if the keys $lost are evicted',
   async ({ ended, end, lost }) => {
     expect([await b.built(), await a.built()]).toEqual(['/about,/terms,/shop', '/about,/terms,/shop'])
     await end()
@@ -163,7 +163,7 @@ it.each(
   },
 )
 
-it('a replaced prerendered page is not served after a restart on the same disk while the cluster is down', async () => {
+it('an instance that restarts during a cluster outage does not serve a prerendered page that it had replaced', async () => {
   await render(a.request(), '/about')
   const restarted = await instance({ files: a.files })
   stopCluster()
@@ -179,7 +179,7 @@ it('during an outage, an instance serves all prerendered pages except those know
   expect(await a.built()).toBe('/terms')
 })
 
-it('after forgetting old invalidations, an instance serves tagged prerendered pages only while the cluster answers', async () => {
+it('an instance serves no tagged prerendered page during an outage if its list of invalidations has overflowed', async () => {
   await a.built()
   await run(a.request().revalidateTag(Array.from({ length: RECENT_MAX }, (_, i) => `other${i}`)))
   expect(await a.built()).toBe('/about,/terms,/shop')
@@ -191,7 +191,7 @@ it('after forgetting old invalidations, an instance serves tagged prerendered pa
   expect([await a.built(), await b.built()]).toEqual(['/about,/terms,/shop', '/about,/terms,/shop'])
 })
 
-it('files that are named by their cache key count as prerendered pages, unless a running server wrote them', async () => {
+it('a file named after a cache key is served as a prerendered page, unless the server wrote the file at run time', async () => {
   const files = builtFiles()
   for (const [path, meta] of [
     ['/adapter', {}],
@@ -207,7 +207,7 @@ it('files that are named by their cache key count as prerendered pages, unless a
   ])
 })
 
-it('the local copy of a page that res.revalidate has rendered is served while the cluster is down', async () => {
+it('during a cluster outage, an instance serves its local copy of a page rendered by res.revalidate', async () => {
   const c = await instance({ memory: 10_000 })
   await render(c.request(ON_DEMAND), '/about')
   await cluster.time.advance(100)
@@ -215,7 +215,7 @@ it('the local copy of a page that res.revalidate has rendered is served while th
   expect(await c.get('/about')).toMatchObject({ value: { html: 'new' } })
 })
 
-it('no prerendered page is served if the region does not retain the record that tracks invalidations', async () => {
+it('no prerendered page is served if the cache fails to keep the entry that tracks invalidations', async () => {
   vi.spyOn(a.cache, 'get').mockResolvedValue(undefined)
   expect(await a.built()).toBe('')
 })
@@ -233,7 +233,7 @@ it('a stale prerendered page is still served after a failed render, until the ex
   expect(await b.get('/shop')).toBeNull()
 })
 
-it("a page becomes stale, not missing, if an instance's first request calls revalidateTag with an expire time", async () => {
+it('revalidateTag with an expire time marks a page as stale, even in the first request of an instance', async () => {
   await b.built()
   await run(a.request().revalidateTag('products', { expire: 5 }))
   await cluster.time.advance(1000)

@@ -86,7 +86,7 @@ async function instance(name: string, maxMemoryCacheSize = 0) {
   return { Handler, cache, host, warnings, request, get, begin, render, beginCall, textOf }
 }
 
-describe('with the Next.js cache handlers on a cluster', () => {
+describe('the Next.js cache handlers', () => {
   let a: Awaited<ReturnType<typeof instance>>
   let b: typeof a
 
@@ -97,7 +97,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
   })
   afterEach(() => cluster.close())
 
-  it('a request may read a page with one handler and store it with another, unless it is invalidated in between', async () => {
+  it('a page can be read through one handler and stored through another, unless it is invalidated in between', async () => {
     for (const [key, isInvalidated] of [
       ['/kept', false],
       ['/outdated', true],
@@ -111,7 +111,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     }
   })
 
-  describe('the cached results that an application instance also keeps in its own memory', () => {
+  describe('local copies in the memory of an app instance', () => {
     const DATA = { kind: 'FETCH', tags: ['product'], softTags: ['_N_T_/list'] }
     const stale = (html: string) => ({ value: { html }, cacheControl: { revalidate: 1 } })
     let c: typeof a
@@ -130,7 +130,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       c = await instance('c', 100_000)
     })
 
-    it('are served as stale while the cluster is down, and are replaced by new renders', async () => {
+    it('an instance serves its copies as stale during a cluster outage, and replaces them with new renders', async () => {
       await a.render('/', page('one', []))
       await c.get('/')
       await (await c.beginCall('call'))('one', [])
@@ -142,7 +142,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect([await c.get('/'), await c.textOf('call')]).toMatchObject([stale('two'), 'two'])
     })
 
-    it('are dropped after a miss in the cluster', async () => {
+    it('an instance drops its copy after a miss in the cluster', async () => {
       await c.render('/', page('one', ['product']))
       await run(a.cache.invalidateTags('product'))
       await c.get('/')
@@ -150,7 +150,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await c.get('/')).toBeNull()
     })
 
-    it('are dropped by an invalidation that another instance made before the outage', async () => {
+    it('an instance serves no copy during an outage if another instance has already invalidated the page', async () => {
       await c.render('/', page('one', ['product']))
       await c.render('/other', page('one', ['other']))
       await run((await instance('d', 1)).request().revalidateTag('product'))
@@ -165,7 +165,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       { tags: ['_N_T_/list'], isKept: false },
       { tags: Array.from({ length: RECENT_MAX }, (_, i) => `other${i}`), isKept: false },
     ])(
-      'are dropped during an outage if the instance may have invalidated their tags (first tag: $tags.0)',
+      'revalidateTag drops all possibly affected copies during a cluster outage (first tag: $tags.0)',
       async ({ tags, isKept }) => {
         await fetchData()
         stopCluster()
@@ -176,7 +176,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       },
     )
 
-    it('are dropped by an invalidation during their render, or after the expire time of revalidateTag', async () => {
+    it('revalidateTag works during an outage, both for a running render and with an expire time', async () => {
       c.request()
       stopCluster()
       await c.render('/profile', page('one', ['list']))
@@ -189,7 +189,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await c.get('/profile')).toBeNull()
     })
 
-    it('are dropped at the expire time of revalidateTag, despite stale hits and malformed invalidation messages', async () => {
+    it('a copy expires at the time set by revalidateTag, despite stale hits and malformed invalidation messages', async () => {
       await c.render('/', page('one', ['list']))
       await run(c.request().revalidateTag('list', { expire: 60 }))
       await c.get('/')
@@ -202,7 +202,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await c.get('/')).toBeNull()
     })
 
-    it('are dropped by an invalidation that another instance had to retry', async () => {
+    it('an instance drops its copy even if another instance has to retry the invalidation', async () => {
       const d = await instance('d', 1)
       await c.render('/', page('one', ['product']))
       vi.spyOn(d.cache, 'invalidateTags').mockRejectedValueOnce(new CacheError('TIMEOUT', 'no answer'))
@@ -213,7 +213,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await c.get('/')).toBeNull()
     })
 
-    it('are not kept while access rules deny the subscription to the invalidation channel', async () => {
+    it('an instance keeps no copies while it lacks permission to subscribe to invalidations', async () => {
       vi.spyOn(c.cache, 'subscribe').mockRejectedValueOnce(new CacheError('PERMISSION_DENIED', 'no rule'))
       await c.render('/refused', page('one', []))
       await c.get('/refused')
@@ -224,7 +224,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect([await c.get('/refused'), await c.get('/allowed')]).toMatchObject([null, stale('one')])
     })
 
-    it('are never written to the cluster, not even as part of a page', async () => {
+    it('a page rendered from a local copy is not written to the cluster', async () => {
       await fetchData()
       await run(a.cache.invalidateTags('product'))
       const end = await c.begin('/')
@@ -234,7 +234,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await a.get('/')).toBeNull()
     })
 
-    it('stay within the maxMemoryCacheSize of Next.js', async () => {
+    it('the copies stay within the maxMemoryCacheSize of Next.js', async () => {
       for (const key of ['/1', '/2', '/3']) await c.render(key, page(key.repeat(10_000), []))
       stopCluster()
       const found = [await c.get('/1'), await c.get('/2'), await c.get('/3')]
@@ -352,7 +352,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     { tag: '_N_T_/shop/layout', stored: ['elsewhere'] },
     { tag: 'ringcache:next', stored: [] },
   ])(
-    "invalidating $tag during an untagged 'use cache' call lets only these concurrent renders be stored: $stored",
+    "if $tag is invalidated during a 'use cache' call, only unaffected concurrent renders are stored: $stored",
     async ({ tag, stored }) => {
       const ofShop = ['_N_T_/layout', '_N_T_/shop/layout']
       const endCall = await a.beginCall('k', ofShop)
@@ -373,7 +373,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     },
   )
 
-  it("a page rendered during an outdated 'use cache' call is not stored, even if another call has refreshed the key", async () => {
+  it("an invalidated 'use cache' call prevents storing a concurrent page, even if another call has refreshed its key", async () => {
     await (await a.beginCall('k'))('one', ['t'])
     const [endRenewal, endCall] = [await a.beginCall('k'), await a.beginCall('k')]
     await endRenewal('two', ['t'])
@@ -384,7 +384,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await b.get('/')).toBeNull()
   })
 
-  it("a page rendered during an outdated 'use cache' call is not stored, even after very many reads of other keys", async () => {
+  it("an invalidated 'use cache' call prevents storing a concurrent page, even after very many unrelated reads", async () => {
     const endCall = await a.beginCall('k')
     await run(b.Handler.updateTags(['t']))
     const endPage = await a.begin('/')
@@ -394,9 +394,8 @@ describe('with the Next.js cache handlers on a cluster', () => {
     await endPage(page('old', ['t']))
     expect(await b.get('/')).toBeNull()
 
-    // The table of recent reads is now full, and a result is written for a key that is not in the table. The page must
-    // still be stored, because such writes are normal: Next.js writes results for root params without reading them
-    // first.
+    // Write a result for a key that was never read, now that the handler's table of recent reads is full. Next.js does
+    // this routinely for root params, so the write must not prevent the page from being stored.
     const [endNext, endBase] = [await a.begin('/'), await a.beginCall('base')]
     const times = { timestamp: a.host.monotonicMs(), stale: 1, revalidate: 60, expire: Infinity }
     await run(a.Handler.set('unread', Promise.resolve({ ...times, tags: ['t'], value: streamOf('') })))
@@ -405,7 +404,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await b.get('/')).not.toBeNull()
   })
 
-  it("a page is stored even if the cache evicts the entry that tracks a concurrent 'use cache' call with other tags", async () => {
+  it("a page is still stored if the tracking entry of an unrelated 'use cache' call is evicted", async () => {
     const endCall = await a.beginCall('k', ['_N_T_/layout'])
     expect(await run(a.cache.mdelete(a.cache.scan('next:{start}:*')))).toBe(1)
     const endPage = await a.begin('/')
@@ -424,7 +423,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await b.get('/')).not.toBeNull()
   })
 
-  describe('a fetch() result that a request reads a second time', () => {
+  describe('reuse of a fetch() result within a request', () => {
     const PAGE_FETCH_CONTEXT = {
       kind: 'FETCH',
       tags: ['t'],
@@ -445,7 +444,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     const atOnce = (read: Promise<unknown>) =>
       Promise.race([read, new Promise((resolve) => setImmediate(resolve, 'waits'))])
 
-    it('is returned without waiting for the cluster, whether the request has stored or only read it', async () => {
+    it('a request reuses a result that it has stored or read, without waiting for the cluster', async () => {
       const [writer, reader] = [await fetched(a.request()), b.request()]
       expect(await atOnce(reader.get('f', PAGE_FETCH_CONTEXT))).toBe('waits')
       await cluster.time.advance(100)
@@ -453,20 +452,20 @@ describe('with the Next.js cache handlers on a cluster', () => {
         expect(await atOnce(handler.get('f', PAGE_FETCH_CONTEXT))).toMatchObject({ value: DATA })
     })
 
-    it('is returned without waiting for the cluster in a page whose path ends in /route', async () => {
+    it('a page reuses the result even if its path ends in /route', async () => {
       const context = { ...PAGE_FETCH_CONTEXT, softTags: ['_N_T_/layout', '_N_T_/[id]/page', '_N_T_/route'] }
       const handler = await fetched(a.request(), context)
       expect(await atOnce(handler.get('f', context))).toMatchObject({ value: DATA })
     })
 
-    it('is returned without waiting for the cluster in a request with a JSON content type', async () => {
+    it('a request with a JSON content type reuses the result', async () => {
       const handler = await fetched(
         new a.Handler({ _requestHeaders: { 'content-type': 'application/json' } }),
       )
       expect(await atOnce(handler.get('f', PAGE_FETCH_CONTEXT))).toMatchObject({ value: DATA })
     })
 
-    it('is returned without waiting while the cluster is down', async () => {
+    it('a request reuses the result without waiting while the cluster is down', async () => {
       for (const node of cluster.nodes) cluster.killNode(node, { what: 'power' })
       const handler = await fetched(a.request())
       for (let i = 0; i < 2; i++) {
@@ -480,7 +479,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       { tag: 't', stored: undefined },
       { tag: '_N_T_/1', stored: undefined },
     ])(
-      "is used by a 'use cache' call whose cached result is $stored if the tag $tag was invalidated before the call",
+      "after an invalidation of the tag $tag, a 'use cache' call that reuses the result caches $stored",
       async ({ tag, stored }) => {
         const handler = await fetched(a.request())
         await run(b.cache.invalidateTags(tag))
@@ -492,7 +491,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       },
     )
 
-    it("keeps a 'use cache' result from being stored if the fetch failed to record its start in the cache", async () => {
+    it("a 'use cache' call is not stored if it reuses a fetch that failed to record its start in the cache", async () => {
       vi.spyOn(a.cache, 'set').mockRejectedValueOnce(new Error('away'))
       const handler = await fetched(a.request())
       const end = await a.beginCall('k')
@@ -502,7 +501,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await b.textOf('k')).toBeUndefined()
     })
 
-    it("keeps a page from being stored if a concurrent 'use cache' call used the result after its invalidation", async () => {
+    it("a page is not stored if a concurrent 'use cache' call has reused an invalidated result", async () => {
       const handler = await fetched(a.request())
       await run(b.cache.invalidateTags('t'))
       const endCall = await a.beginCall('k')
@@ -515,7 +514,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await b.get('/')).toBeNull()
     })
 
-    it('is still returned at once after an invalidation, and pages without its tag are still stored', async () => {
+    it('reusing an invalidated result does not prevent unrelated pages from being stored', async () => {
       const handler = await fetched(a.request())
       const endPage = await a.begin('/')
       await run(b.cache.invalidateTags('t'))
@@ -525,7 +524,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await atOnce(handler.get('f', PAGE_FETCH_CONTEXT))).toMatchObject({ value: DATA })
     })
 
-    it('is returned at once if it is stale, and is still marked as stale', async () => {
+    it('a stale result is reused at once, and stays marked as stale', async () => {
       await fetched(a.request())
       await run(b.cache.invalidateTags('t', { mode: 'stale' }))
       const handler = a.request()
@@ -534,7 +533,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(again).toMatchObject({ value: DATA, lastModified: a.host.monotonicMs() - 60_000 - 1 })
     })
 
-    it('is read from the cluster again if the second read has a different tag', async () => {
+    it('a second read with a different tag goes to the cluster again', async () => {
       await fetched(a.request())
       await run(b.cache.invalidateTags('u'))
       const handler = a.request()
@@ -542,13 +541,13 @@ describe('with the Next.js cache handlers on a cluster', () => {
       expect(await run(handler.get('f', { ...PAGE_FETCH_CONTEXT, tags: ['u'] }))).toBeNull()
     })
 
-    it('is read from the cluster again by code that uses the handler from outside the request', async () => {
+    it('a read from outside the request goes to the cluster again', async () => {
       const handler = await fetched(a.request())
       await run(b.cache.invalidateTags('t'))
       expect(await run(handler.get('f', { kind: 'FETCH', tags: ['t'] }))).toBeNull()
     })
 
-    it('is remembered for at most KEPT_MAX keys per request', async () => {
+    it('a request remembers at most KEPT_MAX results', async () => {
       const handler = a.request()
       for (let i = 0; i < KEPT_MAX; i++) await run(handler.get(`other${i}`, PAGE_FETCH_CONTEXT))
       await fetched(handler)
@@ -570,7 +569,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
       ['a server action of a form', { 'content-type': 'multipart/form-data' }, PAGE_FETCH_CONTEXT],
       ['a server action of a script', { 'next-action': '7f' }, PAGE_FETCH_CONTEXT],
     ])(
-      'is read from the cluster again in %s, which may have invalidated the data',
+      'the result is not reused in %s, which may have invalidated the data',
       async (_, _requestHeaders, context) => {
         const handler = await fetched(new a.Handler({ _requestHeaders }), context)
         await run(a.cache.invalidateTags('t'))
@@ -579,7 +578,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     )
   })
 
-  it("continuously overlapping 'use cache' calls are eventually stored again after an invalidation", async () => {
+  it("after an invalidation, caching resumes even if each 'use cache' call overlaps the previous call", async () => {
     let end = await a.beginCall('k0')
     await run(b.Handler.updateTags(['t']))
     for (let i = 1; i <= NESTING_MAX + 2; i++) {
@@ -629,7 +628,7 @@ describe('with the Next.js cache handlers on a cluster', () => {
     expect(await a.get('/')).toMatchObject({ value: { html: 'new' } })
   })
 
-  it('repeated renders of a page leave one entry that tracks invalidations, and losing that entry causes a miss', async () => {
+  it('a page keeps only one invalidation-tracking entry across renders, and becomes a miss without that entry', async () => {
     for (let i = 0; i < 3; i++) {
       await run(b.Handler.updateTags(['t']))
       await a.render('/', page('one', ['t']))
@@ -750,7 +749,8 @@ describe('with the Next.js cache handlers on a cluster', () => {
       await a.render('/unrelated', page('one', ['u']))
       const failure = vi.spyOn(a.cache, 'invalidateTags').mockRejectedValue(new Error('away'))
       await run(a.Handler.updateTags(['t', ...Array.from({ length: others }, (_, i) => `other${i}`)]))
-      // This weaker invalidation, which only marks results as stale, must not replace the pending invalidation.
+      // Invalidate the tag again, but only mark its results as stale. This weaker invalidation must not replace the
+      // failed invalidation that is waiting for a retry.
       await run(a.Handler.updateTags(['t'], { expire: 60 }))
       await cluster.time.advance(3000)
       expect(a.warnings).toEqual(['RINGCACHE_NEXT_INVALIDATION_DELAYED'])
