@@ -61,7 +61,7 @@ describe('a near cache', () => {
     ['clear', (cache: Cache) => cache.clear()],
     ['invalidateTags', (cache: Cache) => cache.invalidateTags('t')],
   ])(
-    'drops the entries that %s changes, whether its own client or another client makes the call',
+    'drops the entries affected by %s, whichever client makes the call',
     async (_name, change) => {
       const [near, other] = await pair(3)
       for (const by of [other, near]) {
@@ -102,7 +102,7 @@ describe('a near cache', () => {
     expect(near.peek('a')).toBeUndefined()
   })
 
-  it('stays valid while it is being read, but for at most maxStaleness after losing contact with the node', async () => {
+  it('keeps serving a frequently read entry, but for at most maxStaleness after losing contact with the node', async () => {
     const [near, other] = await pair(6, { maxStaleness: 2000 })
     await run(other.set('a', 1))
     await run(near.get('a'))
@@ -154,7 +154,7 @@ describe('a near cache', () => {
     expect(shared.peek('a')).toBe(shared.peek('a'))
   })
 
-  it('in update mode receives new values instead of dropping the old values', async () => {
+  it('receives new values from the node in update mode', async () => {
     const [near, other] = await pair(9, { mode: 'update' })
     await run(other.mset({ a: { n: 1 }, b: 'x' }))
     await run(near.mget(['a', 'b']))
@@ -176,7 +176,7 @@ describe('a near cache', () => {
     expect(near.peek('a')).toBeUndefined()
   })
 
-  it('does not treat a pushed value as fresh if it arrives after its time to live has ended', async () => {
+  it('does not treat a pushed value as fresh if the value expired in transit', async () => {
     const [near, other] = await pair(15, { mode: 'update' })
     await run(other.set('a', 1))
     await run(near.get('a'))
@@ -238,7 +238,7 @@ describe('a near cache', () => {
     expect(events).toEqual([])
   })
 
-  it('emits a flush event after a lost connection, once its entries have exceeded maxStaleness', async () => {
+  it('emits a flush event when maxStaleness has elapsed after a lost connection', async () => {
     const [near] = await pair(17, { maxStaleness: 2000 })
     const events: unknown[] = []
     near.on('invalidation', ({ kind }) => events.push([kind, near.peek('a')]))
@@ -355,7 +355,7 @@ describe('a near cache of a coherent region', () => {
     }
   })
 
-  it('delays one write by at most a second when its client hangs, and does not delay the next write', async () => {
+  it('a hung client delays only the first write, and by at most a second', async () => {
     const [near, other] = await coherent(21)
     await run(other.set('a', 1))
     await run(near.get('a'))
@@ -376,7 +376,7 @@ describe('a near cache of a coherent region', () => {
     expect(cluster.time.monotonicMs() - againMs).toBeLessThan(100)
   })
 
-  it('delays no write after its client was closed', async () => {
+  it('a closed client does not delay writes', async () => {
     const [near, other] = await coherent(24)
     await run(other.set('a', 1))
     await run(near.get('a'))
@@ -387,7 +387,7 @@ describe('a near cache of a coherent region', () => {
   })
 
   it.each(['has no lease', 'has a lease and hangs'])(
-    'does not delay writes when another, non-coherent region is cleared (client %s)',
+    'clearing another, non-coherent region does not delay writes (client %s)',
     async (state) => {
       const regions = [{ coherent: true }, { name: 'plain' }]
       cluster = await createTestCluster({ nodes: 3, seed: 25, node: { partitionCount: 1 }, regions })

@@ -25,7 +25,7 @@ function times<T>(length: number, make: (i: number) => T): T[] {
   return Array.from({ length }, (_, i) => make(i))
 }
 
-describe('a hash', () => {
+describe('a Redis hash', () => {
   it('is read as an object by a Node.js client, and becomes a Redis string if that client writes it back', async () => {
     const { cluster, ask } = await start()
     const cache = await cluster.connect()
@@ -55,7 +55,7 @@ describe('a hash', () => {
   it.each([
     ['fields', (half: string) => times(HASH_FIELDS_MAX / 2, (i) => `${half}${i} v`).join(' ')],
     ['bytes', (half: string) => `${half} ${'x'.repeat(HASH_BYTES_MAX / 2 - 14)}`],
-  ])('causes a warning at half of the limit on its %s, and cannot exceed that limit', async (_, fields) => {
+  ])("the proxy warns at half of the limit on a hash's %s, and refuses to exceed the limit", async (_, fields) => {
     const { proxy, ask } = await start()
     await ask('HSET small a 1', `HSET h ${fields('a')}`)
     expect(proxy.warnings).toEqual([expect.stringMatching(/hash .h. .* half of its limit/)])
@@ -67,14 +67,14 @@ describe('a hash', () => {
     ])
   })
 
-  it('is not changed by a script whose later command is refused', async () => {
+  it('stays unchanged if a script writes to it and then runs an unsupported command', async () => {
     const { ask } = await start()
     const script = "redis.call('hset',KEYS[1],'a',2);redis.call('sadd',KEYS[1],1)"
     await ask('MULTI', 'HSET h a 1', `EVAL ${script} 1 h`, 'EXEC')
     expect(await ask('HGET h a')).toEqual(['$1'])
   })
 
-  it('returns random fields for HRANDFIELD, with duplicates only if the count is negative', async () => {
+  it('HRANDFIELD returns random fields, with duplicates only if the count is negative', async () => {
     const { ask } = await start()
     await ask('HSET h a 1 b 2 c 3')
     expect(new Set(await ask(...times(40, () => 'HRANDFIELD h')))).toEqual(new Set(['$a', '$b', '$c']))
@@ -116,7 +116,7 @@ it('two proxies that change the same keys preserve each expiry, and lose no chan
   expect(await ask('STRLEN text', 'GET float', 'HGET h n')).toEqual([':81', '$40', '$80'])
 })
 
-describe('RENAME without an atomic group', () => {
+describe('a non-atomic RENAME', () => {
   it.each(['node', 'proxy'])('loses no value if a %s fails in the middle', async (victim) => {
     const { cluster, ask } = await start()
     const mover = (await simulatedProxy(cluster, 'mover')).connect()

@@ -33,7 +33,7 @@ async function start(count: number) {
   }
 }
 
-it('a script that reads or deletes many scanned keys re-executes each command only a few times', async () => {
+it("the proxy's work stays proportional to the number of keys that a script scans", async () => {
   const count = sized(3000, 30_000)
   const { run } = await start(count)
   const commands = vi.spyOn(ScanningScript.prototype, 'record')
@@ -97,7 +97,7 @@ it('an unsupported command is logged as a warning even if the script catches the
   expect(proxy.warnings).toEqual([expect.stringContaining("'sadd'"), expect.stringContaining("'zadd'")])
 })
 
-it("a script that the proxy refuses changes nothing, but any other error keeps the script's earlier writes", async () => {
+it("a script's writes are discarded if the proxy refuses the script, but are kept after other errors", async () => {
   const { cluster, redis, send, run } = await start(5)
   const then = (rest: string) => run(scanning(`redis.call('del', key) ${rest}`))
   expect(await then("redis.pcall('sadd', key, 1)")).toMatch(/does not support 'sadd'/)

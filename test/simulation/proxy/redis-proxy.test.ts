@@ -105,7 +105,7 @@ describe.each(['crashes', 'hangs'])('while a node %s', (fault) => {
   )
 })
 
-describe('increments mixed with other commands', () => {
+describe('pipelined commands on one key', () => {
   /**
    * Makes three proxies each send `lines` 40 times without waiting for replies. Returns the conflict count of each
    * proxy and the final value.
@@ -129,14 +129,14 @@ describe('increments mixed with other commands', () => {
   }
 
   it.each(['GET n', 'TTL n', 'EXPIRE n 60', 'GETEX n EX 60', 'SET n 0 NX', 'DEL n'])(
-    'do not conflict with the increments of other proxies: %s',
+    'several proxies can mix INCR with %s without conflicts',
     async (line) => {
       const value = line === 'DEL n' ? 'nil' : '$121'
       expect(await compete('INCR n', ['INCR n', line])).toEqual({ conflicts: [0, 0, 0], value })
     },
   )
 
-  it('cause no conflict between GETEX and SET, and GETEX leaves the expiry of a hash unchanged', async () => {
+  it('GETEX does not conflict with SET, and leaves the expiry of a hash unchanged', async () => {
     expect(await compete('SET n a', ['GETEX n EX 60', 'SET n b'])).toEqual({
       conflicts: [0, 0, 0],
       value: '$b',
@@ -146,11 +146,11 @@ describe('increments mixed with other commands', () => {
     expect(await ask('GETEX h EX 60', 'TTL h')).toEqual([expect.stringMatching(/^-WRONGTYPE/), ':-1'])
   })
 
-  it('stop conflicting once one proxy has converted the string value into a counter', async () => {
+  it('concurrent increments stop conflicting once a proxy has converted the string value into a counter', async () => {
     expect(await compete('SET n 0', ['INCR n'])).toEqual({ conflicts: [0, 1, 1], value: '$120' })
   })
 
-  it('have the same replies and effects in a pipeline as one by one', async () => {
+  it('a pipeline gives the same replies and effects as sending its commands one by one', async () => {
     const { cluster, ask } = await start()
     const cache = await cluster.connect()
     const max = Number.MAX_SAFE_INTEGER
@@ -277,7 +277,7 @@ it('a missing Lua package is named in a warning at startup and in the errors of 
   ).toEqual([advice, advice, advice])
 })
 
-it('without a cluster, commands fail, subscribers are disconnected, and the proxy is not ready', async () => {
+it('while the cluster is down, the proxy fails commands, disconnects subscribers and reports "not ready"', async () => {
   const { cluster, proxy, ask } = await start()
   const subscriber = proxy.connect()
   await cluster.run(subscriber.send('SUBSCRIBE', 'c'))

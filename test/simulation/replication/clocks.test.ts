@@ -101,8 +101,8 @@ async function waitForAllCopies(): Promise<void> {
 
 const primaryCountOf = ({ core }: TestNode): number => core?.dataPlane?.replicator.primaries.length ?? 0
 
-describe('a wall clock that jumps', () => {
-  it.each([-HOUR_MS, HOUR_MS])('by %i ms makes no entry expire late or early', async (jumpMs) => {
+describe('wall clock jumps', () => {
+  it.each([-HOUR_MS, HOUR_MS])('entries expire on time after a jump of %i ms', async (jumpMs) => {
     await start([-jumpMs, -jumpMs, -jumpMs])
     const before = await Entries.write('before', 10_000)
     for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
@@ -113,7 +113,7 @@ describe('a wall clock that jumps', () => {
   })
 
   it.each([-HOUR_MS, HOUR_MS])(
-    'by %i ms does not distort the timestamps or the remaining time to live of an entry',
+    'an entry reports correct timestamps and time to live after a jump of %i ms',
     async (jumpMs) => {
       await start([-jumpMs, -jumpMs, -jumpMs])
       for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
@@ -130,7 +130,7 @@ describe('a wall clock that jumps', () => {
     },
   )
 
-  it('does not affect expiry in any partition, whichever node the clock belongs to', async () => {
+  it("entries in all partitions expire on time, whichever node's clock jumps", async () => {
     await start([0, 0, 0])
     for (const [i, jumpMs] of [HOUR_MS, -HOUR_MS, 2 * HOUR_MS].entries()) {
       const entries = await Entries.write(`jump-${i}`, 6000)
@@ -231,9 +231,9 @@ describe('snapshots', () => {
   )
 })
 
-describe.runIf(isFull)('a random run', () => {
+describe.runIf(isFull)('random clock jumps, crashes and restarts', () => {
   it.each([1, 2, 3, 4])(
-    'with clock jumps, crashes and restarts respects every time to live (seed %i)',
+    'every entry expires on time (seed %i)',
     async (seed) => {
       await start([0, 0, 0], { seed })
       const { random } = cluster

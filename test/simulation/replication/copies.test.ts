@@ -36,7 +36,7 @@ async function withoutFollower(fill: () => Promise<unknown>, node = {}) {
 }
 
 describe('copying a partition to a new replica', () => {
-  it('skips no entry if one batch of entries is lost while the next batch waits for its large values', async () => {
+  it('loses no entry if a batch is dropped while the next batch waits for its large values', async () => {
     const { primary, learner } = await withoutFollower(async () => {
       await cluster.fill(keysOf(1500), 'v'.repeat(300))
       await cluster.fill(keysOf(40, 'large'), LARGE)
@@ -51,7 +51,7 @@ describe('copying a partition to a new replica', () => {
     expect(cluster.content(learner)).toEqual(cluster.content(primary))
   })
 
-  it('transfers the results kept for client retries, even if the frame with these results is lost once', async () => {
+  it('resends the write results kept for client retries if their frame is lost', async () => {
     const { primary, follower, learner } = await withoutFollower(async () => {})
     await cluster.read(['count'])
     cluster.network.cut(primary.nodeId, 'app')
@@ -67,7 +67,7 @@ describe('copying a partition to a new replica', () => {
     expect(await cluster.run(counted)).toBe(1)
   })
 
-  it('keeps a retry from repeating a write that was replicated before the first batch of entries', async () => {
+  it('the new replica recognizes the retry of a write that was made just as the copying began', async () => {
     const { primary, follower, learner } = await withoutFollower(() => cluster.fill(keysOf(40), LARGE))
     // Wait until the results that the primary keeps for client retries have expired, so that it has none to copy. The
     // test then delays the first batch of copied entries by holding back a large value.
@@ -87,7 +87,7 @@ describe('copying a partition to a new replica', () => {
     expect(await cluster.run(counted)).toBe(1)
   })
 
-  it('frees the large values received in advance if their sender is removed from the cluster', async () => {
+  it('the new replica frees its buffered large values if their sender is removed from the cluster', async () => {
     const { primary, follower, learner } = await withoutFollower(() => cluster.fill(keysOf(40), LARGE))
     cluster.startNode(learner)
     await cluster.holdNext(FrameType.syncRange)
@@ -106,7 +106,7 @@ describe('copying a partition to a new replica', () => {
     expect(largeValuesIn.stageCount).toBe(0)
   })
 
-  it('does not give an old value a new version after a batch of entries could not be applied', async () => {
+  it('the new replica keeps no outdated value if a batch fails and the entries then get a new expiry', async () => {
     const keys = keysOf(600)
     const { primary, learner } = await withoutFollower(() => cluster.fill(keys, 'old'), {
       snapshots: SNAPSHOTS,
@@ -119,8 +119,8 @@ describe('copying a partition to a new replica', () => {
     staged.release()
     const range = await cluster.holdNext(FrameType.syncRange)
     await cluster.time.advance(100)
-    // Reset the bulk connection. The learner then drops the large values that it received on that connection ahead of
-    // their entries.
+    // Reset the bulk connection, so that the new replica drops its buffered large values. The held-back batch of
+    // entries needs these values, and therefore cannot be applied.
     cluster.network.reset(primary.nodeId, learner.nodeId, 'bulk')
     await cluster.time.advance(10)
     range.release()
@@ -140,7 +140,7 @@ describe('copying a partition to a new replica', () => {
     expect(cluster.content(learner).size).toBe(200)
   })
 
-  it('sends a value only once, even if that takes longer than the timeout for a stalled attempt', async () => {
+  it('does not resend a large value whose slow transfer outlasts the stall timeout', async () => {
     const { primary, learner } = await withoutFollower(() => cluster.fill(['film'], 'v'.repeat(4_000_000)))
     cluster.network.delay(primary.nodeId, learner.nodeId, 250)
     cluster.startNode(learner)
@@ -204,7 +204,7 @@ describe('copying a partition to a new replica', () => {
     expect(cluster.plane(primary).replicator.stagedValues).toBe(0)
   })
 
-  it('does not leak the large value of a write whose log record the replica had missed', async () => {
+  it('the replica frees a buffered large value whose log record never arrived', async () => {
     cluster = await ScriptedCluster.start({ node: { partitionCount: 1, mediumBytesMax: 0 } })
     const [primary, , stalled] = cluster.replicas()
     const release = cluster.network.hold(
@@ -277,7 +277,7 @@ describe('soon after all nodes have started from their snapshots', () => {
 })
 
 describe('after two of three nodes have crashed', () => {
-  it('a partition gets a primary even if the previous takeover is confirmed only after the crashes', async () => {
+  it('the partition gets a new primary once the delayed confirmation of an earlier takeover is committed', async () => {
     cluster = await ScriptedCluster.start({ nodes: 5, node: { partitionCount: 1, onMajorityLoss: 'block' } })
     await cluster.fill(['key'], 1)
     const release = cluster.withhold('Settled')

@@ -66,8 +66,8 @@ function trackEntriesPerTurn(nodes: readonly TestNode[] = running()): () => numb
 describe('a clear', () => {
   const COUNT = sized(1000, 5000)
   /**
-   * Options that make a clear take seconds, because it removes one entry per step and each step waits for the
-   * followers.
+   * Options that make a clear take seconds: the primary removes one entry per step, and waits for its followers after
+   * each step.
    */
   const SLOW = { node: { clearedPerTurn: 1 }, network: { latencyMaxMs: 40 } }
 
@@ -111,7 +111,7 @@ describe('a clear', () => {
     expect(changes.map(({ type }) => type)).toEqual(['delete'])
   })
 
-  it('returns the number of cleared entries before its timeout, while they are still being removed', async () => {
+  it('returns the entry count before the call times out, even if the removal is still running', async () => {
     const cache = await start(SLOW)
     await fill(cache, COUNT)
     expect(await run(cache.clear({ timeout: 400 }))).toBe(COUNT)
@@ -172,7 +172,7 @@ describe('a clear', () => {
   })
 })
 
-it('a dropped region is removed from all partitions, a limited number of entries per event-loop turn', async () => {
+it('dropping a region removes only a limited number of entries per event-loop turn', async () => {
   const options = { nodes: 1, node: { partitionCount: 128, replicationFactor: 1 } }
   const cache = await start({ ...options, regions: [{}, { name: 'short' }] })
   await fill(cache.region('short'), 1000)

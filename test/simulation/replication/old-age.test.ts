@@ -55,7 +55,7 @@ async function retry(
 }
 
 it.each(sized([MANY_WRITES], [60_000, 132_000, MANY_WRITES]))(
-  'after %i writes and a long pause, writes in a failover succeed and need little memory',
+  'a client with %i earlier writes can write during a failover after a long pause, using little memory',
   async (writes) => {
     const { cluster } = await startBench()
     const cache = await cluster.connect({ timeout: 20_000 })
@@ -71,8 +71,8 @@ it('retries from an expired client session take effect exactly once, in whatever
   const bench = await startBench()
   const client = await bench.client(0)
   const counters = [0, -1, 4, -65_535, 65_535].map((distance) => 2 ** 40 + distance)
-  // The first attempt is refused. The node must first ask its peers whether it may guess the unknown session's
-  // watermark (the operation number below which all writes are complete).
+  // The node refuses the first attempt, because it does not know the session. The node would have to guess which of the
+  // session's writes are complete, and must first ask its peers whether guessing is allowed.
   expect(await retry(bench, client, 1, 2 ** 40)).toBeNaN()
   await bench.cluster.time.advance(100)
   const results: number[] = []
@@ -81,11 +81,11 @@ it('retries from an expired client session take effect exactly once, in whatever
   for (const table of tablesOf(bench.cluster)) expect(table.session(0, 1).watermark).toBe(2 ** 40 - 65_536)
 })
 
-it("a node accepts the oldest write of an unknown session if the session's operation numbers are still low", async () => {
+it('a node accepts a late retry of the first write of an unknown session that has made few writes', async () => {
   const bench = await startBench()
   const client = await bench.client(0)
-  // Send a retry from another session first. The node then gets its peers' permission to guess which writes of an
-  // unknown session are complete, so a missing permission cannot explain the result below.
+  // A node needs its peers' permission to guess which writes of an unknown session are complete. Make the node obtain
+  // that permission now, with a retry from another session, so that the checks below run with guessing allowed.
   await retry(bench, client, 2, MANY_WRITES)
   await bench.cluster.time.advance(100)
   const count = await retry(bench, client, 1, 131_071)
@@ -131,7 +131,7 @@ it('followers accept a log record whose client session has expired on all nodes 
   expect(holders).toHaveLength(2)
 })
 
-it("only recently used sessions count towards a stream's limit on retrying sessions", async () => {
+it('idle sessions do not count towards the limit on the sessions that may retry on one stream', async () => {
   const bench = await startBench()
   const client = await bench.client(0)
   for (let session = 1; session <= 64; session++) await retry(bench, client, session, 1)

@@ -89,7 +89,7 @@ describe('the periodic comparison of replicas', () => {
     expect(sizes()).toEqual([1000, 1000, 1000])
   })
 
-  it('runs before a partition is copied, and reports both replicas if there is no majority', async () => {
+  it('runs before a partition is copied, and reports both nodes if the only two replicas differ', async () => {
     const [primary, follower, restarted] = await start()
     await cluster.run(cluster.stopNode(restarted))
     loseEntry(primary)
@@ -163,7 +163,7 @@ describe('when a node leaves', () => {
   it.each([
     ['waits for a large value', 2_000_000, 1, FrameType.stage],
     ['has a full window', 50_000, 100, FrameType.ack],
-  ])('a replica that %s is compared once it has caught up', async (_, bytes, count, type) => {
+  ])('the final comparison waits for a lagging replica to catch up (the replica %s)', async (_, bytes, count, type) => {
     const [primary, follower, damaged] = await start()
     const release = cluster.network.hold(
       (frame) => frame.type === type && [frame.from, frame.to].includes(damaged.nodeId),

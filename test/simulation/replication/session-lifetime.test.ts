@@ -23,7 +23,7 @@ const DISTURBANCES = {
   },
 }
 
-describe.each(Object.entries(DISTURBANCES))('when %s recurs', (_name, disturb) => {
+describe.each(Object.entries(DISTURBANCES))('client sessions when %s happens repeatedly', (_name, disturb) => {
   async function start(everyMs: number, level = 9) {
     const bench = await ClusterBench.start({ node: { featureLevels: { min: 1, max: level } } })
     const { cluster } = bench
@@ -44,7 +44,7 @@ describe.each(Object.entries(DISTURBANCES))('when %s recurs', (_name, disturb) =
   }
 
   it.each([17_000, 41_000, 70_000])(
-    'every %i ms, a session expires neither early nor late',
+    'a session expires neither early nor late (interval: %i ms)',
     async (everyMs) => {
       const sessionsAt = await start(everyMs)
       expect(await sessionsAt(IDLE_MS - 1000)).toEqual([1, 1, 1])
@@ -52,7 +52,7 @@ describe.each(Object.entries(DISTURBANCES))('when %s recurs', (_name, disturb) =
     },
   )
 
-  it('below feature level 9, sessions do not expire because nodes do not send their idle times', async () => {
+  it('sessions do not expire below feature level 9, where nodes do not exchange session idle times', async () => {
     const sessionsAt = await start(17_000, 8)
     expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([1, 1, 1])
   })
@@ -78,7 +78,7 @@ it.each([1000, 5000, 30_000])(
   },
 )
 
-it('a primary that gets a session back from a follower announces again which of its writes are complete', async () => {
+it("all nodes agree on a session's completed writes after the primary relearns the session from a follower", async () => {
   const { bench, client } = await afterOneIncrement(1_000_000)
   const { time, network, nodes } = bench.cluster
   await time.advance(70_000)

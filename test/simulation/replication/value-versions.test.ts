@@ -74,7 +74,7 @@ describe('the valueVersion of an entry', () => {
     expect(await check(valueVersion)).toEqual({ ok: false, failedCheck: 0 })
   })
 
-  it('is unchanged when a counter only restarts its time to live', async () => {
+  it('does not change when a call only restarts the time to live of a counter', async () => {
     const cache = await start(2)
     await run(cache.count('c', 1, { ttl: '1h' }))
     const before = await run(cache.getEntry('c'))

@@ -13,8 +13,9 @@ it("partitions are restored from snapshots even if each node's heap alone reache
 
   for (const one of cluster.nodes) {
     cluster.startNode(one)
-    // Simulate a heap that alone reaches the high-memory threshold, as nearly happens in a process with the smallest
-    // memory limit. Such a process can still use an eighth of its limit for entries.
+    // Simulate a heap so large that it reaches the high-memory threshold without any entries. A real process with the
+    // smallest memory limit comes close to this. The restore must still work, because a node can always use an eighth
+    // of its limit for entries.
     one.core?.memory.add('rest', one.core.memory.highBytes)
   }
   expect(await cluster.run(cache.mget(keys))).toEqual(keys)
