@@ -46,8 +46,8 @@ async function start(cluster: TestCluster, node: TestNode): Promise<void> {
 
 const entriesOf = (nodes: readonly TestNode[]) => nodes.map(({ core }) => core?.status().entries)
 
-describe('partitions whose only copy stays on a stopped node', () => {
-  it('are restored when the node returns, and cause no evictions on other nodes', async () => {
+describe('stopping a full node that holds the only copy of some partitions', () => {
+  it('the node restores these partitions when it returns, and no other node evicts entries', async () => {
     const { cluster, read, nodes } = await full()
     const before = entriesOf(nodes.slice(1))
     await stop(cluster, nodes[0])
@@ -61,7 +61,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     expect(heldBytes / roomBytes).toBeGreaterThan(0.99)
   })
 
-  it('are all loaded even if the restarted node has slightly less memory', async () => {
+  it('the node loads all these partitions even if it restarts with slightly less memory', async () => {
     const options = { memoryHighShare: 0.65 }
     const { cluster, read, nodes } = await full(options)
     await stop(cluster, nodes[0])
@@ -70,7 +70,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     expect(await read()).toEqual(ALL)
   })
 
-  it('do not wait for the node if its snapshot could not be saved', async () => {
+  it('the cluster does not wait for the node if the node could not save its snapshot', async () => {
     const { cluster, read, nodes } = await full()
     Object.assign(nodes[2].snapshotDisk ?? {}, { full: true })
     expect(await cluster.run(cluster.stopNode(nodes[2]))).toMatchObject({ code: 'STORAGE_FAILED' })
@@ -78,7 +78,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     expect(await read()).toContain(undefined)
   })
 
-  it('fail calls with an error that says what to do', async () => {
+  it('calls to these partitions fail with an error that says what to do', async () => {
     const { cluster, cache, nodes } = await full()
     await stop(cluster, nodes[0])
     const advice = /node-1 is down.*start it again, or run `ringcache cluster recover --accept-loss`/
@@ -91,7 +91,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     }
   })
 
-  it('wait five minutes for the node even if the coordinator changes, and then start over empty for good', async () => {
+  it('the cluster resets these partitions to empty after five minutes, even if the coordinator changes', async () => {
     const { cluster, cache, read, nodes } = await full({}, 5)
     const [coordinator, , stopped] = nodes
     await stop(cluster, stopped)
@@ -107,7 +107,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     expect(await read()).toEqual(KEYS.map(() => undefined))
   })
 
-  it.each(['recover', 'remove'])('start over empty when an operator runs the command %s', async (command) => {
+  it.each(['recover', 'remove'])('the operator command %s resets these partitions to empty', async (command) => {
     const { cluster, read, nodes } = await full()
     await stop(cluster, nodes[0])
     const admin = adminOf(cluster)
@@ -121,7 +121,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     expect(await read()).toEqual(values)
   })
 
-  it('wait for the node even if its stop left the voters without a majority', async () => {
+  it('the cluster waits for the node even if the stop left the voters without a majority', async () => {
     const { cluster, read, nodes } = await full()
     const [first, second] = nodes
     await stop(cluster, first)
@@ -135,7 +135,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
   })
 
   it.each(sized([1], [0, 1]))(
-    'wait for both replicas if two replicas stopped at the same time (replica %i returns first)',
+    'the cluster waits for both replicas if two stop at the same time (replica %i returns first)',
     async (first) => {
       const { cluster, read, nodes } = await full({ replicationFactor: 2 }, 5)
       const inSync = nodes[0].core?.control.topology?.partitions[0]?.inSync ?? []
@@ -150,7 +150,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     },
   )
 
-  it('wait again if the restarted node crashes right after joining', async () => {
+  it('the cluster waits for the node again if it crashes right after rejoining', async () => {
     const { cluster, read, nodes } = await full()
     const [coordinator, , stopped] = nodes
     await stop(cluster, stopped)
@@ -166,7 +166,7 @@ describe('partitions whose only copy stays on a stopped node', () => {
     expect(await read()).toEqual(ALL)
   })
 
-  it('make the stop report an error if the cluster still has nodes of an earlier release', async () => {
+  it('the stop reports an error if the cluster still has nodes of an earlier release', async () => {
     const { cluster, read, nodes } = await full({ featureLevels: { min: 1, max: 8 } })
     const error = await cluster.run(cluster.stopNode(nodes[0]))
     expect(error?.message).toMatch(/no other node has room.*back within 10 s.*all nodes are upgraded/)

@@ -1,6 +1,5 @@
 /**
- * Tests snapshots and their node when the snapshot disk fails. The node must keep serving, and nothing may wait
- * forever.
+ * Tests how a node behaves when its snapshot disk fails. The node must keep serving, and no operation may wait forever.
  */
 
 import { afterEach, describe, expect, it } from 'vitest'
@@ -95,8 +94,8 @@ async function expectAllValues(value: string, keys = 200): Promise<void> {
   for (let i = 0; i < keys; i++) expect(await cluster.run(cache.get(`key-${i}`))).toBe(text(value, i))
 }
 
-describe('a disk that hangs', () => {
-  it("while a snapshot is written blocks neither the node's calls nor its stop", async () => {
+describe('a hung snapshot disk', () => {
+  it('the node still answers calls and can stop if the disk hangs during a snapshot', async () => {
     await start(1, { bytesPerSecond: 50_000 })
     await fill('a')
     await snapshot(at(0))
@@ -111,7 +110,7 @@ describe('a disk that hangs', () => {
     await expectAllValues('c')
   })
 
-  it('at startup does not keep the node from rejoining in time without its snapshot', async () => {
+  it('the node rejoins in time without its snapshot if the disk hangs at startup', async () => {
     await start(2)
     await fill('a')
     await snapshot(at(2))
@@ -136,7 +135,7 @@ describe('a disk that hangs', () => {
     expect(metricValue(at(2), 'ringcache_snapshot_last_failed')).toBe(0)
   })
 
-  it('makes the node give up loading its snapshots and ignore data that arrives late', async () => {
+  it('the node gives up loading its snapshots, and ignores data that the disk returns later', async () => {
     await start(3)
     await fill('old')
     // Write more data than the loader reads ahead, so that loading takes several disk reads.
@@ -164,7 +163,7 @@ describe('a disk that hangs', () => {
 })
 
 describe('a disk that is full', () => {
-  it('fails the current snapshot, whose partial data is removed once there is space again', async () => {
+  it('the snapshot fails, and the node removes its partial data once there is space again', async () => {
     await start(4, { bytesPerSecond: 500_000 })
     await fill('a')
     await snapshot(at(0))
@@ -204,8 +203,8 @@ describe('a disk that is full', () => {
     )
     expect(metricValue(at(0), 'ringcache_snapshot_last_entries')).toBe(400)
     expect(metricValue(at(0), 'ringcache_snapshot_last_bytes')).toBeGreaterThan(0)
-    // The partial data is removed by the next snapshot interval at the latest. The attempt above may have begun before
-    // there was space.
+    // Wait for the failed snapshot's partial data to be removed. This can take until the next snapshot interval,
+    // because the snapshot above may have begun while the disk was still full.
     await cluster.waitFor(() => idsOn(disk).all.size === idsOn(disk).valid.size)
     expect(idsOn(disk).all).toEqual(idsOn(disk).valid)
     expect(statusOf(at(0))?.failure).toBeUndefined()
@@ -213,7 +212,7 @@ describe('a disk that is full', () => {
 })
 
 describe('snapshot corruption', () => {
-  it('that is found while loading makes the next snapshot a full snapshot', async () => {
+  it('a node writes a full snapshot next if it finds corrupt data while loading', async () => {
     await start(5)
     await fill('a')
     await snapshot(at(1))
@@ -240,7 +239,7 @@ describe('snapshot corruption', () => {
     expect(next?.fields['kind']).toBe('full')
   })
 
-  it('in a manifest makes the node skip that snapshot and record a snapshot.unusable event', async () => {
+  it('a node skips a snapshot with a corrupt manifest, and records a snapshot.unusable event', async () => {
     await start(7)
     await fill('a')
     await snapshot(at(1))

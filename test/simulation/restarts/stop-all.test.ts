@@ -66,7 +66,7 @@ describe('when some nodes stop while the cluster keeps running', () => {
     expect(await read(cluster, cache)).toEqual(ALL)
   })
 
-  it('a node keeps draining until a quorum holds the writes that it acknowledged with durability one', async () => {
+  it('a node delays its stop until a quorum has the writes that it acknowledged with durability "one"', async () => {
     const { cluster, cache } = await filled(3, { partitionCount: 1 })
     const [primary, ...followers] = holders(cluster) as [TestNode, ...TestNode[]]
     for (const { nodeId } of followers) cluster.network.delay(primary.nodeId, nodeId, 200)
@@ -82,7 +82,7 @@ describe('when some nodes stop while the cluster keeps running', () => {
     expect(await read(cluster, cache)).toEqual(ALL)
   })
 
-  it('a partition does not start over if its primary and one of its two followers stop at the same time', async () => {
+  it('a partition keeps its data if its primary and one of its two followers stop at the same time', async () => {
     const { cluster, cache } = await filled(5, { replicationFactor: 3 })
     await stop(cluster, ...holders(cluster).slice(0, 2))
     expect(await read(cluster, cache)).toEqual(ALL)
@@ -140,7 +140,7 @@ describe('with little memory', () => {
     // The remaining nodes have room for the partitions of either stopping node, but not of both.
     { nodes: 5, stopping: 2, count: 1900 },
   ])(
-    '$stopping of $nodes nodes save and later restore the partitions for which no other node has room',
+    'stopping nodes keep the partitions that fit on no other node in their snapshots ($stopping of $nodes nodes)',
     async ({ nodes, stopping, count }) => {
       const cluster = await withPages(nodes, count)
       const stopped = cluster.nodes.slice(0, stopping)
@@ -165,7 +165,7 @@ it.each([
   { what: 'process', afterMs: 200 },
   { what: 'power', afterMs: 20_000 },
 ] as const)(
-  'the last node stops without waiting for nodes that have lost their $what',
+  'the last running node stops without waiting for peers that died of a $what failure',
   async ({ what, afterMs }) => {
     const { cluster } = await filled(3, { snapshots: { ...snapshots, stopTimeoutMs: 2000 } })
     const [last, ...others] = cluster.nodes as [TestNode, ...TestNode[]]
@@ -195,7 +195,7 @@ it('a founding node that stops while its snapshot store is opening logs no disk 
 })
 
 describe('on slow disks', () => {
-  it('calls do not wait while a stopping node with replicas elsewhere saves its last changes', async () => {
+  it("a stopping node's final snapshot delays no calls if its partitions have other replicas", async () => {
     const { cluster, cache } = await filled(3, {})
     setSpeed(cluster.nodes, 5000)
     const [node] = cluster.nodes as [TestNode]
@@ -306,7 +306,7 @@ describe('with another site', () => {
   })
 
   it.each([1, 3])(
-    "one of %i nodes exits with an error if a partition's undelivered changes do not fit in the snapshot",
+    'a stopping node reports an error if its snapshot cannot hold all changes for the other site (%i nodes)',
     async (nodes) => {
       const { eu, run } = await sites(nodes, { partitionCount: 1, backlogBytes: 64 * MIB })
       await run(eu.sync.close())

@@ -176,7 +176,7 @@ describe('a node that restarts', () => {
   })
 })
 
-describe('a cluster all of whose processes were killed', () => {
+describe('a restart of the whole cluster', () => {
   it('restores values, times to live and versions from its snapshots, and gives new writes higher versions', async () => {
     const cache = await start(4, { intervalMs: 3000 })
     const versions = await fill(cache)
@@ -218,7 +218,7 @@ describe('a cluster all of whose processes were killed', () => {
     for (let i = 0; i < 100; i++) expect(await cluster.run(cache.get(`key-${i}`))).toBe(`newer ${i}`)
   })
 
-  it('restores the previous snapshot if it was killed while writing a snapshot', async () => {
+  it('restores the previous snapshot if the nodes were killed while writing a snapshot', async () => {
     const cache = await start(6, { intervalMs: 3000 })
     await fill(cache)
     await snapshots()
@@ -233,7 +233,7 @@ describe('a cluster all of whose processes were killed', () => {
     await expectAll(cache)
   })
 
-  it('restarts empty and logs the reason if all its snapshots are corrupt', async () => {
+  it('starts empty and logs the reason if all snapshots are corrupt', async () => {
     const cache = await start(7, { intervalMs: 3000 })
     await fill(cache, 50)
     await snapshots()
@@ -266,7 +266,7 @@ describe('a cluster all of whose processes were killed', () => {
     expect(await cluster.run(again.set('key-1', 1))).toBeDefined()
   })
 
-  it('loses nothing if all its nodes were stopped gracefully instead', async () => {
+  it('loses nothing if all nodes were stopped gracefully', async () => {
     const cache = await start(9, { intervalMs: 3_600_000 })
     await fill(cache)
     const stops = cluster.nodes.map((node) => cluster.stopNode(node))

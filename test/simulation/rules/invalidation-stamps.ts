@@ -74,8 +74,8 @@ function neighbours(bench: RuleBench): string[] {
 }
 
 /**
- * Builds a schedule on a cluster with access rules. The role `shop` may delete only `product:*`, and `admin` has stored
- * the entry `page:1` with the tag `t`.
+ * Builds a test scenario on a cluster with access rules. The role `shop` may delete only `product:*`, and `admin` has
+ * stored the entry `page:1` with the tag `t`.
  */
 function guarded(what: string, rule: Rule, act: (shop: Cache, admin: Cache) => Promise<unknown>): Schedule {
   return {
@@ -190,7 +190,8 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       const [near, other] = [await cluster.connect({ nearCache: true }), await cluster.connect({}, 'other')]
       await cluster.run(other.set('k', 'old', { tags: 't' }))
       await cluster.run(near.get('k'))
-      // Delete from a third client, because an invalidation always waits for the writes of its own client.
+      // Delete from a third client. If `other` made the delete, its invalidation would wait for that delete even
+      // without the rule under test.
       const third = await cluster.connect({}, 'third')
       for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
       const deleted = third.delete('k')

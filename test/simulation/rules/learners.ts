@@ -51,7 +51,8 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
     bench.addLearner(2)
     await bench.time.advance(1000)
     if (!hasListed) throw new Error('the learner has listed nothing')
-    // A learner that keeps old values is never promoted, because every comparison of its digest fails.
+    // Treat a missing promotion as a failure. If the new replica had kept old values, its digest would never match the
+    // primary's, so it would never join the in-sync set.
     if (!bench.inSync.includes(2)) return 'the learner was not brought up'
     return bench.contentOf(2) === bench.contentOf(0) ? undefined : 'n2 is in sync and holds other values'
   }),
@@ -124,8 +125,8 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
     bench.commit({ kind: 'LearnerDropped', learners: [learner] })
     bench.network.cut('n0', 'n3')
     bench.addLearner(3)
-    // Commit the promotion that belongs to the first, abandoned attempt to copy the partition, as if that proposal had
-    // arrived late.
+    // Simulate a late proposal: try to add the node to the in-sync set on the basis of its first copy of the partition,
+    // which was abandoned.
     return bench.commit({ kind: 'LearnerPromoted', learners: [learner] })
       ? 'n3 is in sync by what it held in an earlier session'
       : undefined

@@ -104,8 +104,8 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
     bench.network.cut('n0', 'n1')
     bench.network.cut('n0', 'n2')
     await bench.run(client.delete('k', { durability: 1 }))
-    // Check a read that relies on the lease, because only the rule under test delays such a read. A read that asks the
-    // followers for confirmation would usually commit the pending write as a side effect.
+    // Check a lease-based read, which only the rule under test can delay. The other kind of linearizable read contacts
+    // the followers, which would usually commit the pending write and so hide the bug.
     return bench.answersAtOnce(0) ? `${UNANSWERABLE} with what no quorum holds` : undefined
   }),
   schedule(

@@ -35,7 +35,7 @@ async function waitedFor(bench: RuleBench, at: number, fields: LockFields): Prom
   return bench.time.monotonicMs() - beganMs
 }
 
-/** Builds a schedule in which two real clients use a cluster of complete nodes. */
+/** Builds a test scenario in which two real clients use a cluster of complete nodes. */
 function clients(
   what: string,
   rules: Schedule['rules'],
@@ -206,8 +206,8 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
       const lock = await cluster.run(one.lock('k', { ttl: 2000 }))
       const host = cluster.clientHost('one')
       let isUsed = false
-      // The pause delays this timer too. It is due before the lock's expiry timer, so it runs first when the process
-      // resumes.
+      // Check the lock as soon as the paused process resumes. This timer is due before the lock's expiry timer, so it
+      // fires first.
       host.after(500, () => {
         isUsed = !lock.signal.aborted
       })

@@ -73,7 +73,8 @@ export const ORDER_SCHEDULES: readonly Schedule[] = [
         cache.increment('n'),
         cache.increment('n'),
       ])
-      // The node stores the result of the second read for retries, because two writes are queued behind that read.
+      // Two writes are queued behind the second read. The node therefore stores that read's result, so that a retry of
+      // the read does not see these writes.
       await first
       loseAnswers(cluster)
       await cache.set('k', (await calls)[1])

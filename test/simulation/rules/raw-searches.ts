@@ -1,7 +1,4 @@
-/**
- * Helpers that send tag invalidations and scans, which visit whole partitions, through a `RawClient`. Another helper
- * sends a rewrite, which must not undo an earlier invalidation.
- */
+/** Helpers that send tag invalidations, scans and rewrites (re-encodings of a stored value) through a `RawClient`. */
 
 import {
   Flag,

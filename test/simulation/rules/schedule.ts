@@ -19,18 +19,18 @@ import { contentOf } from '../../support/workloads/version-witness.ts'
 
 export interface Schedule {
   readonly what: string
-  /** The rules that this schedule tests. Disabling any one of them must make the schedule fail. */
+  /** The safety rules that this scenario tests. Disabling any one of them must make the scenario fail. */
   readonly rules: readonly Rule[]
   /**
-   * Runs the schedule with the `broken` rules disabled. Returns a description of the failure, or undefined if nothing
+   * Runs the scenario with the `broken` rules disabled. Returns a description of the failure, or undefined if nothing
    * went wrong.
    */
   run(broken: BrokenRules | undefined): Promise<string | undefined>
 }
 
 /**
- * Builds a schedule that runs the replication layer alone, with a single shared topology record in place of consensus.
- * `act` runs once all replicas serve, and returns a description of any failure that it observes.
+ * Builds a fault scenario that runs the replication layer alone, with a single shared topology record in place of
+ * consensus. `act` runs once all replicas serve, and returns a description of any failure that it observes.
  */
 export function schedule(
   what: string,

@@ -1,4 +1,7 @@
-/** Collects the schedules of all safety rules of the protocol. Each schedule fails if one of its rules is disabled. */
+/**
+ * Collects the scripted fault scenarios ("schedules") for all safety rules of the protocol. Each scenario fails if a
+ * rule that it tests is disabled.
+ */
 
 import { RULES, type Rule } from '../../../src/kernel/rule-switch.ts'
 import { FALSE_CLAIM_SCHEDULES } from './false-claims.ts'
@@ -44,12 +47,12 @@ export const SCHEDULES: readonly Schedule[] = [
   ...ORDER_SCHEDULES,
 ]
 
-/** Returns the schedules that fail when `rule` is disabled. */
+/** Returns the fault scenarios that fail when `rule` is disabled. */
 export function schedulesOf(rule: Rule): readonly Schedule[] {
   return SCHEDULES.filter((schedule) => schedule.rules.includes(rule))
 }
 
-/** Returns the rules that no schedule tests. */
+/** Returns the safety rules that no fault scenario tests. */
 export function rulesWithoutSchedule(): Rule[] {
   return RULES.filter((rule) => schedulesOf(rule).length === 0)
 }

@@ -59,8 +59,8 @@ export const SET_SCHEDULES: readonly Schedule[] = [
     async (bench) => {
       const client = await bench.client(0)
       await bench.time.advance(300)
-      // Keep a new region unknown to machine 1, so that it must refuse the log records of that region. Machine 1 is
-      // paused, and then reads these records together with the primary's query for the next epoch.
+      // Create a region without telling machine 1, so that machine 1 must refuse the region's log records. Then pause
+      // machine 1, so that it reads these records at the same time as the primary's query for the next epoch.
       bench.register.reaches = (host) => host.name === 'n0'
       bench.commit({ kind: 'RegionCreated', region: { ...DEFAULT_REGION, name: 'late', group: 'default' } })
       await bench.time.advance(300)

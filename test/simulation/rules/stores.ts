@@ -72,7 +72,10 @@ function storeSchedule(
   )
 }
 
-/** Builds a schedule in which two clients write to the row `k` of a table, and the second client flushes. */
+/**
+ * Builds a test scenario in which two clients write to the row `k` of a table, and the second client then flushes the
+ * pending writes to the database.
+ */
 function tableSchedule(what: string, rule: Rule, first: Row | undefined, expected: Row): Schedule {
   return clusterSchedule(
     what,
@@ -193,8 +196,8 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
     'through',
     async (bench) => {
       const { store, first, second, begin, reads } = bench
-      // Use a large value, for which write-through creates no cache entry. Writing an entry would also end the load,
-      // and so hide the rule under test.
+      // Use a value that is too large for write-through to cache. Caching the value would cancel the concurrent load,
+      // and the scenario would then pass even without the rule under test.
       const large = Array.from({ length: 30_000 }, (_, i) => ((i * 2_654_435_761) >>> 0).toString(36)).join(
         '',
       )
