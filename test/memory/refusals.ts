@@ -1,4 +1,6 @@
-/** Counts the errors that are acceptable from a full cluster. Any other error fails the run. */
+/**
+ * Counts the errors that a cluster may legitimately return when its memory is full. Any other error fails the test run.
+ */
 
 import { backoffMs } from '../../src/kernel/backoff.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
@@ -18,7 +20,7 @@ export class Refusals {
   readonly #random = new SeededRandom(1)
   #allowsOutage = false
 
-  /** Also accepts the errors that an unavailable node causes, until the next call of `take`. */
+  /** Makes the errors that an unavailable node causes acceptable too, until the next call of `take`. */
   allowOutage(): void {
     this.#allowsOutage = true
   }

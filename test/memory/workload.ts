@@ -51,9 +51,10 @@ export class Workload {
   }
 
   /**
-   * Runs background reads and writes until `work` has ended and each writer has succeeded once more. Then checks that
-   * the tracked keys still hold their acknowledged writes.
-   * @param addsPages whether to also write filler entries. Pass false if `work` counts the entries.
+   * Runs background reads and writes until `work` has ended and each background writer has completed one more write.
+   * Then checks that no acknowledged write was lost.
+   * @param addsPages whether to also write the filler entries that keep the nodes full. Pass false if `work` counts the
+   * entries.
    * @returns the longest time for which any writer made no progress, in milliseconds
    */
   async during(work: Promise<void>, addsPages: boolean): Promise<number> {

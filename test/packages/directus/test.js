@@ -1,6 +1,6 @@
 /**
- * Tests two unmodified Directus servers that share their cache, rate limiter, locks and messages through the Redis
- * proxy while a node is killed.
+ * Tests two unmodified Directus servers that use the Redis proxy for their cache, rate limiter, locks and messages. The
+ * test also kills a ringcache node.
  */
 
 import assert from 'node:assert/strict'

@@ -46,11 +46,11 @@ async function outputOf(outfile, options) {
   return stdout
 }
 
-test('an ECMAScript bundle that keeps ringcache external runs', async () => {
+test('an ECMAScript bundle works with ringcache as an external package', async () => {
   assert.equal(await outputOf('out/external.mjs', { format: 'esm', external: ['ringcache'] }), 'Ada\n')
 })
 
-test('a CommonJS bundle that keeps ringcache external runs', async () => {
+test('a CommonJS bundle works with ringcache as an external package', async () => {
   assert.equal(await outputOf('out/external.cjs', { format: 'cjs', external: ['ringcache'] }), 'Ada\n')
 })
 

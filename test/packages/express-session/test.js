@@ -54,7 +54,7 @@ class Gate {
 
 let node
 let gate
-/** Two servers of one application, each with its own connection. */
+/** Two servers of one application, each with its own connection to the cache. */
 const servers = []
 
 async function startServer() {
@@ -136,7 +136,7 @@ test('concurrent requests that change different fields of a session all keep the
   assert.deepEqual(JSON.parse(await browser.get(a.origin, '/')), expected)
 })
 
-test('a request that outlasts the logout does not bring the session back', async () => {
+test('a request that finishes after a logout does not bring the session back', async () => {
   const browser = new Browser()
   const [a, b] = servers
   await browser.get(a.origin, '/login')

@@ -52,7 +52,7 @@ test('a database store names the package to install if its driver is missing', a
   })
 })
 
-test('the Kafka bus names the missing client package, or the required Node.js version on Node.js 20', async () => {
+test('the Kafka bus reports its missing client package, or that Node.js 20 is too old', async () => {
   await assert.rejects(async () => kafka({ brokers: ['127.0.0.1:1'], topic: 't' }).open({}), {
     code: 'CONFIGURATION',
     message: process.version.startsWith('v20.') ? /needs Node.js 22.22/ : /npm install @platformatic\/kafka/,

@@ -93,7 +93,7 @@ test('a build with an adapter serves its prerendered pages and caches the data o
 })
 
 for (const release of ['one', 'two']) {
-  describe(`release ${release}`, () => {
+  describe(`Next.js with the ringcache handler (build "${release}")`, () => {
     /** The response that is currently expected for each path. */
     const present = { ...BUILT, ...all(RENDERED, '200 1') }
     let address, origin, node, without, editor, visited
@@ -148,7 +148,7 @@ for (const release of ['one', 'two']) {
     })
     after(killAll)
 
-    test('matches plain Next.js with a cold cache while the data source is down', () =>
+    test('matches plain Next.js when the cache is cold and the data source is down', () =>
       withSourceDown(() => compare({ ...BUILT, '/article/never': '500', '/wrapped?name=never': '500' })))
 
     test('serves the same prerendered pages as plain Next.js, byte for byte', async () => {
@@ -158,14 +158,14 @@ for (const release of ['one', 'two']) {
       }
     })
 
-    test('matches plain Next.js with a cold cache', () => compare(present))
+    test('matches plain Next.js when the cache is cold', () => compare(present))
 
-    test('matches plain Next.js with a warm cache while the data source is down', async () => {
+    test('matches plain Next.js when the cache is warm and the data source is down', async () => {
       await untilCached()
       await withSourceDown(() => compare(present))
     })
 
-    test('matches plain Next.js for prefetches of pages and of an empty shell', async () => {
+    test('answers prefetch requests in the same way as plain Next.js', async () => {
       const paths = release === 'one' ? ['/about', '/cached/built', '/cached/prefetched'] : ['/about']
       for (const path of paths) {
         const headers = { rsc: '1', 'next-router-prefetch': '1', 'next-router-segment-prefetch': '/_tree' }
@@ -187,12 +187,12 @@ for (const release of ['one', 'two']) {
       await compare(present)
     })
 
-    test('matches plain Next.js after revalidateTag with a profile', async () => {
+    test('matches plain Next.js after revalidateTag with a cacheLife profile', async () => {
       const invalidate = (instance) => revalidate(instance, { tags: ['stale'], profile: 'max' })
       await compareSoon(await change(['stale'], ofData('stale'), invalidate))
     })
 
-    test('matches plain Next.js after revalidateTag with a profile while the data source is down', () =>
+    test('matches plain Next.js if the data source is down during a background revalidation of a tag', () =>
       withSourceDown(async () => {
         for (const instance of [without, editor])
           await revalidate(instance, { tags: ['failing'], profile: 'max' })
@@ -211,7 +211,7 @@ for (const release of ['one', 'two']) {
       await compareSoon(await change(['moved'], ofData('moved'), invalidate))
     })
 
-    test('matches plain Next.js after res.revalidate, both with the data source down and with it up', async () => {
+    test('matches plain Next.js after res.revalidate, whether the data source is up or down', async () => {
       const paths = ['/article/renewed', '/article/draft', '/article/late']
       await withSourceDown(async () => {
         for (const { url } of [without, editor])
@@ -257,14 +257,15 @@ for (const release of ['one', 'two']) {
       for (const instance of [without, visited]) await updateTag(instance, 'late')
       Object.assign(present, all(TAGGED_LATE, '200 3'))
       await compare(all(TAGGED_LATE, '200 3'))
-      // Also refresh the untagged page, which `updateTag` did not affect. The next test empties the cluster, so this
-      // page will be rendered with the new value, and plain Next.js must show the same value.
+      // Also refresh the untagged page, which `updateTag` did not affect. Otherwise the instances would disagree in the
+      // next test, which empties the cluster: the ringcache instance would render the new value, while plain Next.js
+      // would still serve the old value.
       await renew(without, '/article/late')
       await renew(visited, '/article/late')
       present['/article/late'] = '200 3'
     })
 
-    test('matches plain Next.js and caches again after the cluster has restarted empty', async () => {
+    test('resumes caching after the cluster restarts without its data', async () => {
       await startCluster(address)
       await untilCached()
     })
@@ -272,8 +273,8 @@ for (const release of ['one', 'two']) {
     test('matches plain Next.js after revalidatePath of the root layout', async () => {
       for (const instance of [without, editor]) await revalidate(instance, { path: '/', type: 'layout' })
       present['/about'] = '200 undefined'
-      // Exclude the routes whose prerendered shell is empty from the comparison. Plain Next.js cannot render these
-      // routes again, so it fails on them after this invalidation.
+      // Exclude the routes with an empty prerendered shell from the comparison, because plain Next.js fails to render
+      // them after this invalidation.
       const blocking = Object.keys(present).filter(
         (path) => release === 'one' && /^\/(cached|fetched|nested)/.test(path),
       )

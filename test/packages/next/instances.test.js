@@ -97,7 +97,7 @@ test('after updateTag on one instance, the other instance serves fresh data on t
   }
 })
 
-test('after revalidateTag with a profile, the other instance serves the stale page until the new page is ready', async () => {
+test('after revalidateTag with a cacheLife profile, another instance serves the stale page until it is re-rendered', async () => {
   for (const { name, path } of await outdatedPages()) {
     const loads = origin.loads.get(name)
     let release
@@ -141,7 +141,7 @@ test('a prerendered page is served, and an unknown page returns 404', async () =
   for (const path of ['/fixed/unknown', '/unknown']) assert.equal((await fetch(b.url + path)).status, 404)
 })
 
-test('the full page that replaces a fallback shell is shared between instances', async () => {
+test('instances share the full page that Next.js renders after serving a fallback shell', async () => {
   const keys = () => cache.keys('next:page:*/shell/late')
   await until('the page is stored', async () => (await shown(a, '/shell/late')) && (await keys()).length > 0)
   assert.equal((await visit(b, '/shell/late')).cache, 'HIT')
@@ -167,11 +167,11 @@ async function afterJoining(name, invalidate) {
   return shown(b, `/cached/${name}-2`)
 }
 
-test('a page is not cached if it reuses an in-flight data load that began before a tag invalidation', async () => {
+test('a page is not cached if its data comes from a shared load that began before a tag invalidation', async () => {
   assert.equal(await afterJoining('joined', () => updateTag(b, 'joined')), 2)
 })
 
-test('a page is not cached if it reuses an in-flight data load that began before its layout was revalidated', async () => {
+test('a page is not cached if its data comes from a shared load that began before a layout revalidation', async () => {
   const { path } = await outdatedPage('/cached/')
   const invalidate = async () => {
     await revalidate(b, { path: '/cached', type: 'layout' })
@@ -180,7 +180,7 @@ test('a page is not cached if it reuses an in-flight data load that began before
   assert.equal(await afterJoining('layout', invalidate), 2)
 })
 
-test('a static page renders but is not cached if it shares a stale result with a concurrent dynamic page', async () => {
+test('a static page is not cached if it gets stale data from a call that it shares with a dynamic page', async () => {
   // Try several timings, because the two pages share one call only if the second page starts while the first page is
   // reading the result from the cache.
   for (let gapMs = 1; gapMs <= 8; gapMs++) {
@@ -264,7 +264,7 @@ test('no request fails and no invalidation is lost when a node is killed', async
   await Promise.all([...visitors, failover().finally(() => (isOver = true))])
 })
 
-test('pages render during a cluster outage, and invalidations from the outage take effect afterwards', async () => {
+test('pages render while the cluster is down, and invalidations made meanwhile take effect when it returns', async () => {
   // Restart the instances with a short timeout, because calls must time out in this test. A premature timeout does no
   // harm, since each step polls for its expected state.
   await Promise.all([a, b].map(kill))

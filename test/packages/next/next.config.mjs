@@ -6,8 +6,9 @@ import documented from './documented.config.mjs'
 const { RELEASE } = process.env
 
 /**
- * The releases `one` and `two` cover rendering with and without `cacheComponents`, and deployment with `next start` and
- * as a standalone server. The release `edge` is separate, because the edge runtime does not support `'use cache'`.
+ * The settings for the three builds of the application. Between them, the builds `one` and `two` cover rendering with
+ * and without `cacheComponents`, and deployment with `next start` and as a standalone server. The build `edge` is
+ * separate, because the edge runtime does not support `'use cache'`.
  */
 const { experimental, ...ofRelease } = {
   one: { pageExtensions: ['js'], cacheComponents: true, partialPrefetching: true },

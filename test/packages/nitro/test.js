@@ -96,7 +96,7 @@ test('one instance serves a response that the other instance has cached, until t
   assert.notEqual(await b('/products/1'), first)
 })
 
-test('a driver mounted by a plugin shares responses between instances, with maxAge as their time to live', async () => {
+test('instances share cached responses for maxAge seconds if a plugin mounts the driver', async () => {
   const first = await a('/price')
   const ttl = await cache.ttl(await storedKey('shop:*price*'))
   assert.equal(await b('/price'), first)

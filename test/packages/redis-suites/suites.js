@@ -27,8 +27,8 @@ const PYTHON = resolve('venv/bin/python')
 
 const REFUSAL = /the ringcache proxy (has no|does not)|must be in one partition/
 /**
- * Maps the name of each test that is expected to fail to the reason. Tests whose error message matches `REFUSAL` need
- * no entry here.
+ * The tests that are expected to fail, each with the reason. Tests whose error message matches `REFUSAL` need no entry
+ * here.
  */
 const DIFFERENCES = {
   test_expiretime: 'an expiry is at most 100 years away',

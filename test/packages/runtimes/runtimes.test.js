@@ -65,8 +65,8 @@ for (const [runtime, [program, ...flags]] of Object.entries(RUNTIMES)) {
     await once(misnamed, 'listening')
     const args = [...flags, 'application.js', `127.0.0.1:${misnamed.address().port}`, ...ADDRESSES]
     const running = promisify(execFile)(program, args, { env })
-    // When the application prints "kill a node", kill one. Then close the application's standard input, which is its
-    // signal to continue.
+    // Kill a node when the application asks for that on its standard output. Then close the application's standard
+    // input, which tells the application to continue.
     running.child.stdout.once('data', () => end(nodes[1]).then(() => running.child.stdin.end()))
     const { stdout, stderr } = await running
     assert.equal(stderr, '')
