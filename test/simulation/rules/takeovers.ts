@@ -84,7 +84,8 @@ export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
     bench.network.healAll()
     const outcome = setResultOf(await bench.run(waiting))
     await bench.waitFor(() => bench.serves(1))
-    // The old primary had the longest log, so the write survives the takeover even if it was reported as refused.
+    // The write survives the takeover, because the old primary had the longest log. The client must therefore get
+    // OUTCOME_UNKNOWN rather than a refusal.
     const found = await bench.read(1, 'k')
     return outcome === 'OUTCOME_UNKNOWN' ? undefined : `the write ended ${outcome}, and a read shows ${found}`
   }),

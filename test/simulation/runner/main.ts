@@ -185,8 +185,8 @@ async function runSeeds(first: number, count: number): Promise<boolean> {
 }
 
 /**
- * Breaks each safety rule in turn. Reports which scripted schedules detect the broken rule, and how many seeds random
- * runs need to detect it.
+ * Disables each safety rule in turn. Reports which scripted fault scenarios then fail, and how many random runs it
+ * takes to find a violation.
  */
 async function mutations(first: number, count: number): Promise<boolean> {
   const pool = new WorkerPool(Number(values.workers))
@@ -228,7 +228,7 @@ async function mutations(first: number, count: number): Promise<boolean> {
   return missed === 0
 }
 
-/** Runs the scripted fault schedules for a safety rule with that rule broken, and returns the violations. */
+/** Disables a safety rule, runs the scripted fault scenarios for that rule, and returns the violations. */
 async function violationsWithoutRule(broken: Rule): Promise<string[]> {
   const lines: string[] = []
   for (const schedule of schedulesOf(broken)) {

@@ -78,7 +78,7 @@ describe('access rules', () => {
     await run(web.set('b', 1))
   })
 
-  it("from the configuration apply from the start, and become the cluster's initial rules", async () => {
+  it('a new cluster enforces the rules from its configuration from the start', async () => {
     const access = [rule({ pattern: 'a*', permissions: ['read'], roles: ['web'] })]
     guarded = await GuardedCluster.open({ seed: 34, node: { access } })
     const web = await guarded.connect('web')
@@ -90,7 +90,7 @@ describe('access rules', () => {
     expect(await run(web.get('b'))).toBeUndefined()
   })
 
-  it('are restored from a backup only once, even if its revoked tokens do not fit into one proposal', async () => {
+  it('restoring a backup with many revoked tokens sets the rules, and a second restore does not replace them', async () => {
     guarded = await GuardedCluster.open({ seed: 38 })
     const core = guarded.cluster.nodes[0]?.core
     if (core === undefined) throw new Error('a node is down')
@@ -102,7 +102,7 @@ describe('access rules', () => {
     expect(core.admin.topology()?.security).toMatchObject({ rules, revoked: { length: revoked.length } })
   })
 
-  it('that are invalid are refused with advice on how to correct them', async () => {
+  it('an invalid rule is refused with advice on how to correct it', async () => {
     guarded = await GuardedCluster.open({ seed: 35 })
     const wrong: readonly [Partial<AccessRuleMessage>, string][] = [
       [{ pattern: 'a*b' }, 'a * inside'],
@@ -188,7 +188,7 @@ describe('while a node runs an earlier release', () => {
   })
 })
 
-it('the first rule is refused on a cluster without authentication, because it would lock everybody out', async () => {
+it('a cluster without authentication refuses access rules, because they would lock everybody out', async () => {
   const cluster = await createTestCluster({ nodes: 1 })
   const core = cluster.nodes[0]?.core
   if (core === undefined) throw new Error('no node')

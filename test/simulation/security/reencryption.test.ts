@@ -104,7 +104,7 @@ it('reencrypt fails if a value was encrypted with a different key that has the s
   )
 })
 
-it('reencrypt encrypts plaintext values on request, never encrypts counters, and lists unreadable values', async () => {
+it('reencrypt encrypts plaintext values on request, except for counters', async () => {
   const { old, both, fresh } = await start()
   await cluster.run(old.set('plain', 'text', { encryption: false }))
   await cluster.run(old.increment('counter'))

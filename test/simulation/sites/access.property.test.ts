@@ -23,8 +23,8 @@ const CALLS: Readonly<Record<string, (cache: Cache, key: string) => Promise<unkn
   'large set': (cache, key) => cache.set(key, `SECRET${LARGE}`, FOR_PAY),
   load: (cache, key) => cache.getOrSet(key, () => 'SECRET', FOR_PAY),
   'open set': async (cache, key) => key === 'SECRET-KEY' || cache.set(key, 'OPEN'),
-  // Set the key before deleting it, because the key of a delete is kept secret only if the delete finds a
-  // role-restricted entry.
+  // Write a role-restricted entry first, so that the delete finds it. Deleting a missing entry would reveal the key to
+  // the synchronizer.
   delete: (cache, key) => cache.set(key, 'SECRET', FOR_PAY).then(() => cache.delete(key)),
   stale: (cache, key) => cache.set(key, 'SECRET', FOR_PAY).then(() => cache.delete(key, { mode: 'stale' })),
   expire: (cache, key) => cache.set(key, 'SECRET', FOR_PAY).then(() => cache.expire(key, '1h')),

@@ -15,8 +15,8 @@ const TAGS = ['red', 'blue', 'rare']
 const LARGE_BYTES = 70_000
 const STALENESS_MS = 500
 /**
- * The time limit for a write within one site. It is longer than a call takes in a healthy cluster, and shorter than any
- * cut between sites.
+ * The time limit for a write, which shows that writes do not wait for other sites. It is longer than a call takes in a
+ * healthy cluster, and shorter than any network cut between sites.
  */
 const LOCAL_CALL_MS_MAX = 400
 const EXPECTED = new Set(['OUTCOME_UNKNOWN', 'ABORTED', 'WRONG_CLUSTER'])
@@ -199,8 +199,8 @@ export class Application {
     const begunMs = world.nowMs()
     world.count(event, `${site.name} ${what}`)
     await call()
-    // Do not record a removal that the site did not send to the other sites, because they may send the removed value
-    // again.
+    // Report the removal to the consistency checker only if it was sent to the other sites. Otherwise these sites still
+    // hold the value, and may legitimately replicate it back.
     if (!site.hasSentSince(begunMs)) return
     const isOrdered = event !== 'tag invalidations'
     world.witness.removed({ site: site.name, what, isOrdered }, begunMs, covers)

@@ -7,8 +7,8 @@ import { linkedSites } from '../../support/sites/linked-sites.ts'
 
 const KEYS = Array.from({ length: 24 }, (_, i) => `k${i}`)
 
-describe('two active sites', () => {
-  test('replicate sets, deletes, expiry times, tags and atomic groups both ways, without echoing them back', async () => {
+describe('replication between two sites', () => {
+  test('carries sets, deletes, expiry times, tags and atomic groups both ways, without echoing them back', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { cluster: { nodes: 3 } })
     await run(eu.cache.set('a', { n: 1 }, { ttl: '1m', tags: ['t'] }))
     await run(us.cache.mset({ b: 2, c: 3, '{g}2': 0 }))
@@ -30,7 +30,7 @@ describe('two active sites', () => {
     expect([...eu.errors, ...us.errors]).toEqual([])
   })
 
-  test('write no log records while their link is idle, and report a growing lag once it is cut', async () => {
+  test('writes no log records while idle, and reports a growing lag once the link is cut', async () => {
     const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'], { sites: { source: 'eu' } })
     await run(eu.cache.set('a', 1))
     await run(us.sync.close())
@@ -45,7 +45,7 @@ describe('two active sites', () => {
     expect((await us.from(eu))?.lagMs).toBeGreaterThanOrEqual(5000)
   })
 
-  test('apply clears and pattern invalidations to keys that only the other site holds', async () => {
+  test('applies clears and pattern invalidations to keys that only the receiving site holds', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       sites: { mode: 'invalidate' },
       cluster: { node: { partitionCount: 32 } },
@@ -64,7 +64,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.keys())).toEqual([])
   })
 
-  test('replicate a tag invalidation with few log records, even if only the other site has affected entries', async () => {
+  test('needs only a few log records to invalidate a tag in the other site', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       sites: { mode: 'invalidate' },
       cluster: { nodes: 3, node: { partitionCount: 64 } },
@@ -83,7 +83,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.get('plain', { tags: ['t'] }))).toBeUndefined()
   })
 
-  test('replicate a value written after an invalidation of its tag, whichever site made the invalidation', async () => {
+  test('delivers a value that was written after either site invalidated its tag', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { cluster: { nodes: 3 } })
     await run(eu.cache.invalidateTags('t'))
     await run(
@@ -99,7 +99,7 @@ describe('two active sites', () => {
     expect(await run(eu.cache.get('b'))).toBe(2)
   })
 
-  test('both keep an entry for its grace period after a delete in stale mode', async () => {
+  test('both sites keep an entry for its grace period after a delete in stale mode', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
     await run(eu.cache.set('a', 1, { ttl: '1m', grace: '1m' }))
     await run(eu.cache.delete('a', { mode: 'stale' }))
@@ -108,7 +108,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.get('a', { allowStale: true }))).toBe(1)
   })
 
-  test("notify near caches and watches of the other site's changes, and keep encrypted values readable", async () => {
+  test('near caches and watches see changes from the other site, even with encrypted values', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       cluster: { regions: [{ coherent: true }] },
       client: { nearCache: true, encryption: { keys: keysText('one') } },
@@ -123,7 +123,7 @@ describe('two active sites', () => {
     expect(await run(us.cache.get('a'))).toBe(2)
   })
 
-  test('keep the later of two concurrent sets, and let resolveConflict replace it until the next write', async () => {
+  test('the later of two concurrent sets wins, and resolveConflict can override it unless the key has changed', async () => {
     const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'])
     const raised = new Map<string, ConflictVersions>()
     eu.sync.on('conflict', (key, versions) => raised.set(key, versions))
@@ -148,7 +148,7 @@ describe('two active sites', () => {
     expect(await us.from(eu)).toMatchObject({ conflicts: 2 })
   })
 
-  test('replicate the write of a large value as a delete, but send the value with syncAcrossRegions', async () => {
+  test('a large value is replicated as a delete, unless syncAcrossRegions sends it explicitly', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], { client: { compression: false } })
     const large = Buffer.alloc(500_000, 'ringcache')
     await run(eu.cache.mset({ 'x:large': 0, 'x:small': 1 }))
@@ -166,7 +166,7 @@ describe('two active sites', () => {
     })
   })
 
-  test('copy entries only to the sites named in syncAcrossRegions, even while a third site is unreachable', async () => {
+  test('syncAcrossRegions copies entries only to the named sites, even while a third site is unreachable', async () => {
     const { eu, us, jp, run, settle } = await linkedSites(['eu', 'us', 'jp'], {
       client: { compression: false },
     })
@@ -181,14 +181,14 @@ describe('two active sites', () => {
       await expect(run(eu.sync.syncAcrossRegions('a', { regions }))).rejects.toThrow('which are us, jp')
   })
 
-  test('count a copied entry as dropped, not as sent, if the other site does not hold it afterwards', async () => {
+  test('syncAcrossRegions counts an entry as dropped if it never reaches the other site', async () => {
     const { eu, run } = await linkedSites(['eu', 'us'])
     eu.losing.add('us')
     await run(eu.cache.set('a', 1))
     expect(await run(eu.sync.syncAcrossRegions('a'))).toEqual({ sent: 0, dropped: 1, skipped: 0, bytes: 0 })
   })
 
-  test('both keep an entry that they copy to each other at the same time', async () => {
+  test('both sites keep an entry that they copy to each other at the same time', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'])
     await run(eu.cache.set('a', 1))
     await settle()
@@ -196,7 +196,7 @@ describe('two active sites', () => {
     expect([await run(eu.cache.get('a')), await run(us.cache.get('a'))]).toEqual([1, 1])
   })
 
-  test('send each change over a slow link without waiting for earlier changes to be acknowledged', async () => {
+  test('sends each change over a slow link without waiting for earlier changes to be acknowledged', async () => {
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       cluster: { nodes: 3, network: { slowShare: 0 } },
     })
@@ -209,8 +209,8 @@ describe('two active sites', () => {
     }
     await run(synchronizer(eu.cache, { bus: direct({ us: far }) }))
     await settle()
-    // Warm up with one write. The first value from another site is slower, because it waits for the logical timestamp
-    // that orders it against tag invalidations.
+    // Warm up with one write before measuring the lag. The first replicated value is slower, because the receiving site
+    // must first obtain a logical timestamp for ordering values against tag invalidations.
     await run(eu.cache.set('first', 0))
     await settle()
     const lags: number[] = []
@@ -229,7 +229,7 @@ describe('two active sites', () => {
     expect(Math.max(...lags)).toBeLessThan(200)
   })
 
-  test('stop a synchronizer without reporting an error when its client is closed', async () => {
+  test('a synchronizer stops without an error when its client is closed', async () => {
     const { eu, run, settle } = await linkedSites(['eu', 'us'])
     await run(eu.cache.close())
     await settle()
@@ -237,7 +237,7 @@ describe('two active sites', () => {
     await expect(eu.sync.syncAcrossRegions('a')).rejects.toMatchObject({ code: 'CLOSED' })
   })
 
-  test('refuse a wrong site name, an unknown region, and copying in invalidate mode', async () => {
+  test('a synchronizer refuses a wrong site name, an unknown region, and copying in invalidate mode', async () => {
     const { eu, run } = await linkedSites(['eu', 'us'], { sites: { mode: 'invalidate' } })
     await expect(run(synchronizer(eu.cache, { site: 'us' }))).rejects.toThrow('is the site eu, not us')
     await expect(run(synchronizer(eu.cache.region('none')))).rejects.toMatchObject({ code: 'UNKNOWN_REGION' })

@@ -59,7 +59,7 @@ describe('messages from another site', () => {
     expect(await us.from(eu)).toMatchObject({ gaps: 2, imported: 3 })
   })
 
-  test('apply each invalidation once when a duplicate arrives together with a new invalidation', async () => {
+  test('a duplicate invalidation is skipped even if it arrives together with a new invalidation', async () => {
     const { eu, us, deliver, messagesOf } = await deliveredByHand()
     const first = await messagesOf(eu.cache.invalidateTags('a'))
     const second = await messagesOf(eu.cache.invalidateTags('b'))
@@ -69,7 +69,7 @@ describe('messages from another site', () => {
     expect(await us.from(eu)).toMatchObject({ gaps: 0, imported: 2 })
   })
 
-  test('deliver the first value that follows a lost tag invalidation', async () => {
+  test('a value is stored even if an earlier tag invalidation was lost in transit', async () => {
     const { eu, us, run, deliver, messagesOf } = await deliveredByHand()
     await messagesOf(eu.cache.invalidateTags('lost'))
     const invalidation = await messagesOf(eu.cache.invalidateTags('t'))
@@ -79,8 +79,8 @@ describe('messages from another site', () => {
   })
 })
 
-describe('no conflict is raised', () => {
-  test('between two values that a third value has replaced', async () => {
+describe('conflict detection', () => {
+  test('reports no conflict between two values if a third value has replaced both', async () => {
     const { eu, us, ap, run, settle, cut } = await linkedSites(['eu', 'us', 'ap'])
     const raised = conflictsOf(eu)
     cut(true)
@@ -98,7 +98,7 @@ describe('no conflict is raised', () => {
     expect(raised).toEqual([])
   })
 
-  test('with a value that the other site has cleared', async () => {
+  test('reports no conflict with a value that the other site has cleared', async () => {
     const { eu, us, run, settle, cut } = await linkedSites(['eu', 'us'])
     const raised = conflictsOf(eu)
     cut(true)

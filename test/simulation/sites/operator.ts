@@ -64,8 +64,8 @@ export class Operator {
   }
 
   /**
-   * Restarts a site gracefully. Sometimes another restart follows, or a crash after which the site loads the snapshots
-   * of the first restart.
+   * Restarts a site gracefully. Sometimes the site is then restarted again, or crashes and reloads the snapshots from
+   * the first restart.
    */
   async #restart(site: Site): Promise<void> {
     const world = this.#world
@@ -96,8 +96,8 @@ export class Operator {
     await this.#attempt(`adds ${site.name}`, (given) =>
       addSite(given(site), this.#members.map(given), { ...OPTIONS, ...settings }),
     )
-    // Tell the consistency checker that adding the site has removed the entries written there while it was unlinked.
-    // These entries have reached no other site.
+    // Adding a site empties it. Tell the consistency checker that the entries which the site wrote while unlinked are
+    // gone, since no other site has them.
     const addition = { site: site.name, what: 'the addition', isOrdered: false }
     witness.removed(
       addition,

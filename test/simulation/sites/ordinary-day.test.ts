@@ -165,9 +165,9 @@ test.runIf(isFull)(
     await settle()
     await settle()
     for (const site of [eu, us]) {
-      // Select the values that must be present. A value from the other site is safe if it arrived before a restart, or
-      // was written after its site had learned of the restart. A value from this site is lost only if a restart
-      // interrupted its load.
+      // Select the values that no restart can have affected, and that must therefore be present:
+      // - values from the other site that arrived before the restart, or were written after that site learned of it
+      // - values from this site whose load did not overlap the restart
       const safe = written.filter((one) => {
         const lagMs = one.site === site ? 0 : LAG_MS_MAX
         return restarts.every(({ fromMs, toMs }) => one.toMs + lagMs < fromMs || one.fromMs > toMs + lagMs)

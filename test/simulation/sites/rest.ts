@@ -18,8 +18,8 @@ export interface Member {
 }
 
 /**
- * The time allowed for the sites to catch up. It is long because a site elects its sending process with a lock, and no
- * lock is granted for 30 s after a data loss.
+ * The time allowed for the sites to catch up. It is long because a process must hold a lock to send its site's changes,
+ * and no lock is granted for 30 s after a data loss.
  */
 const SETTLING_MS_MAX = 75_000
 const QUIET_MS = 1500

@@ -38,7 +38,7 @@ describe.each([1, 3])('a site of %i nodes', (nodes) => {
     ['an active site', ''],
     ['the source', 'eu'],
     ['a standby', 'us'],
-  ])('loses no entry in any site when it restarts gracefully as %s', async (_, source) => {
+  ])('restarts gracefully without either site losing an entry (role: %s)', async (_, source) => {
     const { eu, us, run, settle } = await filled(nodes, { sites: { source: source && 'eu' } })
     const { cluster } = source === 'us' ? us : eu
     await stop(cluster)
@@ -107,7 +107,7 @@ test('no existing entry is lost if the last node stops while its writes cannot r
   }
 })
 
-test('the snapshot of a gracefully stopped node is not trusted if the other nodes took writes and then crashed', async () => {
+test("the cluster ignores a node's shutdown snapshot if the other nodes accepted later writes and crashed", async () => {
   const { eu, run } = await filled(3)
   const { cluster } = eu
   const [first, ...others] = cluster.nodes
@@ -120,7 +120,7 @@ test('the snapshot of a gracefully stopped node is not trusted if the other node
   expect(emptied(eu)).toEqual(['restart'])
 })
 
-test('a shutdown snapshot is not trusted if a replica that joined later took writes and then crashed', async () => {
+test('the cluster ignores shutdown snapshots if a newly joined replica accepted later writes and crashed', async () => {
   const { eu, run } = await filled(3)
   const { cluster } = eu
   const [late, ...stopping] = cluster.nodes

@@ -23,7 +23,10 @@ const OTHER_ORDER = [{}, { name: 'pages' }, { name: 'carts' }]
 class World {
   #first: TestCluster | undefined
   #count = 0
-  /** Counts down the admin calls that change a cluster. The call that brings it to 0 fails. */
+  /**
+   * The number of cluster-changing admin calls until an injected failure. Each such call decrements the number, and the
+   * call that reaches 0 fails.
+   */
   failing = Number.POSITIVE_INFINITY
 
   async site(
@@ -162,7 +165,7 @@ it.each([
   ['keeps its number', WITH_CARTS, ['eu', 'us']],
   ['needs a new number everywhere', OTHER_ORDER, []],
 ])(
-  'an addSite that fails at any step is completed by a second run, if the region %s',
+  'running addSite again completes it after a failure at any step (the region %s)',
   async (_, regions, kept) => {
     for (let step = 1, isDone = false; !isDone; step++) {
       const world = new World()
@@ -197,7 +200,7 @@ it('an unreachable site can be removed, which empties the other sites unless kee
   await expect(world.run(removeSite('ap', [eu, us]))).rejects.toThrow('there is no site ap; there are eu, us')
 })
 
-it('adding a rebuilt site replaces the old site and empties the others, which may lack its last deletes', async () => {
+it('adding a rebuilt site empties the other sites, because they may have missed deletes from its old cluster', async () => {
   const world = new World()
   const [eu, us] = [await world.site('eu', WITH_CARTS), await world.site('us')]
   await world.run(addSite(us, [eu]))
