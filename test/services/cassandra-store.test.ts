@@ -81,7 +81,7 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
   })
 
   it.for(['drop table faulty', 'alter table faulty drop value'])(
-    'reports a configuration error, and not a refused row, after %s',
+    'reports a configuration error instead of blaming the row when a write fails after "%s"',
     async (fault) => {
       const store = open('faulty')
       await put(store, 'row', 1)
@@ -118,7 +118,7 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
     await expect.poll(() => sockets).toBe(0)
   })
 
-  it('refuses to recreate the lost counter that orders its writes if the table already has rows', async () => {
+  it('refuses to restart its version counter if the counter is missing but the table has rows', async () => {
     await put(open('varied'), 'stamped', 1)
     await expect(open('varied').generation('a', never)).rejects.toMatchObject(configurationError(/restore/))
   })
@@ -153,7 +153,7 @@ describe.skipIf(!cassandraInstalled)('a store in Cassandra', () => {
   it('lets an AbortSignal cancel a load if the server never answers', () =>
     expectAbortOnSilence((port) => open('any', cassandraAccess(port))))
 
-  it('fails while the server is down, and reads the earlier rows again after the server restarts', async () => {
+  it('fails while Cassandra is down, and recovers when Cassandra restarts', async () => {
     const [used, fresh] = [open('varied'), open('varied')]
     await put(used, 'lasting', 1)
     await server.kill()

@@ -37,7 +37,7 @@ function storage(endpoint: string, prefix: string): object {
   return { backup: { storage: { type: 's3', bucket: BUCKET, prefix, region: 'us-east-1', endpoint } } }
 }
 
-describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
+describe.skipIf(!s3ServerInstalled)('cluster backups in S3', () => {
   let server: S3Server
   beforeAll(async () => {
     server = await startS3Server()
@@ -49,7 +49,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
   })
   afterAll(() => server?.stop())
 
-  it('are restored into another cluster, although some S3 requests fail', async () => {
+  it('a backup can be restored into another cluster even if some S3 requests fail', async () => {
     let fault: (method: string, number: number, path: string) => S3Fault = () => 'none'
     const proxy = new FaultyS3(server.endpoint, (...request) => fault(...request))
     const endpoint = await proxy.listen()
@@ -103,7 +103,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
     }
   })
 
-  it('time out if the S3 server hangs, while the cluster keeps serving', async () => {
+  it('a backup times out if the S3 server hangs, and the cluster keeps serving', async () => {
     let hangs = false
     let hungUploads = 0
     const proxy = new FaultyS3(server.endpoint, (method, _number, path) => {
@@ -140,7 +140,7 @@ describe.skipIf(!s3ServerInstalled)('backups of a cluster in a bucket', () => {
     }
   })
 
-  it('fail with a clear error if the credentials are wrong or missing', async () => {
+  it('a backup fails with a clear error if the credentials are wrong or missing', async () => {
     const place = storage(server.endpoint, 'wrong/')
     vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'not-the-secret')
     await using nodes = await startNodeProcesses(PORT + 30, 1, { ...FAST, ...place })

@@ -109,7 +109,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
   afterEach(() => expect(pageViolations.splice(0)).toEqual([]))
   afterAll(() => browser.close())
 
-  describe("of the example shop's cluster", () => {
+  describe('with the example shop running', () => {
     let shop: BusyShop
     let pages: Cache
     let page: Page
@@ -205,7 +205,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       )
     })
 
-    it('names a node that stalls, during the stall and afterwards', async () => {
+    it('names a stalled node, even after the stall has ended', async () => {
       signal(2, 'SIGSTOP')
       try {
         await expectPanelText(page, 'Health', 'node2 is stalled')
@@ -258,7 +258,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       if (SHOTS) await page.screenshot({ path: join(SHOTS, 'down.png') })
     })
 
-    it('shows "Critical" if most nodes are down, and "Unknown" if the node that hosts the dashboard is down', async () => {
+    it('shows "Critical" if most nodes are down, and "Unknown" if its own node is down', async () => {
       await shop.cluster.kill('node2')
       await expectPanelText(
         page,
@@ -382,7 +382,7 @@ describe.skipIf(CHROMIUM === undefined)('the dashboard', () => {
       await openView(page, 'Keys')
       await expectPanelText(page, 'Big keys', 'public:5')
       await expectPanelText(page, 'Big keys', 'hidden')
-      // The node reuses a dashboard response for several callers, but must not reuse it for a different role.
+      // The node caches dashboard responses, but must not serve one role's cached response to another role.
       await expect.poll(() => bigKeys('admin')).toContain('secret:5')
       expect(await bigKeys('support')).not.toContain('secret:')
       await page.getByRole('button', { name: 'List' }).click()

@@ -69,7 +69,7 @@ describe.skipIf(!hasPodman)('the container image', () => {
   }
 
   describe('with one node', () => {
-    it('keeps its entries when it restarts in a new, read-only container without capabilities', async () => {
+    it('the node keeps its entries when it restarts in a new, read-only container without capabilities', async () => {
       await startExample()
       const written = await client('write', ONE)
       await stopExample()
@@ -77,17 +77,17 @@ describe.skipIf(!hasPodman)('the container image', () => {
       expect(await client('read', ONE)).toBe(written)
     })
 
-    it('answers `ringcache status` through `podman exec`', async () => {
+    it('`ringcache status` works through `podman exec`', async () => {
       await startExample()
       expect(await command('one', 'status')).toContain('1 of 1 up')
     })
 
-    it('reports a read-only backup folder in the error of `backup create`', async () => {
+    it('`backup create` fails with a clear error if the backup folder is read-only', async () => {
       await startExample(...LOCKED_DOWN)
       await expect(command('one', 'backup create --to ./backups')).rejects.toThrow('read-only')
     })
 
-    it('takes its memory limit from the container', async () => {
+    it("the node derives its memory limit from the container's limit", async () => {
       await startExample(...memoryFlags('512m'))
       expect(await podman.call('logs', 'one')).toContain('the node takes 384mb')
       expect(await command('one', 'metrics show')).toMatch(new RegExp(`memory_limit_bytes.* ${384 * MIB}\n`))
@@ -97,7 +97,7 @@ describe.skipIf(!hasPodman)('the container image', () => {
       expect(findings).not.toContain('was edited')
     })
 
-    it('survives a backup and a restart while its 512 MB container is full of data', async () => {
+    it('the node survives a backup and a restart while its 512 MB container is full of data', async () => {
       await startExample(...memoryFlags('512m'))
       // Run the health check as often as Docker would, because the check competes with the node for the container's
       // memory.
@@ -125,12 +125,12 @@ describe.skipIf(!hasPodman)('the container image', () => {
     expect(printed.match(/the node takes 298mb/g)).toHaveLength(3)
   })
 
-  describe('with the proxy', () => {
+  describe('with the Redis proxy', () => {
     it.each([
       '--embedded',
       '--embedded --insecure --listen 0.0.0.0:6390',
       '--lazy --address 127.0.0.1:7401 --listen=127.0.0.1:6391',
-    ])('passes the health check with %s, and fails it once the proxy hangs', async (flags) => {
+    ])('the health check passes while the proxy runs, and fails when the proxy hangs (%s)', async (flags) => {
       await podman.run('--detach', '--name=proxy', ...LOCKED_DOWN, IMAGE, 'proxy', ...flags.split(' '))
       await untilLogged('proxy', 'ready')
       await checkHealth('proxy')
@@ -138,7 +138,7 @@ describe.skipIf(!hasPodman)('the container image', () => {
       await expect(checkHealth('proxy')).rejects.toThrow('unhealthy')
     })
 
-    it('is healthy with TLS, behind an init process and a shell', async () => {
+    it('the health check passes for a TLS proxy that runs under an init process and a shell', async () => {
       const tls = '--cert certs/node1.crt --key certs/node1.key'
       const script = `ringcache init && ringcache cert init && ringcache proxy --embedded ${tls}`
       const flags = ['--init', '--workdir=/app/data', '--entrypoint=sh']
@@ -147,7 +147,7 @@ describe.skipIf(!hasPodman)('the container image', () => {
       await checkHealth('proxy')
     })
 
-    it('fails the health check if the container also runs a node that is not serving', async () => {
+    it('the health check fails if the container also runs a node that is not serving', async () => {
       const script = 'ringcache start -c /etc/ringcache/cluster.yaml -n node1 & ringcache proxy --embedded'
       const flags = ['--hostname=node1', '--network=none', '--volume=./docker:/etc/ringcache:ro']
       await podman.run('--detach', '--name=both', ...flags, '--entrypoint=sh', IMAGE, '-c', script)
@@ -157,7 +157,7 @@ describe.skipIf(!hasPodman)('the container image', () => {
   })
 
   describe('with compose.yaml', () => {
-    it('neither loses nor duplicates a write while a killed node restarts in a new container', async () => {
+    it('no write is lost or duplicated when a killed node restarts in a new container', async () => {
       await composeUp()
       const written = await client('write', THREE)
       const counted = client<{ acknowledged: number; failed: number; sum: number }>('count', THREE)
@@ -174,7 +174,7 @@ describe.skipIf(!hasPodman)('the container image', () => {
       expect(await command(COMPOSED[0], 'status')).toContain('3 of 3 up')
     })
 
-    it('restores a folder backup into new nodes, as the guide describes', async () => {
+    it("the guide's steps restore a backup from a folder into new nodes", async () => {
       await composeUp()
       const written = await client('write', THREE)
       await command(COMPOSED[0], 'backup create before-upgrade --to ./backups')

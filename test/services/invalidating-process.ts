@@ -13,7 +13,7 @@ import { PATIENT } from '../support/runner/patience.ts'
 export interface InvalidatingMethods {
   /** @returns the id of the process */
   start: { params: { nodes: readonly string[]; url: string; products: number }; result: number }
-  /** Stops the changes and reads. The invalidator keeps running. */
+  /** Stops changing prices and reading pages. The invalidator keeps running. */
   rest: { params: null; result: null }
   work: { params: null; result: null }
 }

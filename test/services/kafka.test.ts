@@ -68,7 +68,10 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the message bus between 
     return end
   }
 
-  /** The offset that `us` has committed for the messages of `eu`, in a topic with one partition. */
+  /**
+   * Returns the Kafka offset up to which the site `us` has committed the messages from the site `eu`. The topic must
+   * have a single partition.
+   */
   async function committed(topic: string): Promise<bigint | undefined> {
     const groups = [`ringcache/${topic}/us/eu`]
     const [group] = await broker.administer((admin) => admin.listConsumerGroupOffsets({ groups }))
@@ -119,8 +122,8 @@ describe.skipIf(missingKafka() !== undefined)('Kafka as the message bus between 
     for (const count of [1, 2, 3, 4, 5, 6]) {
       const topics = [{ name: topic, count, assignments: null }]
       if (count > 1) await broker.administer((admin) => admin.createPartitions({ topics }))
-      // Open a new writer, which learns the new partition count at once, whereas the running reader learns it seconds
-      // later.
+      // Open a new writer, so that it uses the new partition count at once. The running reader learns of the new
+      // partitions only seconds later.
       const eu = await open('eu', topic)
       for (const text of [`${count}a`, `${count}b`]) {
         sent.push(text)

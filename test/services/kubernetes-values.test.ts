@@ -154,7 +154,7 @@ describe.skipIf(!existsSync(HELM))('the Helm chart', () => {
     expect([pod.serviceAccountName, find('RoleBinding').subjects[0].name]).toEqual(['mine', 'mine'])
   })
 
-  it('renders the same pods if --reuse-values supplies the defaults of the first chart version', () => {
+  it('renders the same pods when it is upgraded from its first version with --reuse-values', () => {
     const chart = join(folder(), 'chart')
     cpSync(CHART, chart, { recursive: true })
     const values = parse(readFileSync(join(CHART, 'values.yaml'), 'utf8'))

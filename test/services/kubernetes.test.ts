@@ -105,8 +105,8 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
       'needs one of the roles admin',
     )
 
-    // Perform a rolling update with snapshots disabled. The probes alone must ensure that the next pod stops only when
-    // no data can be lost.
+    // Perform a rolling update with snapshots disabled. The data then survives only if the Kubernetes probes delay the
+    // stop of each pod until the cluster can safely lose that pod.
     const before = await templateOf(site)
     await install(site, 'config.snapshots=null')
     const updated = await templateOf(site)
@@ -133,7 +133,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     expect(await count()).toBe('200')
   })
 
-  it('applies changed access rules and regions on upgrade and rollback, and rejects an invalid change as a whole', async () => {
+  it('applies changes to access rules and regions during `helm upgrade` and `helm rollback`', async () => {
     const site = await createNamespace('edits')
     const notes = await install(site, 'replicas=1')
     const [pod] = podsOf(site, 1) as [Pod]
@@ -194,7 +194,7 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     ['config.groups.pages.factor=2', true],
     ['config.groups.pages.factor=1', false],
     ['config.groups.pages.nodes={ringcache-0}', false],
-  ])('with %s, decides whether pods wait for `ringcache cluster safe` (expected: %s)', async (setting, waits) => {
+  ])('makes pods wait for `ringcache cluster safe` only if all data is replicated (%s, waits: %s)', async (setting, waits) => {
     const values = ['-f', join(folder, 'values.json'), '--set', setting]
     const rendered = await api.helm('template', SET, CHART, ...values)
     expect(rendered.includes('ringcache cluster safe')).toBe(waits)
@@ -209,8 +209,8 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     const pods = podsOf(site, 3)
     const [first] = pods as [Pod]
     const zones = ['north', 'south', '3']
-    // Start the first pod before any pod is scheduled to a machine. This pod creates the cluster, so it must wait for
-    // the other pods.
+    // Start the first pod before any pod is scheduled to a machine. This pod creates the cluster, so it must wait until
+    // the other pods are scheduled and their zones are known.
     const founder = first.start()
     for (const [i, zone] of zones.entries()) {
       await api.call('/api/v1/nodes', {

@@ -27,10 +27,10 @@ import type { InvalidatingMethods } from './invalidating-process.ts'
 const APPLICATION = fileURLToPath(new URL('./invalidating-process.ts', import.meta.url))
 const PORT = 21435
 const ROWS = 100_000
-/** The number of rows that the applications use. The number is small, so that each row is changed and read often. */
+/** The number of rows that the applications use. Few rows are used so that each row is changed and read often. */
 const BUSY_ROWS = 200
 
-describe.skipIf(!postgresInstalled)('invalidators of several applications', () => {
+describe.skipIf(!postgresInstalled)('PostgreSQL invalidation with several applications', () => {
   const url = postgresUrl(PORT)
   const pool = new pg.Pool({ connectionString: url }).on('error', () => {})
   const number = async (text: string): Promise<number> =>
@@ -110,7 +110,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     await server?.stop()
   })
 
-  it('leave no stale entry after all applications are killed and restarted', async () => {
+  it('no stale entry remains after all applications are killed and restarted', async () => {
     const kill = async (): Promise<void> => {
       await Promise.all(apps.map(({ remote }) => remote[Symbol.asyncDispose]()))
       await fill(10)
@@ -123,7 +123,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     await expectConsistentAfterFault(kill, restart, [])
   })
 
-  it.each([0, 1])('keep working while application %i is paused', async (index) => {
+  it.each([0, 1])('invalidation continues while application %i is paused', async (index) => {
     const [paused, other] = [apps[index], apps[1 - index]] as [(typeof apps)[number], (typeof apps)[number]]
     const pause = async (): Promise<void> => {
       process.kill(paused.pid, 'SIGSTOP')
@@ -136,7 +136,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     expect((await compare(BUSY_ROWS)).outdated).toEqual([])
   })
 
-  it('leave no stale entry when a cache node is killed', async () => {
+  it('no stale entry remains after a cache node is killed', async () => {
     await expectConsistentAfterFault(
       () => nodes.kill('node1').then(() => commits(20)),
       async () => {},
@@ -150,7 +150,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     await until(isWhole, 200)
   })
 
-  it('catch up after a cluster outage of 30 s, and hold no transaction open during the outage', async () => {
+  it('the invalidators wait out a 30 s cache outage without an open transaction, and then catch up', async () => {
     const signalAll = async (signal: NodeJS.Signals): Promise<void> => {
       for (const { child } of nodes.nodes) child.kill(signal)
     }
@@ -165,7 +165,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     await expectConsistentAfterFault(outage, () => signalAll('SIGCONT'))
   })
 
-  it('survive a crash of the database', async () => {
+  it('no stale entry remains after the database crashes', async () => {
     await expectConsistentAfterFault(
       () => server.kill(),
       () => server.start(),
@@ -176,7 +176,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     )
   })
 
-  it('do not miss a long transaction that commits after many newer transactions', async () => {
+  it('the invalidators do not miss a long transaction that commits after many newer transactions', async () => {
     const session = await pool.connect()
     await session.query(`begin; update products set cents = cents + 1 where id = ${BUSY_ROWS}`)
     await expectConsistentAfterFault(
@@ -190,7 +190,7 @@ describe.skipIf(!postgresInstalled)('invalidators of several applications', () =
     expect(await compare(BUSY_ROWS + 1)).toEqual({ cached: BUSY_ROWS, outdated: [] })
   })
 
-  it('process an UPDATE of 100,000 rows from psql', async () => {
+  it('the invalidators handle an UPDATE of 100,000 rows from psql', async () => {
     await fill(ROWS)
     await promisify(execFile)('psql', [url, '-X', '-c', 'update products set cents = cents + 1'])
     await until(async () => (await backlog()) === 0, 200)

@@ -144,7 +144,7 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
       ])
     })
 
-    it("leaves a partition's inherited triggers alone when it is applied to that partition", async () => {
+    it('can be applied to a table partition without changing the triggers that the partition inherits', async () => {
       const { sql, open } = await database()
       await sql(`create table orders (id integer, cents integer) partition by list (id);
         alter table orders attach partition products default; ${migration({ table: 'orders' }).up} ${migration().up}`)
@@ -203,7 +203,7 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
     const LOST = expect.stringContaining('invalidations may be lost')
 
     it.each(['table ringcache_invalidations', 'function ringcache_invalidate'])(
-      'is recreated after `drop %s`, with an error that says invalidations may be lost',
+      'the invalidator repairs the outbox after `drop %s`, and reports that invalidations may be lost',
       async (what) => {
         const { sql, as, open, urlOf } = await database()
         await sql('alter table products owner to app')
@@ -215,7 +215,7 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
       },
     )
 
-    it('is recreated together with its dropped schema, but the dropped triggers are not', async () => {
+    it('the invalidator recreates a dropped schema and its outbox, but not the triggers', async () => {
       const { sql, open, objects } = await database()
       await sql(`create schema own; ${migration({}, 'own').up}`)
       const { follows, errors, invalidator } = await open({ schema: 'own', triggers: [PRODUCTS] })
@@ -225,7 +225,7 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
       await expect(invalidator.check()).rejects.toThrow('are missing')
     })
 
-    it('is detected at startup, and also after another session has already recreated the table', async () => {
+    it('the invalidator reports the drop even if it happened before startup or the table was already recreated', async () => {
       const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
       onTestFinished(() => warn.mockRestore())
       const { sql, open } = await database()
@@ -241,7 +241,7 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
         .toEqual([expect.stringContaining('is left out'), LOST])
     })
 
-    it("causes an error with repair instructions if the invalidator's role may not recreate the table", async () => {
+    it('the invalidator reports repair instructions if its role may not recreate the table', async () => {
       const { sql, open, urlOf } = await database()
       await sql(`${migration().up} grant all on ringcache_invalidations to carrier;
         revoke create on schema public from public`)
@@ -252,8 +252,8 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
     })
   })
 
-  describe('the default settings of a database session', () => {
-    it('do not make the invalidator abort SERIALIZABLE transactions', async () => {
+  describe('unusual session defaults', () => {
+    it('the invalidator causes no serialization failures if sessions default to SERIALIZABLE', async () => {
       const { sql, open, poolOf } = await database()
       await sql(`${migration().up} ${create('rates')}`)
       const pool = poolOf({ options: '-c default_transaction_isolation=serializable' })
@@ -267,7 +267,7 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
       await expect(session.query('commit')).resolves.toMatchObject({ command: 'COMMIT' })
     })
 
-    it("cannot make the application's functions shadow PostgreSQL's built-in functions", async () => {
+    it("the invalidator calls PostgreSQL's built-in functions even if the search_path shadows them", async () => {
       const { sql, open, poolOf } = await database()
       const trap = (signature: string, type: string): string =>
         `create function public.${signature} returns ${type} language plpgsql as $$ begin raise 'trapped'; end $$;`
@@ -278,7 +278,7 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
       expect(await follows()).toBe(true)
     })
 
-    it("do not impose their timeouts on the invalidator, and stay unchanged in the application's pool", async () => {
+    it("the invalidator ignores the timeouts of the application's sessions, and leaves them unchanged", async () => {
       const { sql, open, poolOf, column } = await database()
       const pool = poolOf({ max: 1, options: '-c lock_timeout=1 -c statement_timeout=1500' })
       const SHOW = `select current_setting(name) from unnest(array['search_path', 'lock_timeout', 'statement_timeout']) as name`
@@ -293,7 +293,7 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
       expect([errors, await settings()]).toEqual([[], before])
     })
 
-    it('prevent the invalidator from starting if they make the session read-only', async () => {
+    it('the invalidator refuses to start if its session is read-only', async () => {
       const { sql, open, poolOf, column } = await database()
       const pool = poolOf({ options: '-c default_transaction_read_only=on' })
       await expect(open({ pool })).rejects.toThrow(/read-only.*connect to the primary/)
@@ -322,7 +322,7 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
   })
 
   describe('after a failover', () => {
-    it('the invalidator drops a connection that has become read-only, even if its outbox looks empty', async () => {
+    it('the invalidator replaces a connection that has become read-only, even if the outbox looks empty', async () => {
       const [former, next] = [await database(), await database()]
       for (const { sql } of [former, next]) await sql(migration().up)
       const pool = former.poolOf({ max: 1 })
@@ -372,7 +372,7 @@ describe.skipIf(!postgresInstalled)('PostgreSQL invalidation in a shared databas
     expect(await follows(raise('heir'))).toBe(true)
   })
 
-  it('row security on the outbox causes an error if no policy lets the invalidator see the rows', async () => {
+  it('the invalidator reports an error if row security hides the outbox rows from it', async () => {
     const { sql, open, urlOf, poolOf } = await database()
     await sql(`${migration().up} grant all on ringcache_invalidations to carrier`)
     const pool = poolOf({ connectionString: urlOf('carrier'), options: '-c row_security=off' })

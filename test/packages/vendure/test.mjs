@@ -2,8 +2,8 @@
  * Tests examples/vendure with two Vendure servers that share one PostgreSQL database and a cluster of three nodes.
  *
  * Each scenario makes a change through the first server, and returns a function that checks whether the second server
- * sees the change. The shared database alone must never make that check pass. To prove this, the same scenarios also
- * run on two servers with Vendure's default cache.
+ * sees the change. As a control, the scenarios also run with Vendure's default cache, where the check must fail. This
+ * proves that the change arrives through ringcache, and not through the shared database.
  */
 
 import assert from 'node:assert/strict'
@@ -132,7 +132,7 @@ describe("with Vendure's default cache", () => {
   after(stopServers)
 
   for (const [name, scenario] of Object.entries(SCENARIOS)) {
-    test(`${name} is not visible to the other server`, async () => {
+    test(`the second server does not notice ${name}`, async () => {
       const shows = await scenario(() => {})
       assert.equal(await shows(), false)
     })
@@ -152,7 +152,7 @@ describe('RingcacheStrategy', () => {
       return (await strategy.get(key)) === value
     })
 
-  test('works before init, and again after destroy and init', async () => {
+  test('works before init() is called, and can be initialized again after destroy()', async () => {
     await store('early', 1)
     await strategy.destroy()
     await assert.rejects(strategy.get('early'), { code: 'CLOSED' })
@@ -160,7 +160,7 @@ describe('RingcacheStrategy', () => {
     assert.equal(await strategy.get('early'), 1)
   })
 
-  test('accepts long keys and times to live in milliseconds, where 0 means no expiry', async () => {
+  test('accepts long keys, and interprets `ttl` as milliseconds with 0 meaning no expiry', async () => {
     await store('k'.repeat(2000), 1)
     await store('day', 1, { ttl: 86_400_000 })
     assert.equal(Math.round((await cache.ttl('day')) / 3_600_000), 24)
@@ -168,7 +168,7 @@ describe('RingcacheStrategy', () => {
     assert.equal(await cache.ttl('ever'), Number.POSITIVE_INFINITY)
   })
 
-  test('throws and removes the old value if the cache refuses a write', async () => {
+  test('removes the old value and throws an error if the cache refuses a write', async () => {
     await store('refused', 'old')
     await assert.rejects(strategy.set('refused', 'new', { tags: [''] }), { code: 'INVALID_ARGUMENT' })
     assert.equal(await strategy.get('refused'), undefined)
@@ -205,11 +205,11 @@ describe('with ringcache', () => {
   after(stopServers)
 
   for (const [name, scenario] of Object.entries(SCENARIOS)) {
-    test(`${name} is visible to the other server`, async () => {
+    test(`the second server notices ${name}`, async () => {
       await until(await scenario(() => {}))
     })
 
-    test(`${name} is visible to the other server even if the session's primary is killed`, async (t) => {
+    test(`the second server notices ${name}, even if the cache node that serves the session is killed`, async (t) => {
       const shows = await scenario(async (token) => {
         const { id, child } = await primaryOf(token)
         child.kill('SIGKILL')
