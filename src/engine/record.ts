@@ -95,8 +95,8 @@ export function graceOf(words: Uint32Array, at: number): number {
 }
 
 /**
- * Writes the draft's record at word `at`.
- * @param largeIndex the position of the draft's large value in `LargeValues`, if the value is large
+ * Writes the new entry described by `draft` into the log, as a record that starts at word `at`.
+ * @param largeIndex the position of the entry's value in `LargeValues`, if the value is large
  */
 export function writeRecord(
   draft: EntryDraft,

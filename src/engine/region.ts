@@ -33,7 +33,10 @@ export interface RegionParts extends Pick<PolicyParts, 'table' | 'memory' | 'byt
 }
 
 export interface RegionStats {
-  /** The region's entries and bytes in the partitions for which this node is primary, as counted towards budgets. */
+  /**
+   * `entries` and `bytes` measure the usage that counts towards the region's budget. They cover only the partitions for
+   * which this node is primary.
+   */
   readonly entries: number
   readonly bytes: number
   readonly budgetEntries: number
@@ -45,7 +48,7 @@ export interface RegionStats {
 
 export class Region {
   readonly id: number
-  /** The region's index in the engine's catalog, which is stored in each record. */
+  /** The region's index in the engine's catalog. Each stored entry refers to its region by this index. */
   readonly slot: number
   policy: EvictionPolicy
   /** Whether the region's entries are exempt from eviction. */
@@ -53,7 +56,7 @@ export class Region {
   /** This node's limits on the region's bytes and entries. A value of 0 means no limit. */
   budgetBytes = 0
   budgetEntries = 0
-  /** The maximum size of key plus value, above which an entry is evicted immediately. 0 means no limit. */
+  /** The size limit for an entry's key plus value, or 0 for no limit. A larger entry is evicted immediately. */
   entryBytesMax = 0
   entries = 0
   bytes = 0
@@ -62,12 +65,12 @@ export class Region {
   /** The region's entry count and byte count for each partition slot, for primary and follower partitions alike. */
   #stored: Float64Array = new Float64Array(0)
   /**
-   * The region's entries for each partition slot, if the region is pinned (never evicted). No eviction policy tracks
-   * such entries.
+   * The lists of the region's entries, one per partition slot. Only a pinned (never evicted) region needs these lists,
+   * because no eviction policy tracks its entries.
    */
   readonly #pinned = new Map<number, EntryList>()
   readonly #policyParts: PolicyParts
-  /** The policy that takes new entries, and its name. */
+  /** The eviction policy to which new entries are added. `#currentName` is the name of that policy. */
   #current: ReplaceablePolicy
   #currentName: EvictionPolicyName
   /** The most recently requested policy. The switch to this policy begins once no other switch is in progress. */

@@ -26,11 +26,11 @@ export interface Segment {
 /** The pool keeps up to `IDLE_MIN` idle segments, or `IDLE_SHARE` of the segments in use if that is more. */
 const IDLE_MIN = 4
 const IDLE_SHARE = 1 / 8
-/** The number of idle segments kept while memory is near its limit, which is enough for compaction. */
+/** The number of idle segments to keep while memory is near its limit. Compaction needs no more than this number. */
 const IDLE_UNDER_PRESSURE = 2
 /** The limit on idle memory kept for large values. It fits four values of the default maximum size. */
 const TURNOVER_BYTES_MAX = 64 * 1024 * 1024
-/** The number of `trim` calls, about 2 s, over which the pool measures how many segments stayed idle. */
+/** The pool measures how many segments stay idle during a window of this many `trim` calls (about 2 s). */
 const WINDOW_TRIMS = 40
 
 export class SegmentPool {
@@ -121,8 +121,8 @@ export class SegmentPool {
   }
 
   /**
-   * Releases idle segments to free `bytes` bytes. If even all idle segments would not suffice, a few are kept, because
-   * a node whose memory stays full cannot allocate other segments for new records.
+   * Releases idle segments to free `bytes` bytes. If releasing all of them would not free enough, the pool keeps a few.
+   * Memory stays full in that case, so the node could not allocate another segment for new records.
    */
   #release(bytes: number): void {
     const remaining = this.#idle.length - Math.ceil(bytes / this.segmentBytes)
@@ -145,7 +145,10 @@ export function memoryFull(memory: MemoryAccount): CacheError {
   )
 }
 
-/** Charges `bytes` for columns and tables to the account. @throws CacheError OVERLOADED if there is no room */
+/**
+ * Charges `bytes` to the memory account, for the engine's internal tables and their column arrays.
+ * @throws CacheError OVERLOADED if there is no room
+ */
 export function chargeMemory(memory: MemoryAccount, bytes: number): void {
   if (!memory.makeRoom(bytes)) throw memoryFull(memory)
   memory.add('engine', bytes)

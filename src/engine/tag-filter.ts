@@ -15,15 +15,15 @@ import { hashBits } from './tag-index.ts'
 const TAGS_PER_WORD = 1.6
 const TAGS_MIN = 48
 /**
- * A filter has room for at least one tag per this many entries. A rebuild therefore visits at most this many entries
- * for each tag added since the previous rebuild.
+ * Sets a minimum filter size: room for one tag per `ENTRIES_PER_TAG` entries of the partition. The minimum keeps
+ * rebuilds rare, so that they visit at most this many entries per added tag.
  */
 const ENTRIES_PER_TAG = 32
 
 class Bits {
   readonly words: Uint32Array
   readonly tagsMax: number
-  /** The number of added tags that set at least one new bit. */
+  /** The estimated number of distinct tags. An added tag is counted only if it sets at least one new bit. */
   tags = 0
 
   constructor(tagsMax: number) {
@@ -67,7 +67,7 @@ export class TagFilter {
   }
 
   /**
-   * Returns whether the filter was sized for far more tags than its rebuild has found.
+   * Returns whether the rebuilt filter has room for far more tags than it holds.
    * @param entries the number of entries in the partition
    */
   isTooLarge(entries: number): boolean {
@@ -137,16 +137,19 @@ export class TagFilters {
     this.#words[partition] = filter?.words
   }
 
-  /** Returns false if certainly no entry of the partition carries the tag. */
+  /**
+   * Returns whether an entry of the partition may carry the tag. False positives are possible, but false negatives are
+   * not.
+   */
   mayHave(partition: number, tagHash: number): boolean {
     const words = this.#words[partition]
     return words !== undefined && has(words, hashBits(tagHash))
   }
 
   /**
-   * Runs the check of `mayHave` on hundreds of partitions at once, to find the partitions that may contain any of the
-   * tags.
-   * @returns their positions in `partitions`
+   * Finds the partitions that may contain any of the tags. This is the bulk form of `mayHave`, for hundreds of
+   * partitions.
+   * @returns the indexes of those partitions in `partitions`
    */
   select(partitions: Int32Array, tagHashes: readonly number[]): number[] {
     const selected: number[] = []

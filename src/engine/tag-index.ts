@@ -1,14 +1,15 @@
 /**
  * Finds the entries of one partition that carry a tag.
  *
- * The index is a sorted sequence of (tag, entry) pairs, in which 26 bits of its hash represent the tag. The sequence is
- * divided into leaves, and no call works on more than two leaves. A leaf is one array of runs, and each run is a tag
- * followed by the numbers of its entries. An entry therefore takes 4 bytes for each tag that it shares with other
- * entries, and 8 bytes for a unique tag. The newest pairs of a leaf are buffered in an unsorted tail, which is merged
- * once it reaches a sixteenth of the leaf's size.
+ * The index is a sorted sequence of (tag, entry) pairs. Each tag is represented by 26 bits of its hash. The sequence is
+ * divided into leaves, and no call works on more than two leaves.
  *
- * Pairs are not removed when their entries are, so callers must check each candidate. Once half of the pairs may be
- * dead, the following merges remove the dead pairs, leaf by leaf.
+ * A leaf is one array of runs, and each run is a tag followed by the numbers of its entries. An entry therefore takes 4
+ * bytes for each tag that it shares with other entries, and 8 bytes for a unique tag. New pairs first go into the
+ * leaf's unsorted tail. The tail is merged into the runs once it reaches a sixteenth of the leaf's size.
+ *
+ * Removing an entry leaves its pairs in the index, so callers must check each entry that the index returns. Once half
+ * of the pairs may be outdated, each leaf drops its outdated pairs in its next merge.
  */
 
 import type { MemoryAccount } from '../kernel/memory-account.ts'
@@ -114,8 +115,8 @@ export class TagIndex {
       this.#dead = 0
     }
     this.#merge(at)
-    // Also remove the outdated pairs of one other leaf. A leaf is otherwise cleaned only when it gets new pairs, which
-    // never happens if its tags are no longer used.
+    // Also remove the outdated pairs from one other leaf. Without this step, a leaf would be cleaned only when it gets
+    // new pairs, so a leaf whose tags are no longer used would never be cleaned.
     if (this.#dirtyLeaves > 0) this.#merge(this.#leaves.findIndex(({ isDirty }) => isDirty))
   }
 
@@ -128,10 +129,10 @@ export class TagIndex {
   }
 
   /**
-   * Visits the entries of one leaf that may carry the tag, starting at entry `from`, until `visit` returns true. The
-   * same entry may be visited twice.
-   * @returns the cursor for the next call, which is `from` if `visit` stopped this call, and TAGGED_END if no entries
-   * remain
+   * Calls `visit` for the entries that may carry the tag, starting at entry `from`, until `visit` returns true. Each
+   * call of `some` covers only one leaf of the index. The same entry may be visited twice.
+   * @returns the `from` for the next call, or TAGGED_END if no entries remain. If `visit` returned true, `from` is
+   * returned unchanged.
    */
   some(tagHash: number, from: EntryIndex, visit: (e: EntryIndex) => boolean): EntryIndex {
     const bits = hashBits(tagHash)

@@ -67,11 +67,11 @@ export const PENDING_MAX = 256
 const HISTORY_TAGS_MAX = 1024
 const HISTORY_TAGS_MIN = 16
 /**
- * The number of columns in a history row. The columns are:
+ * The number of columns in the table of past invalidations, which has one row per tag. The columns are:
  * - the hash of the tag
  * - the time of the tag's last invalidation
- * - the time of the last invalidation that allows no stale reads
- * - the time at which stale reads end for the later invalidations
+ * - the time of the last strict invalidation, which allows no stale reads
+ * - the time until which entries invalidated after that strict invalidation may still be read as stale
  */
 const COLUMNS = 4
 const NO_END_MS = Number.MAX_SAFE_INTEGER
@@ -83,11 +83,13 @@ export class TagInvalidations {
   /** The unfinished clear operations (removals by key prefix), in log order. */
   readonly clears: PendingClear[] = []
   /**
-   * The invalidation time assumed for tags that are not in the history, because they may have been dropped from it.
-   * Entries created up to this time count as invalidated for those tags.
+   * A tag that is missing from the history of invalidations counts as invalidated at this time. The history has a
+   * limited size, so it may have dropped the tag.
    */
   floorMs = 0
-  /** The history, as a hash table with linear probing. Each row has `COLUMNS` numbers. */
+  /**
+   * The history of when each tag was invalidated, as a hash table with linear probing. Each row has `COLUMNS` numbers.
+   */
   #rows: Float64Array = new Float64Array(0)
   #count = 0
 
@@ -96,10 +98,10 @@ export class TagInvalidations {
   }
 
   /**
-   * Adds a pending invalidation.
-   * @param tagHash the hash of the tag, or undefined to leave the invalidation out of the history
-   * @param settled pending invalidations up to this sequence number are dropped, because the primary has removed their
-   * entries
+   * Adds a pending invalidation, which hides the tag's entries until the primary has removed them.
+   * @param tagHash the hash of the tag, or undefined to leave the invalidation out of the per-tag history
+   * @param settled the sequence number up to which the primary has removed all invalidated entries. Pending
+   * invalidations up to this number are dropped.
    */
   add(invalidation: PendingInvalidation, tagHash: number | undefined, settled: number): void {
     this.settle(settled)
@@ -108,7 +110,8 @@ export class TagInvalidations {
     const { timeMs, graceMaxMs } = invalidation
     const row = this.#find(tagHash)
     const [, lastMs = 0, , endMs = 0] = row < 0 ? [] : this.#rows.subarray(row, row + COLUMNS)
-    // A row has one end time for all stale entries of the tag, so keep the earliest end time.
+    // If several invalidations of the tag allow stale reads, keep the earliest deadline for those reads. The tag's row
+    // has room for only one deadline.
     if (graceMaxMs === 0) this.#remember(tagHash, timeMs, timeMs, 0)
     else if (endMs > timeMs) this.#remember(tagHash, timeMs, 0, Math.min(endMs, timeMs + graceMaxMs))
     else this.#remember(tagHash, timeMs, lastMs, timeMs + graceMaxMs)
@@ -212,8 +215,8 @@ export class TagInvalidations {
   }
 
   /**
-   * Makes room for another tag in the history. At the size limit, drops the least recently invalidated half of the
-   * tags.
+   * Makes room for another tag in the history of invalidations. If the history is at its size limit, it drops the older
+   * half of its tags, judged by their last invalidation.
    */
   #grow(): void {
     const old = this.#rows

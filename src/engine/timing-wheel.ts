@@ -23,7 +23,10 @@ const TWO_24 = 2 ** LOW_BITS
 const OVERDUE: number = LEVELS * SLOTS
 /** A flag in the `previous` link of a slot's first entry. The low bits of such a link hold the slot number. */
 const IS_FIRST = 0x8000_0000
-/** One call of `advance` may move about `limit` times this many entries between levels of the wheel. */
+/**
+ * Bounds the work of `advance`: one call moves at most about `limit * MOVES_FACTOR` entries between levels of the
+ * wheel.
+ */
 const MOVES_FACTOR = 4
 /** The latest time that can be scheduled. */
 export const EXPIRY_MS_MAX: number = 2 ** 48 - 1

@@ -18,7 +18,10 @@ import { resolved } from './avro/resolution.ts'
 export type AvroSchema = string | object
 
 export interface AvroOptions {
-  /** Earlier and later schemas whose values are read too, by Avro's rules of schema resolution. Default: none. */
+  /**
+   * Other versions of the schema, older or newer. The serializer can also read values written with these schemas,
+   * following Avro's rules of schema resolution. Default: none.
+   */
   readonly alsoReads?: readonly AvroSchema[]
 }
 
@@ -112,8 +115,9 @@ function exactLong(): avsc.Type {
 }
 
 /**
- * Returns a function that reads data of the `writer` schema as `type`. avsc's resolver is faster, but works only if
- * every possible value can be resolved. Otherwise each value is resolved individually.
+ * Returns a function that decodes data written with the `writer` schema and converts it to `type`. The function uses
+ * avsc's fast resolver if every possible value can be converted. Otherwise it converts each value with slower code of
+ * its own.
  */
 function readerOf(type: avsc.Type, writer: avsc.Type): (datum: Buffer) => unknown {
   try {

@@ -151,14 +151,13 @@ export class RingcacheBus {
 }
 
 /**
- * Applies changes to this process's memory layers, and remembers the namespaces seen in changes, so that they can be
- * emptied after messages were lost.
+ * Applies changes to BentoCache's in-memory layers in this process. The class also remembers the namespace of each
+ * change, so that it can empty those namespaces if bus messages are lost.
  */
 class Layers {
   readonly #handler: (change: Change) => unknown
   /**
-   * Maps each namespace to the value that `#gaps`, the count of message losses, had when the namespace was last up to
-   * date.
+   * Records for each namespace how many message losses (`#gaps`) had occurred when the namespace was last up to date.
    */
   readonly #seen = new Map<string | undefined, number>()
   #seenBytes = 0

@@ -39,8 +39,8 @@ export function ringcacheDriver(options: RingcacheDriverOptions): {
 }
 
 /**
- * Implements BentoCache's `L2CacheDriver`. An entry without a time to live never expires, regardless of the region's
- * default, because BentoCache relies on such entries to record invalidated tags.
+ * Implements BentoCache's `L2CacheDriver`. An entry without a time to live never expires, even if the region has a
+ * default time to live. BentoCache records invalidated tags in such entries, so they must not disappear.
  */
 export class RingcacheDriver {
   readonly type = 'l2' as const

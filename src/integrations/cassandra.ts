@@ -151,9 +151,11 @@ class TableStore<V> implements CassandraStore<V> {
   }
 
   /**
-   * Returns the generation of `owner`: a number that ranks its writes above the writes of all earlier owners of the
-   * table. A new owner gets the next number. The numbers are consecutive, so the conditional insert fails if another
-   * owner has taken a number since the read.
+   * Returns the generation number of `owner`. This number ranks the owner's writes above the writes of all earlier
+   * owners of the table.
+   *
+   * For a new owner, the method reads the highest number and claims the next number with a conditional insert. The
+   * insert fails if another owner has claimed that number first.
    */
   generation(owner: string, signal: AbortSignal): Promise<number> {
     const select = `select generation, owner from ${this.#generations} where scope = 0`
@@ -164,8 +166,8 @@ class TableStore<V> implements CassandraStore<V> {
     ): Promise<{ generation: number; owner: string }[]> =>
       execute(select, [], { ...level, fetchSize: 2 ** 31 - 1 })
     return this.#session.use(signal, async (execute) => {
-      // Try an ordinary read first, because an owner's number never changes once it is assigned. Only a new owner needs
-      // the SERIAL read, which involves the other data centres.
+      // Look for the owner's generation number with an ordinary read first. This is safe because an assigned number
+      // never changes. Only a new owner needs the SERIAL read, which involves the other data centres.
       const known = (await read(execute, {})).find((row) => row.owner === owner)
       if (known !== undefined) return known.generation
       for (;;) {
@@ -186,9 +188,11 @@ class TableStore<V> implements CassandraStore<V> {
   }
 
   /**
-   * Writes one row. Cassandra uses the same error code whether the fault lies with the row, the table or the key's
-   * replicas (such as a full disk). After such an error, a no-op update of the same key tests the table and the
-   * replicas. `StoreRefusal` is thrown only if that update succeeds and the row then fails again.
+   * Writes one row, and throws `StoreRefusal` if Cassandra rejects the row itself.
+   *
+   * Cassandra reports a bad row with the same error code as a problem with the table or the replicas, such as a full
+   * disk. To tell these cases apart, the method sends a no-op update of the same key. The row is at fault only if that
+   * update succeeds and the write then fails again.
    */
   async #writeRow(execute: Execute, { key, stamp, json, bytes }: EncodedRow): Promise<void> {
     const replace = `begin unlogged batch
@@ -208,8 +212,8 @@ class TableStore<V> implements CassandraStore<V> {
   }
 
   /**
-   * Returns whether the table has rows written by the store, by sampling one row. Rows that other programs insert have
-   * 0 in the `stamp` column.
+   * Samples one row to find out whether this store has written to the table. A row that another program inserted is
+   * recognized by a 0 in the `stamp` column.
    */
   async #hasStamps(execute: Execute): Promise<boolean> {
     const [row] = await execute<{ stamp: unknown }>(`select stamp from ${this.#table} limit 1`, [])
@@ -229,7 +233,10 @@ class TableStore<V> implements CassandraStore<V> {
     return { key, stamp: String(stamp), json, bytes }
   }
 
-  /** Creates the missing tables. If both tables exist, the user needs no permission to create tables. */
+  /**
+   * Creates the data table and the `generations` table if they are missing. If both exist, the database user needs no
+   * permission to create tables.
+   */
   async #createTables(execute: Execute, keyspace: string, table: string, generations: string): Promise<void> {
     const columnsOf = (
       name: string,

@@ -29,7 +29,8 @@ const PROMOTIONS: Readonly<Record<string, readonly string[]>> = {
 }
 
 /**
- * Converts a value from the writer's type to the reader's type. All unions in the writer's type must be wrapped.
+ * Converts a value from the writer's type (`from`) to the reader's type (`to`). Unions in the value must be in avsc's
+ * wrapped form, `{ branchName: value }`.
  * @param place names the value in error messages
  * @throws ValueMismatch
  */

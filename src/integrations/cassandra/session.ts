@@ -65,8 +65,8 @@ const CONFIG_ERROR = 0x2300
 const UNPREPARED = 0x2500
 
 /**
- * The default request options. Conditional inserts assign each table owner a unique number, and need SERIAL. With
- * LOCAL_SERIAL, two data centres could assign the same number twice.
+ * The default request options. The serial consistency must be SERIAL, because the store assigns unique numbers with
+ * conditional inserts. With LOCAL_SERIAL, two data centres could assign the same number.
  */
 const DEFAULTS: RequestOptions = { prepare: true, isIdempotent: true, serialConsistency: SERIAL }
 
@@ -76,8 +76,8 @@ const DEFAULTS: RequestOptions = { prepare: true, isIdempotent: true, serialCons
  */
 const REQUESTS_MAX = 128
 /**
- * Size classes that limit the bytes in flight. Small values and medium values each total at most 8 MiB, and larger
- * values are sent one at a time.
+ * Values are divided into three size classes, to limit the bytes in flight. At most 8 MiB of small values and 8 MiB of
+ * medium values are in flight at once. Larger values are sent one at a time.
  */
 const SMALL_BYTES_MAX = 64 * 1024
 const MEDIUM_BYTES_MAX = 1024 * 1024
@@ -197,7 +197,10 @@ export class Session {
   }
 }
 
-/** Returns whether Cassandra rejected a request without changing anything, because its data or table is invalid. */
+/**
+ * Returns whether Cassandra rejected a request because of invalid data or an invalid table. Such a request has changed
+ * nothing.
+ */
 export function isInvalid(error: unknown): boolean {
   return innermost(error).code === INVALID
 }
