@@ -37,7 +37,10 @@ import {
 } from './session-members.ts'
 import { timeToLive } from './time-to-live.ts'
 
-/** The tombstone that replaces a destroyed session. `DESTROYED_TTL` keeps it for longer than a request takes. */
+/**
+ * The tombstone that replaces a destroyed session. It is kept for `DESTROYED_TTL`, so that it outlasts requests that
+ * are still running.
+ */
 const DESTROYED = 'null'
 const DESTROYED_TTL = '1h'
 /**
@@ -70,11 +73,14 @@ interface Loaded {
   /** The stored session, as far as the request knows. */
   stored: Members
   version: Version | undefined
-  /** The request's latest save, for which the next save waits. */
+  /** The request's most recent save of the session. The next save waits for this promise. */
   saving: Promise<void>
 }
 
-/** A session of @fastify/session. Regenerating such a session keeps its key and changes its `generation`. */
+/**
+ * A session of @fastify/session. When such a session is regenerated, its key stays the same but its `generation` field
+ * changes.
+ */
 interface FastifySession extends SessionData {
   readonly __fastifySessionMetadata?: { readonly generation?: string }
 }
@@ -188,8 +194,9 @@ export class RingcacheStore extends Store {
   }
 
   /**
-   * Returns the store's state for a session object. A session that the request has just created gets an empty state.
-   * Any other object that did not come from this store has no state, and saving it overwrites the stored session.
+   * Returns the state that the store tracks for a session object. If the request has just created the session, the
+   * state is empty. Returns undefined for any other object that this store did not load. Saving such an object
+   * overwrites the stored session.
    */
   #loadedOf(session: object): Loaded | undefined {
     const known = this.#loaded.get(session)
@@ -208,8 +215,8 @@ export class RingcacheStore extends Store {
       const merged = mergeMembers(stored, loaded?.seen ?? stored, now, systemClock.wallMs())
       const ttl = this.#remaining(merged)
       if (ttl === 'passed') return this.#destroy(sid)
-      // Make the write conditional on the value's version. Another request's `touch` changes the entry's version, but
-      // must not count as a conflict.
+      // Write only if the stored value is unchanged. Use `valueVersion` rather than `version`, so that another
+      // request's `touch`, which changes only the expiry, does not count as a conflict.
       const when = version === undefined ? 'absent' : { valueVersion: version }
       const result = await cache.set(key, textOf(merged), { ttl, when })
       if (result.ok) {
@@ -259,7 +266,8 @@ export class RingcacheStore extends Store {
     const key = this.#prefix + sid
     const [, entry] = await Promise.all([cache.expire(key, ttl), cache.getEntry(key, { read: 'primary' })])
     if (entry === undefined) return
-    // Correct the new expiry if another request has destroyed the session or changed its lifetime.
+    // The expiry that was just set is wrong if another request has destroyed the session or changed its lifetime.
+    // Correct the expiry in those cases.
     const data = parseSession(entry.value, key)
     if (data === undefined) await cache.expire(key, DESTROYED_TTL)
     else if (cookieChanged(membersOf(data), now))
@@ -325,8 +333,8 @@ export class RingcacheStore extends Store {
 }
 
 /**
- * Parses the session and sets its cookie's expiry from the cache entry, because `touch` renews only the entry's expiry
- * and not the stored cookie.
+ * Parses a stored session, and copies the cache entry's expiry into the session's cookie. The expiry in the stored
+ * cookie may be outdated, because `touch` renews only the cache entry.
  */
 function sessionOf(entry: Entry<unknown> | undefined, key: string): SessionData | undefined {
   const data = parseSession(entry?.value, key)

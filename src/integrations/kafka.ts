@@ -40,8 +40,8 @@ const SASL_OPTIONS = [
 ]
 
 /**
- * Creates a Kafka bus to pass to `synchronizer`. The bus connects when its synchronizer is elected. Broker failures are
- * reported to the synchronizer's `onError`, and the failed operation is retried.
+ * Creates a Kafka bus to pass to `synchronizer`. The bus connects only once that synchronizer has been elected as the
+ * active instance. Broker failures are reported to the synchronizer's `onError`, and the failed operation is retried.
  *
  * @throws CacheError INVALID_ARGUMENT for a wrong option, or CONFIGURATION on a release of Node.js that the Kafka
  * client does not support

@@ -18,8 +18,8 @@ import { handlerOver, type NextCacheHandler } from './next/handler.ts'
 export type { NextCacheHandler }
 
 /**
- * Creates the cache handler for Next.js. Make the result the default export of the file that `cacheHandler` and
- * `cacheHandlers` name.
+ * Creates the cache handler for Next.js. Export the result as the default export of a file, and set the Next.js options
+ * `cacheHandler` and `cacheHandlers` to that file.
  *
  * A cluster failure never fails a request. The failure is reported as a process warning, and a failed invalidation is
  * retried until it succeeds. The handler connects immediately, except during `next build`, which does not use the

@@ -25,8 +25,8 @@ export class Checkpoints {
   }
 
   /**
-   * Returns the latest committed checkpoint. Each checkpoint records the topic's partition count, which only grows, so
-   * the checkpoint with the highest count is the latest.
+   * Returns the latest committed checkpoint, which is the checkpoint with the highest `partitionCount`. This works
+   * because a topic's partition count only grows.
    * @param count the current number of partitions in the topic
    */
   async read(count: number): Promise<Checkpoint | undefined> {

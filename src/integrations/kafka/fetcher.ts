@@ -52,7 +52,8 @@ export class Fetcher implements Partitions {
         topics: [{ topicId, partitions }],
         maxWaitTime,
       })
-      // A broker leaves out the partitions in which nothing has changed.
+      // The response may lack some of the requested partitions, because a broker omits partitions in which nothing has
+      // changed.
       for (const answer of responses[0]?.partitions ?? []) {
         const lane = lanes.find(({ partition }) => partition === answer.partitionIndex)
         if (lane !== undefined) this.#take(lane, answer)

@@ -125,8 +125,8 @@ class ReadAttempt {
     const imported = Promise.all([this.#imports.at(-1), ...imports]).then(() => {
       this.#imported = checkpoint ?? this.#imported
     })
-    // Prevent an unhandled rejection. The promise rejects only after the bus is closed, and by then it is possible that
-    // no caller awaits it.
+    // Prevent an unhandled rejection. `imported` can reject only after the bus has closed, when there may be no caller
+    // left to await it.
     imported.catch(() => {})
     this.#imports.push(imported)
   }

@@ -20,8 +20,8 @@ export interface WrittenMessage {
 }
 
 /**
- * In a run of equal heartbeats, one in `REPEAT_EVERY` is written as a short repeat and one in `FULL_EVERY` is written
- * in full. The other heartbeats are dropped.
+ * While a site's heartbeats stay the same, most are shortened or dropped. One in `FULL_EVERY` is written in full. In
+ * between, one in `REPEAT_EVERY` is written as a short reference to that full heartbeat, and the others are dropped.
  */
 const REPEAT_EVERY = 2
 const FULL_EVERY = 120
@@ -45,8 +45,9 @@ export class HeartbeatShortener {
   }
 
   /**
-   * Returns what to write to the topic for this message. An unchanged heartbeat is usually shortened to a reference to
-   * the last full heartbeat, or skipped, in which case the result is undefined.
+   * Returns the form in which this message is written to the topic, or undefined if the message should be skipped. A
+   * heartbeat that equals the previous heartbeat is usually either skipped or shortened to a reference to the last full
+   * heartbeat.
    */
   shorten(message: Uint8Array): WrittenMessage | undefined {
     const heartbeat = heartbeatOf(message)

@@ -14,7 +14,10 @@ import { missingDriver, unlessAborted } from '../stores/store-calls.ts'
 import { Client, closeClient } from './client.ts'
 import type { KafkaOptions } from './options.ts'
 
-/** The message keys and the partition hash under which one site writes its messages about one region. */
+/**
+ * Specifies where in the topic one site writes its messages about one region: under which message keys, and to which
+ * partition.
+ */
 export interface Place {
   readonly key: Buffer
   /** The message key of shortened heartbeats (repeats). Earlier releases skip messages with this key. */
@@ -123,9 +126,10 @@ export class Topic {
   }
 
   /**
-   * Returns client settings for the first bootstrap broker that returns the topic's metadata. The Kafka client alone
-   * would stay with the first address that accepts a connection, which may be a proxy for a broker that is down. The
-   * brokers are probed from a random starting point, in case one broker gives outdated answers.
+   * Probes the bootstrap brokers, and returns client settings for the first broker that delivers the topic's metadata.
+   * Without the probe, the Kafka client would keep using the first address that accepts a connection, even a proxy
+   * whose broker is down. Probing starts at a random broker, so that a broker with outdated answers is not chosen every
+   * time.
    */
   async #findWorkingBroker(closed: AbortSignal): Promise<Kafka.BaseOptions> {
     const { length } = this.#brokers

@@ -36,15 +36,15 @@ export interface Lane {
   readonly partition: number
   /** The offset at which the next fetch starts. */
   offset: bigint
-  /** The offset of the next message that will be written, as the last fetch has reported. */
+  /** The end offset of the partition, according to the last fetch. */
   end: bigint | undefined
   readonly waiting: Stored[]
 }
 
 export interface Partitions {
   /**
-   * Returns the topic's partition count. The count may be a few seconds old, but is at least the count with which any
-   * fetched message was written.
+   * Returns the topic's partition count. The result may be a few seconds old, but is never below the partition count in
+   * the header of any fetched message.
    */
   count(): Promise<number>
   /** Returns the offset of the first message at or after `timeMs`, or the end offset if there is no such message. */
@@ -57,8 +57,8 @@ export interface Partitions {
 }
 
 /**
- * How long the old partitions are still read after the partition count has increased. Within this time the writing site
- * learns the new count (in 5 s), and its last message to the old partition arrives or fails.
+ * How long the reader keeps reading a site's old partitions after the topic has gained partitions. The time allows the
+ * writing site to learn the new partition count (5 s), and to finish or fail its last write to the old partition.
  */
 export const SETTLE_MS = 30_000
 /**

@@ -65,8 +65,9 @@ export class Writer {
   }
 
   /**
-   * Returns whether a reader can still find the full heartbeat to which the shortened heartbeat at `repeat` refers. The
-   * full heartbeat may have been deleted, or may be in a partition that the site no longer uses.
+   * Returns whether the last full heartbeat is still readable. Readers need that heartbeat to expand the shortened
+   * heartbeat at position `repeat`. The full heartbeat may have been deleted, or may be in a partition that the site no
+   * longer uses.
    */
   async #isHeartbeatReadable(repeat: Address | undefined): Promise<boolean> {
     const last = this.#last

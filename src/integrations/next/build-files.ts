@@ -12,7 +12,7 @@ import { RecentBytes } from './recent.ts'
 
 export interface BuiltPage extends IncrementalEntry {
   readonly path: string
-  /** Whether this is a fallback shell, which is shared by all pages of a route with parameters. */
+  /** Whether this is a fallback shell: the prerendered part that all pages of a route with parameters share. */
   readonly isFallback: boolean
   /** The revalidation period of a fallback shell, in seconds. */
   readonly revalidate?: number | false | undefined
@@ -108,9 +108,9 @@ export class BuildFiles {
   }
 
   /**
-   * Returns whether the build stored the page under its cache key, as builds with `adapterPath` do. Files that contain
-   * `routeCacheLastModified` do not count, because a server without ringcache wrote them at run time under the same
-   * names.
+   * Returns whether the build wrote this page to a file named after `key`, as builds with `adapterPath` do. A server
+   * without ringcache writes files with the same names at run time. Those files contain `routeCacheLastModified`, and
+   * are ignored.
    */
   async #isBuiltAt(key: string): Promise<boolean> {
     const meta: Meta = JSON.parse(await this.#fs.readFile(`${this.#folder}${key}.meta`, 'utf8'))
@@ -131,7 +131,9 @@ export class BuildFiles {
     return this.#manifest
   }
 
-  /** Returns the path of the file that marks a page as outdated. The next build removes it by emptying the folder. */
+  /**
+   * Returns the path of the file that marks a page as outdated. The file lasts until the next build empties the folder.
+   */
   #noteOf(path: string): string {
     return `${this.#folder}/ringcache-outdated-${digest(path)}`
   }

@@ -1,10 +1,11 @@
 /**
- * Serves the pages prerendered by the build until they are invalidated or rendered again. Next.js itself decides when a
- * page is too old.
+ * Serves the pages prerendered by the build until they are invalidated or rendered again. Next.js itself checks whether
+ * a page is due for revalidation.
  *
- * A route that awaits its `params` outside of Suspense has an empty fallback shell. Only `next build` may render such a
- * shell, and at run time Next.js fails the request instead. An empty shell is therefore always served. When the shell
- * is outdated, only its cached data is removed.
+ * An empty fallback shell is an exception, and is always served. (A fallback shell is the prerendered part that all
+ * pages of a route share. It is empty if the route awaits its `params` outside of Suspense.) Only `next build` can
+ * render such a shell, so a miss at run time would fail the request. An outdated empty shell is served without its
+ * cached data.
  */
 
 import { BuildFiles, type BuiltPage } from './build-files.ts'
@@ -39,7 +40,10 @@ export class BuildPages {
     this.#record = new BuildRecord(results, ports)
   }
 
-  /** Opens the build's files and starts tracking its invalidations. `find` returns no page before this call. */
+  /**
+   * Opens the build's files, and starts tracking invalidations of its prerendered pages. `find` returns no page before
+   * this call.
+   */
   open(build: string, context: HandlerContext): void {
     if (context.fs === undefined) return
     this.#files ??= new BuildFiles(context.fs, context)
@@ -58,8 +62,8 @@ export class BuildPages {
 
   async find(key: string, { kind, isFallback = false }: GetContext): Promise<BuiltPage | undefined> {
     const page = await this.#files?.page(key, kind)
-    // Accept a partially prerendered (postponed) shell even if no fallback was requested. During a navigation, Next.js
-    // requests the route's shell as if it were an ordinary page.
+    // Return a partially prerendered page (one with `postponed` state) even if `isFallback` does not match. During a
+    // navigation, Next.js requests a route's fallback page as if it were an ordinary page.
     return page?.isFallback === isFallback || page?.value?.postponed !== undefined ? page : undefined
   }
 

@@ -33,12 +33,14 @@ import { LIFE_MS_MAX, type Results, type Start, writeRecord } from './results.ts
 const POLL_MS = 1000
 const SETTLE_MS = 3 * POLL_MS
 /**
- * The number of attempts to read the marker entry that detects invalidations of the build's pages. If the entry is
- * missing every time, the process stops serving prerendered pages. This happens in a region that evicts each new entry
- * immediately.
+ * How many times the process looks for the marker entry with which it detects invalidations of prerendered pages. If
+ * the entry is missing every time, the process stops serving those pages. This can happen in a region that evicts each
+ * new entry immediately.
  */
 const TRIES = 3
-/** An implicit tag of every page that has at least one data tag, that is, a tag that does not name a path. */
+/**
+ * A tag that is implicitly added to every page that has a data tag. A data tag is any tag that does not name a path.
+ */
 const WITH_DATA = 'ringcache:data'
 const PRIMARY = { read: 'primary' } as const
 
@@ -46,9 +48,9 @@ export class BuildRecord {
   readonly #results: Results
   readonly #ports: NextPorts
   /**
-   * The key of the marker entry that this process writes at startup, in order to detect later invalidations. All
-   * instances of a build agree on one such entry, but only after the first request, when Next.js reveals which build is
-   * running.
+   * The key of the marker entry that this process writes at startup to detect later invalidations. The entry is a
+   * candidate for the single marker that all instances of a build share. The instances choose that marker only after
+   * the first request, because Next.js does not identify the build earlier.
    */
   readonly #own: Promise<string | undefined>
   #build: string | undefined
@@ -56,7 +58,8 @@ export class BuildRecord {
   #agreeing: Promise<string> | undefined
   #settled: Promise<void> = Promise.resolve()
   /**
-   * The tags known to be permanently outdated. These can be WITH_DATA, EVERY_RESULT, and one tag per prerendered page.
+   * Prerendered pages with any of these tags are permanently outdated. The set can contain WITH_DATA, EVERY_RESULT, and
+   * the tags of individual pages.
    */
   readonly #outdated = new Set<string>()
   /**
@@ -106,10 +109,10 @@ export class BuildRecord {
   }
 
   /**
-   * Returns the freshness of a prerendered page with these tags.
+   * Checks whether a prerendered page with these tags has been invalidated.
    *
-   * If the cluster does not answer, the result has no `start` and is based on the invalidations that this process
-   * remembers. The freshness is then `unknown` if the process may have forgotten an invalidation.
+   * If the cluster does not answer, the check uses only the invalidations that this process remembers, and `start` is
+   * omitted. If the process may also have forgotten an invalidation, `freshness` is `unknown`.
    */
   async check(tags: readonly string[]): Promise<{ freshness: Freshness | 'unknown'; start?: Start }> {
     const names = [EVERY_RESULT, ...tags, ...(tags.every(isPathTag) ? [] : [WITH_DATA])]
@@ -141,7 +144,10 @@ export class BuildRecord {
     return Math.min(...ends) <= this.#ports.clock.monotonicMs() ? 'gone' : 'stale'
   }
 
-  /** Returns catch-all tags that cover any invalidation that the size-limited maps may have dropped. */
+  /**
+   * Returns catch-all tags to treat as invalidated when `#pathsGoneMs` or `#dataGoneMs` is full. A full map may have
+   * dropped invalidations, and the catch-all tags cover every page that could be affected.
+   */
   #forgotten(): string[] {
     if (this.#pathsGoneMs.size >= RECENT_MAX) return [EVERY_RESULT]
     return this.#dataGoneMs.size >= RECENT_MAX ? [WITH_DATA] : []
@@ -185,9 +191,9 @@ export class BuildRecord {
   }
 
   /**
-   * Finds the marker entry that all instances use to detect invalidations of the build's pages. A pointer under a fixed
-   * key names that marker. If the pointer or the marker is missing, this process proposes the oldest marker that it
-   * knows.
+   * Finds the marker entry that all instances share to detect invalidations of prerendered pages. The marker's key is
+   * stored in a well-known entry of the build. If either entry is missing, this process proposes the oldest marker that
+   * it knows as the shared marker.
    */
   async #elect(cache: Cache): Promise<{ key: string; isAfterLoss: boolean }> {
     const name = `next:build:${hashIfTooLong(this.#build ?? '')}`
@@ -203,9 +209,9 @@ export class BuildRecord {
   }
 
   /**
-   * Switches to the marker entry `key` for detecting invalidations. A marker reflects only invalidations made after it
-   * was written, so the known invalidations are sent again. Even the first marker needs this, because the cluster may
-   * have been unavailable since this process started.
+   * Starts using the marker entry `key` to detect invalidations, and resends all known invalidations to the cluster.
+   * Resending is necessary because a marker detects only invalidations that are newer than itself. Even the process's
+   * first marker may be too new, if the cluster was unavailable at startup.
    */
   #adopt(key: string, isAfterLoss: boolean): void {
     this.#agreed = key

@@ -1,12 +1,12 @@
 /**
  * Keeps local copies of the results that this process has recently read or rendered, as a fallback for cluster outages.
- * Without ringcache, a Next.js instance would answer from such copies, even while its data source is down.
+ * The built-in cache of Next.js also keeps such copies, and serves them even while the data source is down.
  *
  * Invariants:
- * - A copy is used only after a read from the cluster has failed, and only as a stale result, so Next.js immediately
+ * - A copy is used only after a read from the cluster has failed. The copy is returned as stale, so Next.js immediately
  *   renders the result again.
- * - A copy is not used after the cluster has reported a miss, or after this process has made or been notified of an
- *   invalidation of one of the copy's tags.
+ * - A copy is not used after the cluster has reported a miss for its key.
+ * - A copy is not used once this process knows that one of the copy's tags was invalidated.
  */
 
 import { type PackedValue, packed } from '../../adapters/system/packed-value.ts'
@@ -23,7 +23,7 @@ interface Copy {
   readonly result: PackedValue<Result<unknown>>
   /** The random id of the stored result, if the copy was read from the cluster. */
   readonly id: number | undefined
-  /** The monotonic time up to which the result reflects all invalidations. */
+  /** A monotonic time at which the result was up to date. Only later invalidations affect this copy. */
   readonly sinceMs: number
   readonly bytes: number
 }

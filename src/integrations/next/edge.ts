@@ -1,9 +1,9 @@
 /**
- * The stub of `ringcache/next` for the edge runtime (export condition `edge-light`), which has no sockets. The stub
- * imports nothing.
+ * The stub of `ringcache/next` for the edge runtime (export condition `edge-light`). That runtime has no sockets, so
+ * the stub imports nothing.
  *
- * Next.js bundles the cache handler into middleware and edge routes. The Next.js server, however, passes them the
- * request's cache, which uses the real handler, so the stub only has to exist.
+ * The stub exists only because Next.js bundles the cache handler into middleware and edge routes. At run time, that
+ * code gets its cache from the Next.js server, which uses the real handler.
  */
 
 import type { NextCacheHandler } from './handler.ts'

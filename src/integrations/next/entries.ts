@@ -18,7 +18,9 @@ export type IncrementalValue = {
   readonly headers?: Readonly<Record<string, unknown>> | undefined
   readonly revalidate?: number | false | undefined
   readonly html?: string
-  /** The state of a partial prerender: the prefix `LENGTH:`, a render state of that length, and then cached data. */
+  /**
+   * The state of a partially prerendered page, in the format `<length of render state>:<render state><cached data>`.
+   */
   readonly postponed?: string | undefined
   readonly segmentData?: ReadonlyMap<string, Uint8Array> | undefined
 } | null

@@ -36,8 +36,8 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
   }
 
   /**
-   * Returns whether the request comes from `res.revalidate`. Any visitor can send the header, so its value must match
-   * the build's secret, and the result is false while the secret is unknown.
+   * Returns whether the request comes from `res.revalidate`, which sets a special header. Any visitor could set that
+   * header too, so its value must match the build's secret. Returns false while the secret is unknown.
    */
   async function isOnDemand(context: HandlerContext): Promise<boolean> {
     const given = context._requestHeaders['x-prerender-revalidate']
@@ -73,7 +73,8 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
         build: () => buildOf(context),
       })
       if (ports.servesBuild) keepCopies(context)
-      // Start tracking the build now, because even an instance that serves no page may invalidate a prerendered page.
+      // Start tracking invalidations of prerendered pages now, rather than at the first page read. An instance may
+      // invalidate such pages without ever serving a page.
       if (knownBuild === undefined && context.fs !== undefined && context.dev !== true) void buildOf(context)
     }
   }
@@ -81,8 +82,8 @@ export function handlerOver(ports: NextPorts): NextCacheHandler {
 }
 
 /**
- * Returns whether the request may run a server action. A script names the action in the `next-action` header, and a
- * form names it in the request body.
+ * Returns whether the request may run a server action. A call from browser JavaScript names the action in the
+ * `next-action` header. A form submission names the action only in the request body.
  */
 function mayRunAction(headers: HandlerContext['_requestHeaders']): boolean {
   return 'next-action' in headers || /form/.test(String(headers['content-type']))
