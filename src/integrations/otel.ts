@@ -154,8 +154,8 @@ function check(options: TracingOptions): void {
 }
 
 /**
- * Returns whether `startTracing` should set up its own SDK. The endpoint variables count only together with
- * `serviceName`, because they may be meant for the application's own SDK.
+ * Returns whether `startTracing` should set up its own SDK. An endpoint in the OTEL_* environment variables is used
+ * only if `serviceName` is given, because the variables may be meant for the application's own SDK.
  */
 function hasEndpoint({ endpoint, serviceName }: TracingOptions): boolean {
   const variables = ['OTEL_EXPORTER_OTLP_ENDPOINT', 'OTEL_EXPORTER_OTLP_TRACES_ENDPOINT']

@@ -48,8 +48,8 @@ export interface PostgresStoreOptions {
   /** The case-sensitive table name, as `table` or `schema.table`, without quotes. */
   readonly table: string
   /**
-   * The key column or columns of an existing table, whose other columns become the properties of a value. Without this
-   * option, the store creates its own table of keys and values.
+   * The key column or columns of an existing table. The table's other columns become the properties of the cached
+   * value. Without this option, the store creates its own table of keys and values.
    */
   readonly key?: string | readonly string[] | undefined
   /**
@@ -107,7 +107,10 @@ interface Known<V> {
   readonly table: Table<V>
   isWritable?: boolean
   begin?: Begin
-  /** Whether a load has met non-default session settings, so that all further loads must run in a transaction. */
+  /**
+   * Whether a load has found that the database session has non-default settings. All further loads then run in a
+   * transaction that overrides those settings.
+   */
   isUnusual?: boolean
 }
 
@@ -117,13 +120,13 @@ class Store<V> implements PostgresStore<V>, TableStore<V> {
   readonly #open: Open<V>
   readonly #stamps: Stamps
   /**
-   * The result of the set-up. Until a set-up has succeeded, each call runs a separate set-up, so that aborting one call
-   * cannot fail another call.
+   * The result of setting up the table, once that has succeeded. Concurrent calls do not share a set-up in progress, so
+   * that aborting one call cannot make another call fail.
    */
   #known: Known<V> | undefined
   /**
-   * The most recent table definition. A failure clears `#known` but not this field, which is needed to find the same
-   * table when the definition is read again.
+   * The most recently read table definition. Unlike `#known`, this field survives a failure, so that the store finds
+   * the same table when it reads the definition again.
    */
   #last: Table<V> | undefined
 

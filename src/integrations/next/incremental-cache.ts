@@ -5,10 +5,10 @@
  * record, a marker entry that detects later invalidations (results.ts). Everything that the request stores under that
  * key refers to this record.
  *
- * A page request keeps the data that it has read or stored, and returns that data again without waiting for the
- * cluster. Waiting would fail the request's background prerender, which needs a lock that Next.js holds during each
- * read. The request therefore reuses even data that is stale or has since been invalidated, but results rendered from
- * such data are not stored.
+ * A page request remembers the data that it has read or stored, and answers repeated reads without waiting for the
+ * cluster. Next.js holds a lock during each read, and the request's background prerender fails if it has to wait for
+ * that lock. The request therefore reuses even stale or invalidated data, but does not store results rendered from such
+ * data.
  */
 
 import { type BuildPages, type BuiltHit, isEmptyShell } from './build-pages.ts'
@@ -44,11 +44,17 @@ interface Read {
 interface Kept {
   /** The tags of the first read of the key. Next.js may use the same key for calls with different tags. */
   readonly tags: readonly string[]
-  /** The data that the request last read or stored. Unless the data is stale, it is no older than `Read.start`. */
+  /**
+   * The data that the request last read or stored under the key. Unless `isStale` is set, the data was up to date when
+   * the marker entry `Read.start` was written.
+   */
   data: Pick<BuiltHit, 'value' | 'isStale'> | undefined
 }
 
-/** The page that a read found. It is remembered because Next.js stores the same value again after a failed render. */
+/**
+ * The page that a read returned. After a failed render, Next.js passes this old page to `set` again, and the handler
+ * must recognize it.
+ */
 interface FoundPage {
   readonly value: IncrementalValue
   /**
@@ -86,8 +92,8 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const { kind, tags = [], softTags = [] } = context
     const key = await this.#keyOf(nextKey, kind)
     if (key === undefined) return null
-    // When reading data, also treat the key as a tag. If `set` cannot replace an entry, it invalidates the tag that is
-    // named after the key.
+    // For data, also check a tag with the same name as the key. `set` invalidates that tag when it cannot replace the
+    // entry.
     const hit = isOfPage(kind)
       ? await this.#readPage(nextKey, key, context)
       : await this.#readData(key, [key, ...tags, ...softTags], context)
@@ -111,9 +117,9 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const read = this.#parts.reads.get(key)
     if (read?.kept !== undefined) read.kept.data = { value: entry, isStale: false }
     const start = kind === 'IMAGE' ? await results.begin() : read?.start
-    // An on-demand revalidation fetches data without reading the cache first. There is then no `start` marker to detect
-    // invalidations during the fetch, so the result cannot be stored. Remove the old entry instead, which makes the
-    // next read fetch again.
+    // Without a `start` marker, invalidations during the fetch cannot be detected, so the new data must not be stored.
+    // This happens in an on-demand revalidation, which fetches without reading the cache first. Remove the old entry in
+    // that case, so that the next read fetches the data again.
     const isReplaced =
       start === undefined
         ? read === undefined && (await results.remove(key))
@@ -163,16 +169,16 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const isOnDemand = await this.#parts.isOnDemand()
     let start =
       isOnDemand || read !== undefined ? read?.start : pageReads.firstStart(key, this.#firstPageRead)
-    // `res.revalidate` only writes the page, so invalidate the page as well. The invalidation also reaches other
-    // builds, and is retried until it succeeds.
+    // For `res.revalidate`, also invalidate the page's tag, because Next.js itself only writes the new page. Unlike the
+    // write, the invalidation reaches other builds and is retried until it succeeds.
     if (isOnDemand) await this.revalidateTag(pageTag)
     results.copies.keep(key, { value: entry, tags }, isOnDemand ? ports.clock.monotonicMs() : beganMs)
     if (start !== undefined && (isOnDemand || start.isShared === true))
       start = await results.renew(start, isOnDemand ? tags : [pageTag, ...tags])
     await (start === undefined ? results.remove(key) : this.#write(key, start, entry, tags))
     const built = await buildPages?.find(nextKey, context)
-    // Stop serving the prerendered page, unless a cluster outage caused this render. Such a render does not prove that
-    // the prerendered page is outdated.
+    // Stop serving the build's prerendered page, because the page has been rendered again. Skip this step if the render
+    // happened only because the cluster was unavailable: the prerendered page may then still be valid.
     if (built !== undefined && (isOnDemand || read?.start !== undefined || start !== undefined))
       await buildPages?.retire(built)
   }
@@ -187,7 +193,8 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const known = isDataOfPage ? this.#reuseKeptData(key, tags, context) : undefined
     if (known !== undefined) return known
     const hit = await results.read<IncrementalEntry>(key, tags)
-    // Image reads are not recorded, because one handler instance serves all images and images have no tags.
+    // Do not add images to `reads`. Images have no tags to check, and the map would keep growing because one handler
+    // instance serves all images.
     if (context.kind === 'IMAGE' || reads.has(key)) return hit
     const start = hit?.isStale === false ? hit.start : await results.begin()
     const kept = isDataOfPage && reads.size < KEPT_MAX ? { tags, data: hit } : undefined
@@ -203,15 +210,16 @@ export class IncrementalCache implements IncrementalCacheHandler {
     const { start, kept } = reads.get(key) ?? {}
     if (kept?.data === undefined || !tags.every((tag) => kept.tags.includes(tag))) return undefined
     void results.checkKept(start, context.tags ?? [])
-    // Also check the key and the soft tags. Results rendered from this data might not carry those tags, so add
-    // EVERY_RESULT: if the check fails, no running render is stored.
+    // Also check whether the key or a soft tag (an implicit tag of the route) was invalidated. If so, EVERY_RESULT
+    // prevents all running renders from being stored. This catch-all tag is needed because a render that uses the data
+    // might not carry the invalidated tag.
     void results.checkKept(start, [EVERY_RESULT, key, ...(context.softTags ?? [])])
     return kept.data
   }
 
   /**
-   * Returns whether the read fetches data for a page, in which case the request may reuse the data. Route handlers and
-   * server actions must not reuse data, because between two reads they might ask another service to invalidate it.
+   * Returns whether the read fetches data for a page. Only such data may be reused within a request. A route handler or
+   * server action must read again, because it may have asked another service to invalidate the data in the meantime.
    */
   #isDataOfPage({ kind, softTags = [] }: GetContext): boolean {
     return kind === 'FETCH' && !this.#parts.mayRunAction && isPage(softTags)
@@ -248,9 +256,9 @@ function isOfPage(kind: string): boolean {
 }
 
 /**
- * Returns whether the soft tags belong to a page rather than a route handler. The soft tags list each folder of the
- * route, then its file, then its URL path. Only the file counts, because a folder or a URL path may also end in
- * `/page`.
+ * Returns whether the soft tags (the implicit tags of a route) belong to a page rather than a route handler. The tags
+ * list the route's folders, then its file, then its URL path. Only the file's tag is tested for the ending `/page`,
+ * because a folder or a URL path may have that ending too.
  */
 function isPage(softTags: readonly string[]): boolean {
   const file = softTags.find(

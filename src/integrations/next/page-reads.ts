@@ -1,11 +1,13 @@
 /**
- * Records the latest page reads in this process. Each read obtains a start record, a marker entry that detects later
- * invalidations (results.ts), and the write of the rendered page needs that record. When Next.js replaces a shell in
- * the background, it reads and writes through different handler instances, so the writer looks up the record here.
+ * Records the latest page reads in this process, so that a page write can find the read that preceded it.
  *
- * The writer uses the first read of the key since its own construction. Both handlers are constructed before the
- * matching read, so the writer finds either that read or an earlier read. In both cases, the start record is older than
- * the render.
+ * A write needs the read's start record, a marker entry that detects later invalidations (results.ts). Usually one
+ * handler instance does both the read and the write. When Next.js replaces a partially prerendered page in the
+ * background, however, it uses two instances.
+ *
+ * The writing instance then looks up the first read of the key since that instance was constructed. Next.js constructs
+ * both instances before the read, so the lookup finds either the right read or an earlier read. Both are safe, because
+ * their start records are older than the render.
  */
 
 import { Recent } from './recent.ts'

@@ -42,8 +42,8 @@ export interface Start {
   readonly key: string
   readonly knownMs: number
   /**
-   * Whether all prerendered pages of the build share this record. Call `renew` before writing a result, because the
-   * write would make the shared record expire with that result.
+   * Whether this marker entry is shared by all prerendered pages of the build. If so, get a separate marker from
+   * `renew` before storing a result. Otherwise the shared marker would expire together with that result.
    */
   readonly isShared?: boolean
 }
@@ -60,7 +60,8 @@ export interface Hit<T> extends Result<T> {
 interface Stored<T> extends Result<T> {
   readonly start: string
   /**
-   * A random id of this result. If a process's local copy already has this id, a hit need not serialize the copy again.
+   * A random id of this result. On a hit, a process compares the id with its local copy, and skips making a new copy if
+   * they match.
    */
   readonly id?: number
 }
@@ -73,8 +74,8 @@ export const MADE_OF_STALE = 'ringcache:stale'
 /** The maximum duration of a render. The result of a longer render is not stored. */
 export const RENDER_MS_MAX = 300_000
 /**
- * If a `'use cache'` result is outdated, the results of the enclosing calls are outdated too. This is tracked through
- * at most this many levels of nesting.
+ * An outdated `'use cache'` result also makes the results of the enclosing calls outdated. This constant limits how
+ * many levels of enclosing calls are tracked.
  */
 export const NESTING_MAX = 3
 /** The maximum time to live. Every result must expire, because the results of an old build are never read again. */
@@ -94,11 +95,12 @@ export class Results {
   readonly #ports: NextPorts
   readonly #invalidations: Invalidations
   /**
-   * Records, for each tag, when a result with that tag was last found to be outdated while in use. A render that was
-   * running at that time and has the tag is not stored.
+   * Keeps renders that may have used an outdated result from being stored. Each map holds, per tag, the last time at
+   * which a result in use turned out to be outdated. A render with that tag is not stored if it was running at that
+   * time.
    *
    * There is one map per nesting depth: map n + 1 covers results that may have been rendered from a result in map n.
-   * The depth is limited, because continuously overlapping renders would otherwise never be stored.
+   * Without a limit on the depth, overlapping renders could keep each other from being stored forever.
    */
   readonly #outdatedMs = Array.from({ length: NESTING_MAX }, () => new Recent<number>())
   /** The calls of `checkShared` and `checkKept` that are under way. */
@@ -132,8 +134,9 @@ export class Results {
     if (hit !== undefined) return hit
     const copy = this.copies.find<T>(key, furtherTags)
     if (copy === undefined) return undefined
-    // Prevent all running renders from being stored, because they may use this copy, which another process may have
-    // invalidated. Otherwise, if the cluster recovers before such a render ends, outdated data would be cached.
+    // Prevent all running renders from being stored. They may use this local copy, and another process may have
+    // invalidated the copy. If the cluster recovered before such a render ended, the render would put outdated data
+    // into the cache.
     this.#markOutdated(0, [EVERY_RESULT])
     return { ...copy, start: undefined, isStale: true }
   }
@@ -162,7 +165,7 @@ export class Results {
   /**
    * Stores a result unless it may be outdated, and returns whether it was stored.
    * @param lifeSeconds the time to live, or undefined for the maximum
-   * @param softTags the soft tags of the render, unless the result's tags already include them
+   * @param softTags the implicit tags of the rendered route. Omit them if `result.tags` already includes them.
    */
   async write<T>(
     key: string,
@@ -190,21 +193,23 @@ export class Results {
       ])
       return true
     })
-    // Remove the old result if the new result was not stored. Every refresh may fail in the same way, because the
-    // result is too large or its `start` entry is evicted. The stale result would then be served until it expires.
+    // If the new result was not stored, remove the old result. Otherwise the old result could be served as stale until
+    // it expires, because later attempts to replace it may fail too. This happens if the new result is too large, or if
+    // its `start` entry keeps being evicted.
     if (isStored !== true) await this.remove(key)
     return isStored === true
   }
 
   /**
-   * Checks whether a result was invalidated while it was being computed, and if so, prevents running renders with any
-   * of its tags from being stored.
+   * Checks whether a result was invalidated while it was being computed. If so, running renders that have any of the
+   * result's tags will not be stored.
    *
    * Next.js shares a pending result with other renders. A render that began after the invalidation would not notice by
    * itself that the shared result is outdated.
    *
    * Call this method twice: as soon as the result is complete, and again once no further render can receive the result.
-   * @param start the marker entry written before the result was computed. Without it, the result counts as invalidated.
+   * @param start the marker entry that was written before the computation began. If `start` is undefined, the result
+   * counts as invalidated.
    */
   async checkShared(
     start: Start | undefined,
@@ -277,8 +282,9 @@ export class Results {
   }
 
   /**
-   * Runs a task against the cluster, and returns undefined if it fails. The task runs outside the request's async
-   * context, where Next.js would treat the client's clock reads as dynamic data.
+   * Runs a task against the cluster, and returns undefined if the task fails. The task runs outside the request's async
+   * context. Inside that context, Next.js would notice that the client reads the clock, and would treat the render as
+   * dynamic.
    */
   attempt<R>(task: (cache: Cache) => Promise<R>): Promise<R | undefined> {
     return inSharedContext(async ({ clock }) => {
@@ -294,7 +300,9 @@ export class Results {
     }, this.#ports)
   }
 
-  /** Registers a running check. `write` waits for all registered checks. */
+  /**
+   * Registers a freshness check that is in progress. `write` waits for all registered checks before it stores a result.
+   */
   #check<R>(check: Promise<R>): Promise<R> {
     this.#checks.add(check)
     return check.finally(() => this.#checks.delete(check))
@@ -304,7 +312,10 @@ export class Results {
     for (const tag of tags) this.#outdatedMs[depth]?.set(tag, this.#ports.clock.monotonicMs())
   }
 
-  /** Returns the lowest nesting depth at which any of the tags was marked as outdated since the render began, or -1. */
+  /**
+   * Checks whether a result with any of the tags turned out to be outdated after the render began. Returns the index of
+   * the first map in `#outdatedMs` that records such a result, or -1 if no map does.
+   */
   #markedDepth(start: Start, tags: readonly string[]): number {
     return this.#outdatedMs.findIndex((marks) =>
       [EVERY_RESULT, ...tags].some((tag) => (marks.get(tag) ?? -1) >= start.knownMs),
@@ -312,9 +323,11 @@ export class Results {
   }
 
   /**
-   * Returns the tags that may have been invalidated since `start`. Soft tags (the implicit tags of a route) are checked
-   * one by one. Some are common to all pages, so reporting them needlessly would prevent all running renders from being
+   * Returns the tags that may have been invalidated since `start`. Running renders with a returned tag will not be
    * stored.
+   *
+   * Each soft tag (an implicit tag of the route) is checked separately. Some soft tags are common to all pages, so
+   * returning them needlessly would discard every running render.
    */
   async #outdatedAmong(
     start: Start | undefined,
@@ -322,8 +335,9 @@ export class Results {
     softTags: readonly string[],
   ): Promise<readonly string[]> {
     if ((await this.#freshnessIfKnown(start, [...tags, ...softTags])) === 'fresh') return []
-    // If the `start` entry is missing, return only the result's own tags. A region that is out of space may evict this
-    // entry during every slow call, which must not prevent all other renders from being stored.
+    // If the `start` entry is missing, report only the result's own tags as outdated, and not the route's implicit
+    // tags. Those implicit tags would keep all other renders from being stored. In a full region, that could happen
+    // after every slow call, because the `start` entry is evicted during the call.
     const record = start && (await this.attempt((cache) => cache.get(start.key, { read: 'primary' })))
     if (record === undefined) return tags
     const groups = [tags, ...[EVERY_RESULT, ...softTags].map((tag) => [tag])]

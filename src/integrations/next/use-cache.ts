@@ -40,21 +40,23 @@ interface Prepared {
   /** The marker entry that detects invalidations during the render, or undefined if the entry could not be written. */
   readonly start: Start | undefined
   /**
-   * Whether `start` was written for a render that is still running. If so, later misses must not replace `start`. A
-   * render needs a `start` that is older than itself, so a slow render could otherwise never be stored.
+   * Whether `start` belongs to a render that is still running. If so, later misses must not replace `start` with a
+   * newer marker. A render is stored only if it began after its marker was written, so a slow render would never be
+   * stored.
    */
   readonly isUnused: boolean
   readonly softTags: readonly string[]
   /**
-   * The time at which the first render after the `get` ended. A render that begins later had no `get` of its own, and
-   * is not stored. Next.js causes such renders for the key that it uses for root params.
+   * The time at which the first render after the key's last `get` ended. A render that begins after this time is not
+   * stored, because no `get` has prepared for it. Next.js starts such renders for the cache key that it uses for root
+   * params.
    */
   readonly usedMs?: number
 }
 
 /**
- * The minimum size that an entry of `prepared` counts towards the map's limit. An entry may count for more, because its
- * soft tags contain the request path.
+ * Each entry of `prepared` counts as at least this many bytes towards the map's size limit. An entry can be larger,
+ * because its `softTags` contain the request path.
  */
 const PREPARED_BYTES = 2048
 
@@ -100,21 +102,24 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
       return
     }
     const { softTags, usedMs } = known
-    // Discard a render that began before the `start` marker existed, because the marker could miss an invalidation. No
-    // other request can be using that render: the marker comes from a `get`, and Next.js does not call `get` while it
-    // shares a running render of the key.
+    // Do not store a render that began before the `start` marker was written, because the marker cannot detect earlier
+    // invalidations.
+    //
+    // There is no need to call `checkShared`, because no other request is using this render. The newer marker proves
+    // that Next.js called `get` during the render, which it never does while it shares a render between requests.
     if (known.start !== undefined && known.start.knownMs > beganMs) return
     if (usedMs !== undefined && beganMs > usedMs) return
     remember(key, { ...known, isUnused: false, usedMs: usedMs ?? clock.monotonicMs() })
-    // Set `knownMs` to the time at which the render began, although the marker entry may be much older. Results that
-    // were found outdated before that time cannot have gone into this render, so they must not prevent it from being
-    // stored.
+    // Set `knownMs` to the time at which this render began, even if the marker entry is much older. `results.write`
+    // discards a render if a related result turned out to be outdated after `knownMs`. Results found outdated before
+    // this render began are irrelevant, because the render cannot have used them.
     const start = known.start && { key: known.start.key, knownMs: beganMs }
     await Promise.all([
       start !== undefined && results.write(key, start, rendered, rendered.value.expire, softTags),
       results.checkShared(start, rendered.tags, softTags),
     ])
-    // Check again after the write, because other requests can join the call until `set` resolves.
+    // Check for invalidations again after the write, because Next.js keeps sharing the result with other requests until
+    // `set` resolves.
     await results.checkShared(start, rendered.tags, softTags)
   }
 
@@ -128,8 +133,9 @@ export function createUseCacheHandler(results: Results, { clock, timeOriginMs }:
       const { bytes, ...times } = hit.value
       const entry = { ...times, tags: [...hit.tags], value: streamOf(bytes) }
       if (!hit.isStale) return entry
-      // Backdate the stale entry so that Next.js refreshes it. `revalidate` is lowered only to 1 s, because pages that
-      // use this entry inherit its tags and its `revalidate`, and the value must be valid for a page.
+      // Make Next.js refresh the stale entry by backdating it and lowering its `revalidate` period. The period is
+      // lowered to 1 s rather than 0, because it must be valid for a page. Pages that use the entry inherit its period
+      // and its tags.
       return {
         ...entry,
         tags: [...hit.tags, MADE_OF_STALE],
@@ -172,7 +178,8 @@ async function read(
 function streamOf(bytes: Uint8Array): ReadableStream<Uint8Array> {
   return new ReadableStream({
     start(controller) {
-      // Enqueue a copy, because a downstream byte stream detaches the buffer, which other values may share.
+      // Enqueue a copy of the bytes. A downstream byte stream detaches the buffer that it receives, and the original
+      // buffer may also hold other values.
       controller.enqueue(new Uint8Array(bytes))
       controller.close()
     },

@@ -18,7 +18,10 @@ import {
 } from '../../adapters/system/diagnostics-channels.ts'
 import type { NodePart, SendMessage, WorkMessage } from '../../observability/call-observer.ts'
 
-/** The maximum number of child spans for node work per call. A call with many keys may send thousands of operations. */
+/**
+ * The maximum number of child spans that one call gets for the work done on nodes. The limit is needed because a call
+ * with many keys may send thousands of operations.
+ */
 const NODE_SPANS_MAX = 32
 const OPEN = Symbol('ringcache span')
 /** Reads that resolve to `undefined` or `false` if there is no entry. */
@@ -29,8 +32,8 @@ interface OpenSpan {
   /** The context in which `span` is the active span. */
   context: Otel.Context
   /**
-   * The offset that converts monotonic time to wall-clock time. Nested spans share one offset, because separate
-   * readings of the wall clock could shift them against each other by up to a millisecond.
+   * The offset that converts monotonic time to wall-clock time. Nested spans share one offset. If each span read the
+   * wall clock itself, the spans could be misaligned by up to a millisecond.
    */
   readonly originMs: number
   readonly startMs: number
@@ -149,8 +152,8 @@ export class Spans {
   #node({ context, originMs, startMs }: OpenSpan, part: NodePart): void {
     const { node, address, isWrite, workMs, refusal } = part
     const endMs = originMs + systemClock.monotonicMs()
-    // Clamp the queue time to fit within the call, because after a stall the node knows only an upper bound of the
-    // wait.
+    // Clamp the queue time that the node reported, so that it fits within the call. A node that has stalled knows only
+    // an upper bound, and may report too much.
     const queueMs = Math.max(0, Math.min(part.queueMs, endMs - startMs - workMs))
     const attributes = {
       'ringcache.node': node,

@@ -54,12 +54,13 @@ export type Begin = (query: Query, sql: string) => Promise<{ readonly isSecured:
 export interface Table<V> {
   readonly relation: Relation
   /**
-   * `stamps` and `generations` are quoted table names. The first table has the column `stamp`, a number that orders the
-   * writes of a key. The second table numbers each recreation of the region, so that those numbers keep rising.
+   * The quoted names of the two tables that order writes:
+   * - `stamps` holds, for each key, the ordering number (stamp) of its last write.
+   * - `generations` counts how often the region was recreated, so that a recreated region uses higher stamps.
    */
   readonly stamps: string
   readonly generations: string
-  /** The mapping between columns and value properties. It is set only for an existing application table. */
+  /** Maps the table's columns to the properties of a cached value. Undefined for the store's own key-value table. */
   readonly layout?: Layout
   faultOfKey?(key: string): string | undefined
   /** Loads the values of the keys. @throws the errors of `checkLoad` */

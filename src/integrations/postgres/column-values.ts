@@ -32,8 +32,8 @@ export function hasUnknownType(column: Column): boolean {
 }
 
 /**
- * Returns whether a property still equals the loaded column value, allowing for the conversions that happen in the
- * cache and the application.
+ * Returns whether a property of a cached value (`member`) still equals the value loaded from its column. Type
+ * conversions by the cache or the application do not count as changes.
  * @param isLocal whether the column ignores the time zone offset of a time
  */
 export function isUnchanged(member: unknown, loaded: unknown, isLocal: boolean): boolean {

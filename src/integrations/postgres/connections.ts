@@ -165,8 +165,8 @@ export class Connections {
         throw error
       }
     }
-    // Ignore the `error` event, because without a listener it would crash the process. A lost connection is noticed
-    // anyway, because the statement fails too.
+    // Add an empty `error` listener, because an unhandled `error` event would crash the process. A lost connection is
+    // still noticed, because the running statement fails too.
     client.on('error', ignore)
     let isSound = true
     try {
@@ -203,8 +203,8 @@ export class Connections {
   }
 
   /**
-   * Converts a driver error to a ringcache error with advice. No message includes the URL, which may contain a
-   * password. The driver's messages name the host.
+   * Converts a driver error to a ringcache error with advice. The message omits the connection URL, which may contain a
+   * password. The driver's own message already identifies the host.
    */
   #toStoreError(error: unknown): Error {
     if (error instanceof CacheError || error instanceof StoreRefusal) return error

@@ -299,8 +299,8 @@ export class ExistingTable<V> implements Table<V> {
   }
 
   /**
-   * Returns the value's defined properties. A property without a column is refused, unless its column was dropped after
-   * the value was written to the cache.
+   * Returns the properties of the value that are not undefined. Throws if a property has no column, unless the column
+   * was dropped after the value was written to the cache.
    */
   #membersOf({ key, value, columnBits = 0n }: TableRow<V>): Map<string, unknown> {
     if (!isRow(value)) throw this.#refusal(key, 'the value is not an object with columns as its members')
@@ -310,16 +310,17 @@ export class ExistingTable<V> implements Table<V> {
     )
     if (foreign.length === 0) return given
     const unlisted = foreign.find((name) => this.relation.columns.some((column) => column.name === name))
-    // Refuse the row only temporarily, because another release of the application may list the column, or a migration
-    // may add it.
+    // Refuse the row, but allow later retries. Another release of the application may list the missing column in
+    // `columns`, or a migration may add the column to the table.
     if (unlisted !== undefined)
       throw this.#refusal(
         key,
         `the member ${quoteKey(unlisted)} is not in the option \`columns\``,
         TemporaryRefusal,
       )
-    // Accept the unknown properties if at least as many columns have been dropped since the value was cached. Names
-    // cannot be compared, because PostgreSQL does not keep the name of a dropped column.
+    // Properties without a column are acceptable if their columns were dropped after the value was cached. PostgreSQL
+    // does not keep the name of a dropped column, so compare only the number of such properties with the number of
+    // dropped columns.
     const dropped = this.relation.dropped.filter((number) => (columnBits >> BigInt(number)) & 1n)
     if (dropped.length >= foreign.length) return given
     throw this.#refusal(key, `it has no column ${foreign.map(quoteKey).join(' or ')}`, TemporaryRefusal)
