@@ -17,8 +17,8 @@ export type Members = ReadonlyMap<string, string>
 export const NO_MEMBERS: Members = new Map()
 
 /**
- * The difference in milliseconds up to which two cookie lifetimes count as equal. express-session recomputes the
- * lifetime for each request from two clock readings, so it varies slightly.
+ * Two cookie lifetimes count as equal if they differ by at most this many milliseconds. The lifetime varies slightly
+ * between requests, because express-session recomputes it from two clock readings.
  */
 const LIFETIME_TOLERANCE_MS = 1000
 

@@ -1,4 +1,7 @@
-/** Converts the time to live of other libraries, which is in milliseconds. An omitted value or 0 means no expiry. */
+/**
+ * Converts a time to live from the format of other libraries to ringcache's format. Those libraries use milliseconds,
+ * and an omitted value or 0 means no expiry.
+ */
 
 /** ringcache's longest time to live. A longer time is converted to "never expires". */
 const CENTURY_MS = 100 * 365 * 24 * 3_600_000

@@ -1,7 +1,9 @@
 /**
- * Decides which scheduled time of a job to run: the latest due time, unless its start deadline has passed. Earlier
- * times count as missed, and so do times that passed during the previous run. A job never runs twice concurrently, and
- * missed runs are not made up.
+ * Decides whether a scheduled job should run now.
+ *
+ * If several runs are due, only the latest is started, and only if its start deadline has not passed. The other runs
+ * count as missed, and are not made up later. A run that becomes due during the previous run is missed too, so a job
+ * never runs twice concurrently.
  */
 
 import type { JobRecord } from '../topology/jobs.ts'
@@ -19,7 +21,7 @@ export type Due =
       readonly reason: string
     }
 
-/** The limit for counting missed runs, which are enumerated one by one at about ten microseconds each. */
+/** Counting of missed runs stops at this number, because computing each missed run takes about ten microseconds. */
 export const COUNT_MAX: number = 60
 
 export const STILL_RUNNING: string = 'the previous run was still in progress'

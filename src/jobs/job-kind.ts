@@ -10,7 +10,10 @@ import type { RunName } from '../topology/jobs.ts'
 
 export interface JobRun extends RunName {
   readonly kind: string
-  /** The attempt number, starting at 1. A higher number means that an earlier owner did not finish the run. */
+  /**
+   * The attempt number, starting at 1. A higher number means that another process started this run but did not finish
+   * it.
+   */
   readonly attempt: number
 }
 

@@ -53,8 +53,8 @@ export async function openKeyValueTable<V>(
   const select = `
     select key, value::text from ${table} where key = any($1::text[]) and value is not null and ${IS_ORDINARY}
     union all select null, ${stateOf('$2::regclass')}`
-  // The statement resets the idle timeout to `IDLE_MS` before it locks rows. The extra time allowed for sending a large
-  // batch is no longer needed once the batch has arrived.
+  // The transaction begins with an extended idle timeout, so that there is time to send a large batch. Once the batch
+  // has arrived, this statement resets the timeout to `IDLE_MS` before it locks any rows.
   const upsert = `
     insert into ${table} as t (key, value, stamp)
     select v.* from set_config('idle_in_transaction_session_timeout', '${IDLE_MS}', true) as limited,

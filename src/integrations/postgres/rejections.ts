@@ -18,7 +18,8 @@ export interface Batch {
   /** Begins a transaction with its time limits. */
   begin(query: Query): Promise<unknown>
   /**
-   * Writes the batch. Statements must pass their rows as arrays or JSON arrays, so that they can be rerun without rows.
+   * Writes the batch. Each statement must take its rows as array or JSON array parameters. After a failure, the
+   * statement is rerun with empty arrays to find out whether a row was the cause.
    */
   write(query: Query): Promise<void>
   /** Returns the keys whose rows another transaction has locked. */
@@ -37,8 +38,8 @@ const SERVER_ERROR_CODES = /^(08|25|40|53|55|57|58|XX)/
 const LOCK_NOT_AVAILABLE = '55P03'
 
 /**
- * The maximum wait for a lock. It is below the default `deadlock_timeout`, so that a deadlock with the application
- * aborts the store's transaction rather than the application's.
+ * The maximum time that the store waits for a lock. It is below PostgreSQL's default `deadlock_timeout`, so in a
+ * deadlock the store gives up first and the application's transaction survives.
  */
 const LOCK_MS_MAX = 500
 const LOCK_MS_WITHOUT_LIMIT = 10_000
@@ -49,8 +50,8 @@ const LOCK_MS_WITHOUT_LIMIT = 10_000
 const STATEMENT_SHARE = 0.6
 
 /**
- * The slowest supported link speed. The idle timeout of a transaction is extended so that a statement sent at this
- * speed still arrives in time.
+ * The slowest network speed that the store supports. A transaction's idle timeout is extended by the time needed to
+ * send its statement at this speed.
  */
 const CHARACTERS_PER_MS = 100
 
@@ -80,10 +81,12 @@ export async function writeBatch(query: Query, batch: Batch): Promise<void> {
   } catch (error) {
     const failure = serverErrorOf(error)
     if (failure === undefined && !(error instanceof StoreRefusal)) throw error
-    // Do not send ROLLBACK in a read-only session. Disconnecting inside the open transaction makes a connection pooler
-    // close its server connection too, so that the next attempt can reach a writable server.
+    // If the session is read-only, leave the transaction open instead of sending ROLLBACK. When the store then
+    // disconnects, a connection pooler must close its own server connection too. The next attempt gets a new
+    // connection, which can reach a writable server.
     if (isReadOnly(error)) throw rollback(batch.place, error, 'table')
-    // If the rollback fails, the outcome is unknown, because an error that ends the session may come after the commit.
+    // If the rollback fails too, throw the original error, which means that the outcome is unknown. The session may
+    // have ended just after a successful commit.
     await query('rollback').catch(() => Promise.reject(error))
     if (failure === undefined) throw error
     const { place, rows } = batch
@@ -117,7 +120,8 @@ async function errorWithoutRows(
   const [text, ...values] = statement ?? ['commit']
   // A failed commit is always caused by the written rows, so there is no need to test the statement without rows.
   if (text === 'commit') return undefined
-  // The statement that begins the transaction has no rows, so no row can have caused its error.
+  // A statement without parameters is the statement that begins the transaction. It writes nothing, so no row can have
+  // caused its error.
   if (values.length === 0) return first
   const none = values.map((value) =>
     Array.isArray(value) ? [] : String(value).startsWith('[') ? '[]' : value,

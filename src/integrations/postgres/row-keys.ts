@@ -22,8 +22,8 @@ interface KeyType {
   /** The SQL type in which key values are compared. */
   readonly sql: string
   /**
-   * Whether the column is compared as exact text. `'too'` adds this comparison to the normal comparison, whose
-   * collation may ignore case. `'only'` replaces the normal comparison.
+   * Whether the column is compared as exact text. The normal comparison uses the column's collation, which may ignore
+   * case. With `'too'` both comparisons must match, and with `'only'` just the exact comparison is used.
    */
   readonly asText?: 'too' | 'only'
   /**
@@ -31,9 +31,7 @@ interface KeyType {
    * the operator's schema is on the `search_path`.
    */
   readonly equals?: string
-  /**
-   * Returns whether the column can hold this value, and the value is already in the form that `canonicalKey` returns.
-   */
+  /** Returns whether `part` is a valid value for the column and has its canonical spelling (see `canonicalKey`). */
   accepts(part: string): boolean
   /** Returns the canonical spelling of a value for which PostgreSQL accepts several spellings. */
   canonicalKey?(part: string): string
@@ -131,8 +129,9 @@ export class RowKeys {
   }
 
   /**
-   * Converts `member`, the cached value's property for key column `index`, to text. Returns undefined if the text does
-   * not match `part`, the corresponding part of the cache key.
+   * Checks that a cached value agrees with its cache key in key column `index`. `member` is the value's property for
+   * that column, and `part` is the corresponding part of the key. Returns `member` as text if the two agree, and
+   * undefined otherwise.
    */
   textOf(index: number, member: unknown, part: string | undefined): string | undefined {
     const isDate = types.isDate(member) && !Number.isNaN(member.getTime())
@@ -142,7 +141,7 @@ export class RowKeys {
   }
 
   /**
-   * Returns the query parameters for `list` and `among`, starting at $1, with one array per key column.
+   * Returns the query parameters ($1, $2, …) that the SQL fragments `list` and `among` need: one array per key column.
    * @param keys keys that `partsOf` accepts
    */
   parameters(keys: readonly string[]): string[][] {
@@ -166,7 +165,10 @@ export class RowKeys {
       .join(' and ')
   }
 
-  /** The join condition for `list`: `matches` plus `= any(...)` conditions that let the planner prune partitions. */
+  /**
+   * The SQL condition that joins the table with the keys in `list`. It extends `matches` with `= any(...)` conditions,
+   * which let the query planner skip table partitions.
+   */
   get among(): string {
     const each = this.#parts.flatMap(({ column, sql, asText, equals = '=' }, i) =>
       asText === 'only' ? [] : [`t.${quoted(column.name)} ${equals} any($${i + 1}::${sql}[])`],

@@ -15,11 +15,15 @@ import { misconfigured } from '../stores/store-calls.ts'
 import { type Query, serverErrorOf } from './connections.ts'
 
 /**
- * Thrown by a load that has found unusual session settings, and must be repeated in a transaction that overrides them.
+ * Thrown when a load finds unusual session settings. The load must then be repeated in a transaction that overrides
+ * those settings.
  */
 class UnusualSession extends Error {}
 
-/** The timeout for an idle transaction. It releases the locks of a paused or dead process for other writers. */
+/**
+ * The time after which the server aborts an idle transaction, so that the locks of a paused or dead process do not
+ * block other writers.
+ */
 export const IDLE_MS = 5000
 
 /**
@@ -35,8 +39,8 @@ export const IS_ORDINARY = `current_setting('transaction_isolation') = 'read com
  */
 export const HAS_EXACT_FLOATS = `current_setting('extra_float_digits')::integer > 0`
 /**
- * An SQL condition that is true if the session prints binary data and object names in the default format. A load
- * requires this in addition to `IS_ORDINARY` if the text of a column may contain either.
+ * An SQL condition that is true if the session prints binary data and object names in the default format. If a column
+ * may contain such data, loads check this condition in addition to `IS_ORDINARY`.
  */
 export const HAS_USUAL_TEXTS = `current_setting('bytea_output') = 'hex' and current_setting('quote_all_identifiers') = 'off'`
 
@@ -91,8 +95,8 @@ export function needOfTransaction(error: unknown): 'once' | 'always' | undefined
 }
 
 /**
- * Returns an SQL expression that a load selects and passes to `checkLoad`. It reports unusual session settings and
- * active row security.
+ * Returns an SQL expression that detects unusual session settings and active row security. A load includes the
+ * expression in its query, and passes the result to `checkLoad`.
  * @param oid an SQL expression for the table's OID
  */
 export function stateOf(oid: string, isOrdinary: string = IS_ORDINARY): string {

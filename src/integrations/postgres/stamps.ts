@@ -29,8 +29,9 @@ import { checkVisible } from './sessions.ts'
  */
 const GENERATION_SHIFT = 80n
 /**
- * The minimum number of digits of the `stamp` column, which orders writes. Its values grow by 2^80 each time the region
- * is recreated, so this minimum suffices for about 80 recreations. A narrower type would overflow almost immediately.
+ * The minimum precision of the `stamp` column, in digits. Stamps are the numbers that order writes, and they grow by
+ * 2^80 each time the region is recreated. 26 digits last for about 80 recreations, whereas fewer digits would overflow
+ * almost immediately.
  */
 const DIGITS_MIN = 26
 
@@ -46,8 +47,8 @@ export class Stamps {
     await this.#openGenerations(query, generations)
     const lost = `select where not exists (select from ${generations}) and exists (select from ${stamps} where stamp > 0)`
     if ((await query(lost)).length > 0) throw lostGenerations(this.#place, generations)
-    // Retry until the owner has a row. The insert does nothing only if a concurrent insert took the same number or
-    // owner.
+    // Loop until `generations` has a row for `owner`. The insert below has no effect if another process has just
+    // inserted the same number or the same owner.
     for (;;) {
       const [row] = await query(`select generation from ${generations} where owner = $1`, owner)
       if (row !== undefined) {
@@ -63,7 +64,8 @@ export class Stamps {
   }
 
   /**
-   * Checks the tables, and returns a function that begins a write and verifies that the tables have not changed since.
+   * Validates the tables that order writes, and returns a function that begins a write transaction. On each call, that
+   * function verifies that the tables are still unchanged.
    * @throws CacheError CONFIGURATION
    */
   async prepare(query: Query, table: Table<unknown>): Promise<Begin> {
@@ -96,7 +98,8 @@ export class Stamps {
         this.#place,
         `${nameOf(stamps)} needs a column "stamp" of the type ${STAMP_TYPE}; restore it`,
       )
-    // Skip the check for a view, which has no indexes. If the underlying table lacks the index, the write fails.
+    // Require a unique index on the key column, except in a view, which has no indexes. If a view's underlying table
+    // lacks the index, the write itself fails later.
     if (!stamps.isView && !stamps.uniques.some((unique) => unique.length === 1 && unique[0] === key?.number))
       throw misconfigured(this.#place, `${nameOf(stamps)} needs the primary key "key"; restore it`)
   }

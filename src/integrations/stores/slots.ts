@@ -5,7 +5,8 @@ import { abortedError, throwIfAborted } from '../../kernel/errors.ts'
 export class Slots {
   #free: number
   /**
-   * The waiting callers, in order of arrival. An aborted caller is removed, so the callers' timeouts bound the queue.
+   * The waiting callers, in order of arrival. The queue needs no size limit, because a caller is removed when it times
+   * out or aborts.
    */
   readonly #waiting = new Set<() => void>()
 

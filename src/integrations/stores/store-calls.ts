@@ -70,9 +70,9 @@ export function missingDriver(place: string, driver: string, cause: unknown): Ca
 }
 
 /**
- * Creates the error for a `generations` table that is empty although rows have been written before. That table supplies
- * the high bits of the numbers that order writes. If numbering started again at 1, new writes would look older than the
- * stored rows and be ignored.
+ * Creates the error for a `generations` table that has lost its contents. That table supplies the high bits of the
+ * numbers that order writes. The store must not restart the numbering at 1, because new writes would look older than
+ * the stored rows and be ignored.
  */
 export function lostGenerations(place: string, generations: string): CacheError {
   return misconfigured(

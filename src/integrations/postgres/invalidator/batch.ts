@@ -26,12 +26,13 @@ const IMPOSSIBLE: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'KEY_TOO
  */
 const REFUSED: ReadonlySet<ErrorCode> = new Set(['UNKNOWN_REGION', 'PERMISSION_DENIED', 'UNSUPPORTED'])
 /**
- * Forces quorum durability in every region. An invalidation must survive a failover, because its outbox row is deleted.
+ * Forces quorum durability in every region. The outbox row is deleted after the invalidation, so an invalidation that
+ * was lost in a failover could not be repeated.
  */
 const DURABLY = { durability: 'quorum' } as const
 /**
- * `KEYS_MAX` limits the keys per call. When a refused list of at most `SIDE_BY_SIDE_MAX` names is bisected, both halves
- * are tried concurrently.
+ * `KEYS_MAX` limits the keys per call. If the cache refuses a list of tags or keys, the list is split in half to find
+ * the cause. Both halves are tried concurrently if the list has at most `SIDE_BY_SIDE_MAX` items.
  */
 const KEYS_MAX = 1000
 const SIDE_BY_SIDE_MAX = 256
@@ -39,10 +40,12 @@ const SIDE_BY_SIDE_MAX = 256
 const WRITE_WAIT_MS = 250
 
 /**
- * Executes the rows' invalidations, deletes the finished rows, and marks the refused rows as failed.
- * @param isRetry whether the rows already failed a while ago. If their region is still unknown, it has no entries to
- * invalidate, and the rows are deleted.
- * @throws CacheError if the cache or the database fails. The rows of other regions are finished first.
+ * Executes the invalidations in the outbox rows. Finished rows are deleted, and rows that the cache refuses are marked
+ * as failed.
+ * @param isRetry whether the rows have failed before. A retried row is deleted if its region still does not exist,
+ * because there is nothing to invalidate.
+ * @throws CacheError if the cache or the database fails. A failure in one region is thrown only after the other regions
+ * have been processed.
  */
 export async function applyOutboxRows(
   parts: BatchParts,
@@ -112,8 +115,8 @@ async function invalidate(
   const region = cache.region(name) as CacheClient<unknown>
   const deleteCopies = async (keys: string[]): Promise<void> => {
     await region.mdelete(keys, DURABLY)
-    // Wait for running write-throughs and then delete again. A write-through that committed before the database change
-    // would otherwise leave its older row in the cache.
+    // Wait for running write-throughs of these keys, and then delete the keys again. A write-through may have committed
+    // just before the change that is being invalidated, and would leave its outdated row in the cache.
     const late = await region.pendingWrites.awaitWritesThrough(keys, WRITE_WAIT_MS)
     if (late === undefined) return
     await region.mdelete(keys, DURABLY)

@@ -12,7 +12,10 @@ interface FoundTable {
   readonly triggers: readonly { readonly type: number; readonly body: string }[]
 }
 
-/** `tgtype` of the two triggers: after each changed row, and before `TRUNCATE`. */
+/**
+ * The expected `pg_trigger.tgtype` values of a table's two triggers. One trigger fires after each changed row, and the
+ * other before `TRUNCATE`.
+ */
 const TYPES = [29, 34]
 /** The maximum number of broken triggers that one query reports. */
 const NAMED_MAX = 100

@@ -24,8 +24,8 @@ export interface InvalidationTrigger {
   /** Templates of the keys to delete, with the same syntax as `tags`. */
   readonly keys?: readonly string[] | undefined
   /**
-   * Limits invalidation to updates that change one of these columns, or a column used in `tags` or `keys`. By default,
-   * every update invalidates.
+   * If this option is set, an update causes an invalidation only if it changes one of these columns, or a column used
+   * in `tags` or `keys`. By default, every update causes an invalidation.
    */
   readonly columns?: readonly string[] | undefined
 }

@@ -74,8 +74,8 @@ const POLL_MS = 100
 /** The number of polls between two checks for failed rows that are due for a retry. */
 const POLLS_PER_RETRY = 10
 /**
- * The delay before a failed row is retried. A client that is not permitted to take the lock waits twice as long, so
- * that a client with more permissions retries first.
+ * The delay before a failed outbox row is retried. A client without permission for the polling lock waits twice as
+ * long, so that a client with more permissions can retry the row first.
  */
 const RETRY_SECONDS = 5
 const REST_AFTER_FAILURE_MS = 1000
@@ -151,8 +151,8 @@ class Invalidator implements PostgresInvalidator {
       // Call the listener asynchronously, so that an exception from it does not end the polling.
       return (error) => systemScheduler.endOfTurn(() => tell(error))
     }
-    // Give the outbox its own rate limit for warnings. The outbox warns about each problem only once, so a shared limit
-    // could suppress that warning for good.
+    // Give the outbox a separate reporter, with its own rate limit for warnings. The outbox reports each problem only
+    // once, so the warning would be lost if other warnings had used up a shared limit.
     const outbox = new Outbox(connections, schema, this.#abort.signal, reporter())
     this.#parts = { cache, outbox, report: reporter() }
   }
@@ -200,8 +200,8 @@ class Invalidator implements PostgresInvalidator {
   }
 
   /**
-   * Competes for the lock and polls until the invalidator is closed. After a failure the lock is released, because
-   * another process may still be able to reach the database.
+   * Competes for the polling lock, and polls the outbox while holding the lock, until the invalidator is closed. After
+   * a failure, this process releases the lock so that a process that can still reach the database takes over.
    */
   async #run(): Promise<void> {
     const { signal } = this.#abort
@@ -248,7 +248,7 @@ class Invalidator implements PostgresInvalidator {
     try {
       for (let polls = 0; !lock.signal.aborted; polls++) {
         await this.#pass()
-        // If failed rows were due, look for more of them in the very next poll.
+        // If there were failed rows to retry, decrement `polls`, so that the next poll looks for more such rows.
         if (polls % POLLS_PER_RETRY === 0 && (await this.#retry(RETRY_SECONDS))) polls--
         await sleep(systemScheduler, POLL_MS, this.#abort.signal)
       }
@@ -265,8 +265,8 @@ class Invalidator implements PostgresInvalidator {
   }
 
   /**
-   * Requests a scan that processes all waiting outbox rows, and resolves when the scan ends. The scan begins after this
-   * call, and all calls made before it begins share it.
+   * Requests a scan that processes all waiting outbox rows, and resolves when that scan ends. A caller never joins a
+   * scan that is already running. Instead, all waiting callers share the next scan.
    */
   #pass(): Promise<void> {
     if (this.#next !== undefined) return this.#next

@@ -8,7 +8,7 @@ import { CREATION_LOCK } from '../catalog.ts'
 
 /** The maximum number of tags, and of keys, in one outbox row. */
 const NAMES_MAX = 1000
-/** The length at which tags are truncated, to bound the size of a batch. Valid tags are shorter than this anyway. */
+/** Tags in the outbox are truncated to this length, to bound the size of a batch. Only invalid tags are that long. */
 const TAG_CHARACTERS_MAX = 1000
 const LOCK = `perform pg_advisory_xact_lock(${CREATION_LOCK});`
 
@@ -73,8 +73,9 @@ export function block(statements: string, first = { variables: '', statements: '
 }
 
 /**
- * Returns the SQL fragment that a trigger function uses to clear its region. The fragment begins after the schema name.
- * Its text must never change, because installed trigger functions are recognized by this text.
+ * Returns part of the SQL statement with which a trigger function asks for its region to be cleared. The caller must
+ * prepend everything up to and including the schema name. Never change this text, because it is used to recognize
+ * installed trigger functions.
  */
 export function clearing(region: string | undefined): string {
   const start = '.ringcache_invalidations (region, clear) values ('
@@ -82,8 +83,8 @@ export function clearing(region: string | undefined): string {
 }
 
 /**
- * Returns an SQL condition that is true if the `pg_proc` row `p` is a trigger function for this outbox and, if given,
- * for `region`.
+ * Returns an SQL condition that is true if the `pg_proc` row `p` is a trigger function that writes to this outbox. If
+ * `region` is given, the function must also belong to that region.
  */
 export function isTriggerFunction(schema: string, region?: string): string {
   return `p.pronamespace = ${schemaId(schema)} and starts_with(p.proname, 'ringcache_')
@@ -113,8 +114,8 @@ export function schemaSql(schema: string): string {
  */
 export function outboxSql(schema: string): string {
   const table = outboxName(schema)
-  // The body qualifies all names, because it runs with its caller's `search_path`. Setting a path would slow every
-  // call.
+  // Every name in the function body includes its schema, because the function runs with the caller's `search_path`.
+  // Giving the function its own `search_path` would slow down every call.
   const body = dollarQuoted(`begin
   insert into ${table} (region, tags, keys)
   select coalesce($1, ''),
@@ -123,8 +124,8 @@ export function outboxSql(schema: string): string {
   from rows from (pg_catalog.unnest($2), pg_catalog.unnest($3)) with ordinality as given (tag, key, n)
   group by (n operator(pg_catalog.-) 1) operator(pg_catalog./) ${NAMES_MAX};
 end`)
-  // Create the index only together with the table. `create index if not exists` would lock an existing table, and block
-  // every writer, until the migration commits.
+  // Create the index only when the table is new. On an existing table, even `create index if not exists` would block
+  // all writers until the migration commits.
   return block(`  if to_regclass(${literal(table)}) is null then
     ${LOCK}
     declare

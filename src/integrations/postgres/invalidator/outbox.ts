@@ -2,9 +2,11 @@
  * Accesses the outbox, the table of invalidations that are committed but not yet applied to the cache.
  *
  * Each transaction is a single round trip, so no transaction stays open while the process waits for the cache or is
- * paused. Each transaction sets its own isolation level, `search_path` and time limits, but stays read-only in a
- * read-only session. Rows do not commit in the order of their ids, so ids serve as a cursor only within one pass over
- * the table.
+ * paused. Each transaction sets its own isolation level, `search_path` and time limits. It does not override a
+ * session's read-only setting.
+ *
+ * Every scan of the table starts again at the lowest id, because a row with a low id may commit after rows with higher
+ * ids.
  */
 
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
@@ -53,8 +55,9 @@ const ROWS_MAX = 1000
 const BATCH_BYTES = 1024 * 1024
 const TRANSACTION_MS = 10_000
 /**
- * Begins a transaction with known settings. It uses READ COMMITTED, because a `SERIALIZABLE` read of the table would
- * abort transactions that write to it. It turns `row_security` on, because policies apply only then.
+ * The SQL that begins a transaction with known settings:
+ * - READ COMMITTED, because a SERIALIZABLE read of the outbox would abort transactions that write to the outbox.
+ * - `row_security` on, because PostgreSQL applies row security policies only with that setting.
  */
 const BEGIN = `begin isolation level read committed; set local statement_timeout = ${TRANSACTION_MS};
   set local lock_timeout = 0; set local row_security = on`
@@ -65,8 +68,8 @@ const MAY_HIDE =
   'row security may hide invalidations; disable it for this table, or give the user a policy with `using (true)`'
 
 /**
- * The rows that row security lets the invalidator read, update and delete. `unknown` means that a policy has a
- * condition, which may or may not hide rows.
+ * How many outbox rows the invalidator can read, update and delete under the table's row security policies. `unknown`
+ * means that a policy has a condition that might hide some rows.
  */
 type Visible = 'all' | 'unknown' | 'none'
 
@@ -94,8 +97,8 @@ export class Outbox {
   }
 
   /**
-   * Creates the table and the function if they are missing, and otherwise needs no CREATE privilege. A missing schema
-   * is an error, because its name may be misspelt.
+   * Creates the outbox table and its function if they are missing. No CREATE privilege is needed if both exist. A
+   * missing schema causes an error instead of being created, because its name may be misspelt.
    */
   async open(): Promise<void> {
     const [[found] = []] = await this.#transaction(`select case
@@ -180,9 +183,9 @@ export class Outbox {
   }
 
   /**
-   * Returns an SQL condition that matches the given rows. Rows locked by another invalidator are skipped, because
-   * waiting could deadlock. The creation time must match too, because an id may be reused after a failover or in a
-   * recreated table.
+   * Returns an SQL condition that matches the given rows by id and creation time. The id alone is not enough, because
+   * ids may be reused after a failover or in a recreated table. The condition skips rows that another invalidator has
+   * locked, because waiting for them could deadlock.
    */
   #unlocked(rows: readonly OutboxRow[]): string {
     const [ids, times] = [rows.map(({ id }) => id), rows.map(({ created }) => created)]
@@ -209,7 +212,8 @@ export class Outbox {
    * refused too, because it may be connected to a former primary that lacks the rows.
    */
   async #verified<T>(value: string): Promise<T> {
-    // `for update` fails in a read-only session, and its lock prevents changes to the table's definition and policies.
+    // The empty `select … for update` has two purposes. It fails if the session is read-only. It also takes a lock that
+    // keeps the table's definition and policies from changing during the transaction.
     const [row] = await this.#restoring(() =>
       this.#transaction(`select from ${this.#table} where false for update;
         select json_build_array(concat(${this.#oid}, ' ', ${signature(this.#schema)}::regprocedure::oid),
@@ -219,15 +223,16 @@ export class Outbox {
     if (this.#known !== undefined && this.#known !== ids) this.#reportLoss()
     this.#known = ids
     if (visible === 'none') throw misconfigured(this.#place, MAY_HIDE)
-    // Warn but continue. The policy's condition may accept all rows, and stopping would leave all entries outdated.
+    // If a row security policy might hide outbox rows, warn but continue. The policy may in fact hide nothing, whereas
+    // stopping would prevent all invalidations.
     if (visible === 'unknown' && this.#visible !== visible) this.#report(misconfigured(this.#place, MAY_HIDE))
     this.#visible = visible
     return result
   }
 
   /**
-   * Runs `work`. If the outbox table or its function is missing, recreates them and retries, because every write to a
-   * table with triggers fails until they exist again.
+   * Runs `work`. If the outbox table or its function is missing, recreates both and runs `work` again. As long as they
+   * are missing, the application cannot write to any table that has invalidation triggers.
    */
   async #restoring<T>(work: () => Promise<T>): Promise<T> {
     try {
@@ -267,7 +272,8 @@ export class Outbox {
 }
 
 /**
- * Returns a query that computes `Visible` for a table with active row security.
+ * Returns a query that determines whether the table's row security policies hide rows. The query's result is a
+ * `Visible` value.
  * @param oid an SQL expression for the table's OID
  */
 function visibleIn(oid: string): string {

@@ -44,7 +44,10 @@ const LOCK = '  perform pg_catalog.pg_advisory_xact_lock(1919512167, 1);'
  */
 const FORMATS = `set datestyle = ''ISO'' set timezone = ''UTC'' set intervalstyle = postgres
       set extra_float_digits = 1 set bytea_output = hex set quote_all_identifiers = off`
-/** An SQL condition that is true if the current role may replace or drop the function `p`, and no trigger uses it. */
+/**
+ * An SQL condition that is true if no trigger uses the function `p` and the current role may replace or drop that
+ * function.
+ */
 const IS_SPARE = `pg_has_role(p.proowner, 'usage')
       and not exists (select from pg_depend where refclassid = 'pg_proc'::regclass and refobjid = p.oid)`
 
