@@ -15,7 +15,7 @@ export interface AdvisedSize {
   readonly factor: number
   /** The size in bytes, not counting replicas. It is 0 if only the number of entries is limited. */
   readonly bytes: number
-  /** The size in entries. It is 0 if the number of entries is not what limits the region. */
+  /** The size as a number of entries, or 0 unless the region is limited by its number of entries. */
   readonly entries: number
   /** The estimated hit ratio at this size, from 0 to 1. */
   readonly hitRatio: number
@@ -36,7 +36,7 @@ export interface RegionAdvice {
   readonly hitRatio: number | null
   /** The estimated hit ratios at several sizes. The list is empty if there are too few samples. */
   readonly sizes: readonly AdvisedSize[]
-  /** One sentence that says how much more memory would help. */
+  /** A sentence that describes how much the region would gain from more memory. */
   readonly summary: string
   /** Caveats about the accuracy of the estimate. */
   readonly notes: readonly string[]

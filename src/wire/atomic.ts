@@ -1,20 +1,24 @@
 /**
- * Encodes the content of an ATOMIC operation (docs/internals/wire-format.md, "Atomic groups"): checks, then mutations, all on
- * keys of one partition. Either every check holds and every mutation is applied, or nothing happens.
+ * Encodes the content of an ATOMIC operation (docs/internals/wire-format.md, "Atomic groups"). The operation is a group
+ * of checks followed by mutations, whose keys are all in one partition. Either every check holds and every mutation is
+ * applied, or nothing happens.
  *
  * ```
  * atomic body := target counter [ttl] count:varint member*
  * member := check | mutation
  * check  := HAS operation whose condition bits say absent, present or version (then the version's two varints),
  *           or GET operation without condition bits, then codec:u8 value:blob: the value must be equal
- * mutation := SET | DELETE | INCREMENT | GET_AND_DELETE | GET_AND_TOUCH | COUNT | RATE_LIMIT operation, as outside, with
- *             counter 0: the group's id stands for all
+ * mutation := SET | DELETE | INCREMENT | GET_AND_DELETE | GET_AND_TOUCH | COUNT | RATE_LIMIT operation
  * ```
- * The target is that of the first member's key and determines the partition. Checks come first.
+ * `target` holds the first member's key, and determines the partition. A mutation is encoded like a standalone
+ * operation, but with the counter 0, because the whole group shares one operation id.
  *
- * Result `ok`: count:varint, then status and payload of each mutation; or 0:u8 index:varint and the payload of the
- * RATE_LIMIT with this index among the mutations, which refused the group. Result `conditionFailed`: the index of the first
- * check that failed, as a varint.
+ * There are three possible results:
+ * - If the group was applied, the status is `ok`. It is followed by count:varint, and by the status and payload of each
+ *   mutation.
+ * - If a RATE_LIMIT refused the group, the status is also `ok`. It is followed by 0:u8, the varint index of that
+ *   RATE_LIMIT among the mutations, and its payload.
+ * - If a check failed, the status is `conditionFailed`. It is followed by the varint index of the first failed check.
  */
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -64,9 +68,11 @@ export function writeAtomicCheck(
 }
 
 /**
- * Reads the next member of an atomic group. `isCheck(op)` distinguishes checks from mutations. A check's expected state
- * is in `op.condition`, `conditionEpoch`, `conditionSequence`, or in `codec`, `valueStart`, `valueEnd`.
- * @throws CacheError PROTOCOL_ERROR when it is malformed or not allowed in a group
+ * Reads the next check or mutation of an atomic group into `op`. Use `isCheck(op)` to tell the two apart.
+ *
+ * A check of presence or version sets `op.condition`, `conditionEpoch` and `conditionSequence`. A check of the value
+ * sets `op.codec`, `valueStart` and `valueEnd`.
+ * @throws CacheError PROTOCOL_ERROR if the operation is malformed or not allowed in a group
  */
 export function readAtomicMember(r: ByteReader, op: Operation): void {
   readOperation(r, op)

@@ -1,7 +1,8 @@
 /**
- * The unary calls of proto/cache.proto as plain objects and functions, without gRPC; cache-streams.ts has its streams.
- * The gateway implements them; an adapter serves them. Field names are those of the proto file in camel case; enum
- * values are their names.
+ * Describes the unary calls of proto/cache.proto as plain objects and functions that do not depend on gRPC. The gateway
+ * implements these calls, and an adapter exposes them over gRPC. The streaming calls are in cache-streams.ts.
+ *
+ * Fields have their proto names in camel case, and enum values are represented by their names.
  */
 
 export type EncodingName = 'BYTES' | 'MSGPACK' | 'JSON' | 'TEXT' | 'COUNTER' | 'CUSTOM' | 'ENCRYPTED'

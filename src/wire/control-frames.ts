@@ -1,7 +1,7 @@
 /**
- * Frames of the lane `control` of `cluster` streams (docs/internals/replication/consensus.md): the register that
- * decides each next topology, its decisions, and the founding of a cluster. The node that opened the stream sends
- * requests; the accepting node answers.
+ * The frames with which nodes agree on each new topology, spread these decisions, and create a cluster
+ * (docs/internals/replication/consensus.md). The frames travel on the `control` lane of `cluster` streams. The node
+ * that opened the stream sends requests, and the accepting node answers.
  *
  * ```
  * PREPARE    := type(0x30) slot:varint ballot
@@ -23,9 +23,11 @@
  * CALLED     := type(0xb9) call:varint ok:u8 reply:blob
  * ballot     := round:varint proposer:text
  * ```
- * LOADED_POSITIONS lists what a process loaded from its snapshot; a later one replaces it. CALL requests work for a
- * job. Its request and reply are JSON; after an error, the reply is the error. `slot` is the epoch being decided.
- * Values are opaque here (consensus/decided-value.ts).
+ * - `slot` is the topology epoch being decided. Each `value` is opaque to this module (consensus/decided-value.ts).
+ * - LOADED_POSITIONS lists the log positions that a process has loaded from its snapshot. Each new list replaces the
+ *   previous list.
+ * - CALL asks a node to do work for a job. The request and the reply are JSON. If the work fails, the reply holds the
+ *   error.
  */
 
 import type { ByteReader } from '../kernel/bytes.ts'
@@ -163,9 +165,11 @@ const POSITIONS = list(
 )
 
 /**
- * The layouts of all control messages. A new message also needs a case in `ControlDispatcher`, a feature level in
- * control/links/message-level.ts, a line on a page of docs/internals/replication/, and golden bytes in the tests. The
- * tests report any missing item.
+ * The layouts of all control messages. If you add a message, also add these items, which the tests check for:
+ * - a case in `ControlDispatcher`
+ * - a feature level in control/links/message-level.ts
+ * - a line on a page of docs/internals/replication/
+ * - the message's expected bytes in the tests
  */
 const MESSAGE = union<ControlMessage, 'kind'>('kind', 'control frame', {
   prepare: [FrameType.prepare, { slot: varint, ballot: BALLOT }],

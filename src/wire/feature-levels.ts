@@ -2,8 +2,9 @@
  * Feature levels define which messages the nodes of a cluster may exchange, and what the topology record may hold.
  *
  * The cluster has one level, stored in its topology record (topology/feature-levels/features.ts lists what each level
- * adds). A node supports a range of levels. It announces the range in PEER_HELLO and PEER_WELCOME, after the fields of
- * protocol version 1, where releases without feature levels ignore it. A node that announces no range supports level 1.
+ * adds). Each node supports a range of levels, and announces that range in PEER_HELLO and PEER_WELCOME. The range
+ * follows the fields of protocol version 1, so older releases ignore it. A node that announces no range supports level
+ * 1.
  */
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'

@@ -28,11 +28,11 @@ export const FRAME_BYTES_MAX: number = 1024 * 1024
  */
 export const RESPONSE_BYTES_MAX: number = 2 * 1024 * 1024
 /**
- * A request frame is closed when its body reaches this size, in bytes. It is below the 64 KiB HTTP/2 flow-control
- * window of a grpc-js server, so that a frame never waits for a window update.
+ * No more operations are added to a request frame once its body has this many bytes. The size is below the 64 KiB
+ * HTTP/2 flow-control window of a grpc-js server, so that a frame never waits for a window update.
  */
 export const REQUEST_FRAME_BYTES_TARGET: number = 56 * 1024
-/** A response frame is closed when its body reaches this size, in bytes. */
+/** No more results are added to a response frame once its body has this many bytes. */
 export const RESPONSE_FRAME_BYTES_TARGET: number = 256 * 1024
 /** The largest value that is embedded in a request or a log record, in bytes. Larger values are sent in chunks. */
 export const INLINE_VALUE_BYTES_MAX: number = 64 * 1024
@@ -47,7 +47,10 @@ export const MEDIUM_VALUE_BYTES_MAX: number = 1024 * 1024
  * bulk stream.
  */
 export const MEDIUM_VALUES_VERSION: number = 8
-/** The maximum bytes of medium-sized values that may be in flight on a stream for small operations. */
+/**
+ * The maximum total bytes of medium-sized values in flight on one stream, which these values share with small
+ * operations.
+ */
 export const MEDIUM_UNDER_WAY_BYTES_MAX: number = 2 * MEDIUM_VALUE_BYTES_MAX
 /** Chunk size of large values from client to node and between nodes, in bytes. */
 export const UPLOAD_CHUNK_BYTES: number = 60 * 1024
@@ -78,7 +81,10 @@ export const FrameType = {
   stage: 0x23,
   stageDrop: 0x24,
   peerProof: 0x25,
-  /** This frame type and `heldInvalidationStamps` are used from feature level 7 on. */
+  /**
+   * Nodes exchange the logical timestamps of tag invalidations with this frame and `heldInvalidationStamps`. Both are
+   * used from feature level 7 on.
+   */
   invalidationStamps: 0x26,
   ask: 0x28,
   fetchTail: 0x29,

@@ -77,7 +77,10 @@ export type GossipMessage =
       readonly updates: readonly GossipUpdate[]
     }
   | { readonly type: 'updates'; readonly updates: readonly GossipUpdate[] }
-  /** Lists all members that the sender knows, beginning with the sender. The receiver answers with `pull`. */
+  /**
+   * Lists all members that the sender knows, beginning with the sender. The receiver answers with its own list, in a
+   * `pull` message.
+   */
   | { readonly type: 'push'; readonly members: readonly MemberRecord[] }
   /** Answers a ping. `lagMs` is the recent event-loop lag of the process that was pinged. */
   | {
@@ -87,8 +90,8 @@ export type GossipMessage =
       readonly updates: readonly GossipUpdate[]
     }
   /**
-   * Reports that the target of a `ping-request` has not answered yet. This proves that the node that relays the ping is
-   * healthy.
+   * Reports that the target of a `ping-request` has not answered yet. The message shows the requester that at least the
+   * relaying node is healthy.
    */
   | { readonly type: 'nack'; readonly sequence: number; readonly updates: readonly GossipUpdate[] }
   | { readonly type: 'pull'; readonly members: readonly MemberRecord[] }

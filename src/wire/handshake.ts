@@ -1,7 +1,7 @@
 /**
- * The first frame in each direction of a `cache` stream (docs/internals/wire-format.md, "Handshake"). The client sends
- * the versions it supports. The node answers with one of them, its identity, its limits and the topology, or with an
- * error frame.
+ * Encodes the handshake between a client and a node (docs/internals/wire-format.md, "Handshake"). The client begins
+ * each stream by sending the protocol versions that it supports. The node answers with the chosen version, its
+ * identity, its limits and the topology, or with an error frame.
  */
 
 import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -36,8 +36,8 @@ export interface Hello {
   /** The session id: 64 random bits as 16 hex digits. All streams from one client to one node share this id. */
   readonly session: string
   /**
-   * A number that increases with each stream of the session. A newer stream replaces the older streams of the same
-   * lane.
+   * A number that increases with each stream of the session. A newer stream replaces the session's older streams for
+   * the same class of traffic (`lane`).
    */
   readonly streamNumber: number
   /** The cluster this client expects, as 32 hex digits; empty before the first contact. */

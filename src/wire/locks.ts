@@ -20,8 +20,8 @@ export interface Attempt {
 }
 
 /**
- * The fencing token of a lock, which rises with each grant for the same key. It is the log position of the grant, with
- * the cluster's creation time added to the epoch.
+ * The fencing token of a lock, which rises each time the lock is granted. The token is the log position of the grant.
+ * The cluster's creation time is added to the epoch, so that a new cluster issues higher tokens than its predecessor.
  */
 export interface LockToken {
   readonly epoch: number

@@ -233,7 +233,7 @@ class LoopbackEnd implements FrameStream {
     try {
       handler?.frame(openFrame(message))
     } catch (error) {
-      // Both ends of the stream fail, because a handler throws only when it cannot continue.
+      // An exception means that the handler cannot continue, so both ends of the stream are closed with the error.
       const cause = toCacheError(error)
       this.peer?.fail(cause)
       if (this.#end === 'open') this.#discard(cause)

@@ -14,7 +14,8 @@ import { encodeFrame, requireEnd, struct, varint } from './layouts.ts'
 
 export interface MemoryQuota {
   /**
-   * The number of the primary's partitions that the sender holds. The byte quotas apply to these partitions together.
+   * The number of the receiving primary's partitions of which the sender holds a replica. These partitions share the
+   * byte quotas.
    */
   readonly partitions: number
   /** The quota for the entries of regions that have no size budget. */

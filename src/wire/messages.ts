@@ -15,8 +15,8 @@ import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 export const MESSAGE_BYTES_MAX: number = 64 * 1024
 
 /**
- * The first protocol version that can count the subscribers of a channel. In this count, one subscription can stand for
- * several subscribers, which is called its weight.
+ * The first protocol version that can count the subscribers of a channel. Each subscription has a weight, which is the
+ * number of subscribers that share it.
  */
 export const WEIGHTS_VERSION = 10
 

@@ -17,7 +17,10 @@ const TOTALS_VERSION = 9
 const REGIONS_MAX = 256
 /** The maximum number of keys in one report of near-cache hits. */
 export const HIT_KEYS_MAX: number = 64
-/** The marker that separates the record numbers of a USED frame from its hit counts. No record has the number 0. */
+/**
+ * The marker at which the hit counts of a USED frame begin. They follow a list of ids of cached answers, and no such id
+ * is 0.
+ */
 export const HITS_FOLLOW: number = 0
 
 export interface KeyHits {
