@@ -78,8 +78,8 @@ export interface OperationSpec {
   /** Whether the operation's running time depends on the stored data or on the subscriptions of other clients. */
   readonly isSlow: boolean
   /**
-   * Whether the node may still need the request's bytes after the operation's first step. If not, the operation runs
-   * without a copy of its frame.
+   * Whether the node may still need the request's bytes after the operation's first step. The node copies the request
+   * frame only for such operations.
    */
   readonly keepsFrame: boolean
   /** Whether this write is accepted in a region that is backed by a database (the setting `write`). */
@@ -128,7 +128,8 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   getEntry: row('read', READ),
   has: row('read', READ),
   ttl: row('read', READ),
-  // FETCH also needs `write`, because it grants the lease to load the entry, which makes other clients wait.
+  // FETCH also needs the `write` permission, because its caller may get the exclusive lease to load the entry. Other
+  // clients must then wait for that caller.
   fetch: row('fetch', { ...READ, since: 2, needs: ['read', 'write'] }),
   lease: row('lease', { since: 2, needs: ['write'] }),
   set: row('write', { ...SET, ...LENT, isGroupable: true }),
@@ -178,7 +179,8 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   feed: row('sites', { ...SITES, needs: ['read', 'write', 'delete'] }),
   import: row('sites', IMPORT),
   importUploaded: row('uploaded-write', { ...IMPORT, result: 'none' }),
-  // ANNOUNCE needs `delete` on the whole region, because the other sites invalidate the tags on all keys.
+  // ANNOUNCE needs the `delete` permission on the whole region, because it makes the other sites invalidate every entry
+  // with the announced tags.
   announce: row('sites', { ...SITES, needs: ['delete'] }),
   invalidateAnnounced: row('search', { ...SITES, needs: ['delete'] }),
   importTags: row('sites', IMPORT),

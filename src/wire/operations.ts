@@ -6,11 +6,11 @@
  * operation := prefix* opcode:u8 flags:u8 [timeoutMs:varint] body
  * prefix := TIMED | FOLLOWS distance:varint | RECORD counter:varint [session] | BEFORE mark:varint tag:text | TICKET token:varint
  * ```
- * The n-th operation of a frame has request id `firstRequestId + n` (mod 2^32). `firstIncomplete` is the session's
- * watermark: every write with a smaller counter is finished at the client.
+ * The n-th operation of a frame has request id `firstRequestId + n` (mod 2^32). A client also numbers the writes of its
+ * session, and reports with `firstIncomplete` that it has finished all writes with a lower number.
  *
- * The reader fills one reusable `Operation`. Keys and values stay in the frame, as offsets. Neither side allocates
- * memory per operation.
+ * The reader fills one reusable `Operation`, which refers to keys and values by their offsets in the frame. Neither
+ * reading nor writing allocates memory per operation.
  */
 
 import { ByteReader, type ByteWriter } from '../kernel/bytes.ts'
@@ -73,7 +73,7 @@ export const Opcode = {
   getAndDelete: 0x30,
   /** Changes the expiry of an entry and returns its value. */
   getAndTouch: 0x31,
-  /** Changes a counter, and returns its expiry and whether it is new. */
+  /** Changes a counter. The result also gives the counter's expiry, and says whether the counter was just created. */
   count: 0x32,
   /** Decides whether a call passes a rate limit. */
   rateLimit: 0x33,
@@ -101,24 +101,26 @@ export const Opcode = {
   import: 0x3b,
   /** Applies one change whose value was uploaded on a bulk stream. */
   importUploaded: 0x3c,
-  /** Logs that tags are about to be invalidated, so that the invalidation reaches the other sites. */
+  /** Logs an upcoming tag invalidation. The other sites learn of the invalidation from this log record. */
   announce: 0x3d,
   /**
-   * Invalidates the tags of an earlier `announce` in many partitions of one node. Without tags, it clears the region.
+   * Performs the tag invalidation that an earlier `announce` has logged, in many partitions of one node. If no tags are
+   * given, the operation clears the region.
    */
   invalidateAnnounced: 0x3e,
   /** Logs the start or the completion of tag invalidations that come from another site. */
   importTags: 0x3f,
   /**
-   * Lists the logged tag invalidations. The importer of another site's values uses the list to detect outdated values.
+   * Lists the logged tag invalidations. The process that imports another site's values uses the list to detect values
+   * that are already invalidated.
    */
   announcements: 0x40,
   /** Sends an entry to the other sites again. */
   copy: 0x41,
   siteStatus: 0x42,
   /**
-   * Like `store`, but writes only some fields of a row. If the key already has a pending database write, the new write
-   * may replace that write only by including its fields.
+   * Like `store`, but writes only some fields of a row. The operation may replace a pending database write of the same
+   * key only if it includes all fields of that earlier write.
    */
   amend: 0x43,
   /** An amend whose value was uploaded on a bulk stream. */
@@ -142,13 +144,14 @@ export const TIMED = 0x7e
 export const FOLLOWS = 0x7d
 export const FOLLOWS_VERSION = 9
 /**
- * An operation prefix that makes the node log the answer even if the operation changes nothing, so that later
- * operations can be ordered after it with FOLLOWS.
+ * An operation prefix that makes the node log the answer, even if the operation changes nothing. Later operations can
+ * then name this operation in their FOLLOWS prefix.
  */
 export const RECORD = 0x7c
 /**
- * An operation prefix that says that the client issued this write before a certain tag invalidation. The prefix holds
- * either the invalidation's stamp (serial number), or a tag whose latest invalidation is meant.
+ * An operation prefix that orders a write before a tag invalidation, because the client issued the write first. The
+ * prefix identifies the invalidation by its serial number (stamp). Alternatively, it names a tag, and means that tag's
+ * latest invalidation.
  */
 export const BEFORE = 0x7b
 /**
@@ -160,8 +163,8 @@ export const TICKET = 0x7a
 export const RECORD_VERSION = 10
 
 /**
- * A value for the prefix BEFORE that stands for an invalidation later than every write. A DELETE with this value
- * removes the entry regardless of when the entry was written.
+ * A special invalidation number for the prefix BEFORE, higher than any real number. A DELETE with this number removes
+ * the entry regardless of when the entry was written.
  */
 export const BEFORE_ALL: number = 2 ** 48
 
@@ -237,9 +240,9 @@ export const Flag = {
    * entries and keys that are being loaded (version 6).
    */
   stale: 0x40,
-  /** Makes a clear apply only to the other sites of the region (protocol version 7). */
+  /** Makes a CLEAR skip the local site, and clear the region only in the other sites (protocol version 7). */
   elsewhere: 0x40,
-  /** The write includes a session id, because the client first issued the write in a different session. */
+  /** The write is being resent in a different session, and includes the id of its original session. */
   session: 0x80,
   /**
    * Set on a get, getEntry or fetch if the client caches the answer and wants to be notified when it changes (protocol
@@ -333,8 +336,9 @@ export const Codec = {
 } as const
 
 /**
- * A client adds this offset to the epoch of a version condition as a flag (protocol version 4). The node then checks
- * the version at which the value was written, instead of the entry's latest version. No real epoch is this high.
+ * A flag for version conditions, which a client sets by adding this number to the expected epoch (protocol version 4).
+ * No real epoch is this high. With the flag, the node compares the version at which the value was written, and so
+ * ignores later changes of the expiry.
  */
 export const VALUE_VERSION_OFFSET = 0x1_0000_0000
 /**
@@ -371,11 +375,14 @@ export class Operation {
   clientVersion = 0
   /** The caller's roles, which are checked against entries that are restricted to certain roles. */
   roles: RoleTags
-  /** Whether a tag named by this read has made the entry stale. The entry lookup sets this field. */
+  /**
+   * Whether the entry counts as stale because a tag passed with this read was invalidated. The entry lookup sets this
+   * field.
+   */
   isStaleByTag = false
   /**
-   * Whether the entry counts as stale or absent because the node's table of invalidated tags lists a tag that this read
-   * names. The entry lookup sets this field.
+   * Whether a tag passed with this read was found in the node's table of invalidations, and has made the entry stale or
+   * absent. The entry lookup sets this field.
    */
   hasInvalidationStamp = false
   /**
@@ -415,20 +422,23 @@ export class Operation {
   /** The time to live. It is −1 if the operation gives no time to live, and 0 for no expiry. */
   ttlMs = -1
   /**
-   * The epoch of the version that a condition expects. If VALUE_VERSION_OFFSET is added, the condition refers to the
-   * value's version instead of the entry's version.
+   * The epoch of the version that a conditional operation expects. If the client has added VALUE_VERSION_OFFSET, the
+   * node compares the version at which the value was written, and ignores later changes of the expiry.
    */
   conditionEpoch = 0
   conditionSequence = 0
   /**
-   * `replacedEpoch` and `replacedSequence` identify the pending database write that an AMEND (partial row update)
-   * replaces, by the version of that write's value. Both are 0 if no write is replaced.
+   * An AMEND (partial row update) can replace a pending database write. `replacedEpoch` and `replacedSequence` give the
+   * version of that write's value. Both are 0 if no write is replaced.
    */
   replacedEpoch = 0
   replacedSequence = 0
   /** The number of tags. The tags lie in [tagsStart, tagsEnd), each encoded as a varint length and bytes. */
   tagCount = 0
-  /** The number of leading tags that are really roles, to which the entry is restricted (kernel/role-tags.ts). */
+  /**
+   * The number of roles at the start of the tag list. Access to the entry is restricted to these roles
+   * (kernel/role-tags.ts).
+   */
   roleCount = 0
   tagsStart = 0
   tagsEnd = 0
@@ -480,7 +490,10 @@ export class Operation {
   blockMs = 0
   /** The cluster-wide number of the partition that a SCAN or CLEAR addresses. */
   partition = 0
-  /** In a SCAN, the first of the 64 buckets to return. In PENDING, the key hash at which the listing starts. */
+  /**
+   * The position at which a listing starts. In a SCAN, this is the index of one of the partition's 64 hash buckets. In
+   * PENDING, it is a key hash.
+   */
   bucket = 0
   /** The size limit for the keys in a SCAN result. The scan stops after the bucket that exceeds this limit. */
   bytesMax = 0

@@ -1,7 +1,7 @@
 /**
- * Frames between nodes, on `cluster` streams (docs/internals/replication/streams.md and
- * docs/internals/replication/log.md). The node that opens a stream sends the log of its primaries; the accepting node
- * answers with acknowledgements.
+ * The replication frames between nodes (docs/internals/replication/streams.md and docs/internals/replication/log.md).
+ * The node that opens a `cluster` stream sends the logs of the partitions for which it is the primary. The accepting
+ * node answers with acknowledgements.
  *
  * ```
  * REPLICATE := type(0x22) frameNumber:u32 senderWallMs:f64 watermarks records
@@ -10,8 +10,8 @@
  * ACK := type(0xa2) frameNumber:u32 count:varint rejection*
  * rejection := partition:varint reason:u8 partitionEpoch:varint lastSequence:u48
  * ```
- * `partitionEpoch` is the fence: a replica in another epoch refuses the record. `versionEpoch` is the epoch in which
- * the operation was ordered. It does not change when the operation is sent again in a later epoch.
+ * A replica refuses a record whose `partitionEpoch` differs from its own epoch. `versionEpoch` is the epoch in which
+ * the operation was first logged, and stays the same if the record is resent in a later epoch.
  */
 
 import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -22,7 +22,7 @@ import { choice, encodeFrame, list, struct, text, uint8, uint16, uint48, varint 
 import { readProof } from './peer-proof.ts'
 import type { Lane } from './transport.ts'
 
-/** Lanes by their number on the wire. */
+/** The lanes (classes of traffic). A lane is encoded as its index in this list. */
 const LANES: readonly Lane[] = ['operations', 'bulk', 'gossip', 'control']
 
 export interface PeerHello {
@@ -42,13 +42,13 @@ export interface PeerHello {
    */
   readonly targetNodeId: string
   /**
-   * The process that the sender wants to reach. Any other process refuses the stream. It is empty on lanes that accept
-   * any process of the node.
+   * The incarnation of the node that the sender wants to reach. Any other incarnation refuses the stream. The field is
+   * empty for traffic that any incarnation may receive.
    */
   readonly targetIncarnation: string
   /**
-   * A number that increases with each stream of this sender. A newer stream replaces the older streams of the same
-   * lane.
+   * A number that increases with each stream of this sender. A newer stream replaces the sender's older streams for the
+   * same class of traffic (`lane`).
    */
   readonly streamNumber: number
   readonly lane: Lane
@@ -120,7 +120,10 @@ export function decodePeerHello(r: ByteReader): PeerHello & { readonly levels: L
   return { versionMin, versionMax, ...PEER_HELLO.read(r), levels: readLevels(r), nonce: readProof(r) }
 }
 
-/** Computes a proof of knowing the cluster secret, over the frame body written so far. */
+/**
+ * Computes a proof that this node knows the cluster secret. The proof covers `body`, the part of the frame written so
+ * far.
+ */
 export type Prove = (body: Uint8Array) => Uint8Array
 
 /**
@@ -169,7 +172,7 @@ export function decodeResume(r: ByteReader): readonly ReplicaPosition[] {
 export const Rejection = {
   /** The record's epoch differs from the replica's. */
   epoch: 1,
-  /** Earlier records are missing: send again from `lastSequence + 1`. */
+  /** The replica lacks earlier log records. The primary must resend the log from `lastSequence + 1`. */
   gap: 2,
   /**
    * The record's large value has not arrived on the bulk stream yet. The primary must resend the record once the
@@ -180,7 +183,10 @@ export const Rejection = {
   full: 4,
   /** The node holds no replica of the partition. */
   noRole: 5,
-  /** The record names a region that the node does not know yet: send again a little later. */
+  /**
+   * The record belongs to a region that the replica does not know yet. The primary must resend the record a little
+   * later.
+   */
   later: 6,
 } as const
 

@@ -16,8 +16,8 @@ export type RecordState = 'pending' | 'failed'
 export const RECORD_STATES: readonly RecordState[] = ['pending', 'failed']
 export const REASON_PREFIX = 'reason: '
 /**
- * The prefix of the last tag on a pending database write that changes only some fields (AMEND). The rest of the tag
- * tells clients which fields the write changes.
+ * The prefix of the tag that tells clients which fields a partial row update (AMEND) changes. It is the last tag of the
+ * pending database write.
  */
 export const NOTE_PREFIX = 'note: '
 
@@ -38,7 +38,7 @@ export const SettleMode = {
    * longer drop it.
    */
   adopt: 2,
-  /** Marks the record as failed. The operation's tag is the reason. */
+  /** Marks the database write as failed. The reason for the failure is passed as the operation's tag. */
   fail: 3,
   /** Marks a failed database write as pending again, so that it is retried. */
   retry: 4,
