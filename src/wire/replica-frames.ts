@@ -59,8 +59,8 @@ export interface Ask {
   readonly partition: number
   readonly partitionEpoch: number
   /**
-   * If the ASK goes to a learner, this is the topology epoch in which the learner was added, which identifies the
-   * current transfer of data to it. For an in-sync member, this is 0.
+   * The id of the current data transfer to a learner, or 0 if the ASK goes to an in-sync member. The id is the topology
+   * epoch in which the learner was added.
    */
   readonly session: number
 }
@@ -78,9 +78,11 @@ export function decodeAsk(r: ByteReader): readonly Ask[] {
 export const PositionStatus = {
   /** The node has adopted the requested epoch, and the other fields of `Position` describe its log. */
   adopted: 0,
-  /** The node is in a later epoch already. */
+  /** The answering node already has a later partition epoch than the requested epoch. */
   later: 1,
-  /** The node has no replica of the partition in the requested role yet: ask again. */
+  /**
+   * The answering node does not hold the partition in the requested role yet. The requester must repeat the ASK later.
+   */
   noRole: 2,
 } as const
 
@@ -95,7 +97,7 @@ export interface Position {
   readonly lastSequence: number
   readonly digestLow: number
   readonly digestHigh: number
-  /** An upper bound on the remaining time of the lease that the answering node has granted to another primary. */
+  /** The answering node may have granted a lease to another primary. That lease expires within this time. */
   readonly leaseMs: number
 }
 
@@ -257,7 +259,8 @@ export interface ContentSummary {
 export interface SyncEnd {
   readonly lastSequence: number
   /**
-   * The summary of the primary's content at `lastSequence`. Releases without feature level 8 neither send nor read it.
+   * The summary of the primary's content at `lastSequence`. Releases that predate feature level 8 neither send nor read
+   * this field.
    */
   readonly content: ContentSummary | undefined
 }
@@ -333,7 +336,8 @@ export const SyncStatus = {
    */
   broken: 4,
   /**
-   * The sync must start again. All data has arrived, but the learner's content does not match the summary in SYNC_END.
+   * The primary must restart the transfer. The learner has received all data, but its content does not match the
+   * summary in SYNC_END.
    */
   differs: 5,
 } as const

@@ -5,8 +5,9 @@
  * RESPONSE := type(0x82) answers:u32 result*
  * result := requestId:u32 status:u8 payload
  * ```
- * `answers` is the number of the request frame whose immediate results these are, 0 for results that had to wait (for a
- * quorum, a lock). The payload depends on the status and the operation. With `ok`:
+ * If the results were available immediately, `answers` is the number of their request frame. It is 0 for results that
+ * had to wait, for example for a quorum or a lock. The payload depends on the status and the operation. The status `ok`
+ * has these payloads:
  *
  * | operation | payload |
  * |---|---|
@@ -19,9 +20,9 @@
  * | settle | version; `absent` when there was no such record |
  * | pending | see server/pending-requests.ts |
  * | increment | f64: the counter's new value |
- * | getAndDelete, getAndTouch | codec:u8 value:blob; none if it had a condition |
- * | count | f64: the counter's new value, f64: milliseconds left or −1, u8: 1 if it is new |
- * | rateLimit | u8: 1 if the call passes, varints: what is left, ms until that is the limit, ms to wait, refused calls |
+ * | getAndDelete, getAndTouch | codec:u8 value:blob; none if the operation had a condition |
+ * | count | f64: the counter's new value, f64: milliseconds left or −1, u8: 1 if the counter is new |
+ * | rateLimit | u8: 1 if the call passes, varints: remaining quota, ms until the quota is full, ms to wait, refused calls |
  * | atomic | see wire/atomic.ts |
  * | scan | next bucket:varint (64: the partition is finished), count:varint, stored keys:blob… |
  * | clear | varint: entries removed |
@@ -87,13 +88,14 @@ export const Status = {
    */
   again: 7,
   /**
-   * A notice that precedes the result with the same request id, and promises that the client will be notified when that
-   * answer changes. The payload is a `Tracked`. This notice and the next four notices need protocol version 4.
+   * A notice that the client may cache a result, because the node will report when that result changes. The notice
+   * precedes the result and has the same request id. The payload is a `Tracked`. This notice and the next four notices
+   * need protocol version 4.
    */
   tracked: 8,
   /**
-   * A notice that a tracked answer has changed. The request id field holds the answer's `Tracked.record` number. There
-   * is no payload.
+   * A notice that an answer in the client's near cache is outdated. The request id field identifies the answer by its
+   * `Tracked.record` number. There is no payload.
    */
   changed: 9,
   /** A notice like `changed` that also carries the new answer: its lifetime, tags, codec and value. */

@@ -85,8 +85,8 @@ export class AskedLists {
 }
 
 /**
- * Encodes the answers to searches that all visit the same partitions. Such answers differ only in one bit per
- * partition, which says whether the search found a match there.
+ * Encodes the answers to repeated searches of the same partitions. The list of partitions is encoded only once, because
+ * the answers differ only in a bit per partition that marks a match.
  */
 export class CoveredList {
   readonly #bytes: Uint8Array
@@ -121,9 +121,9 @@ export class CoveredList {
 }
 
 /**
- * Skips an answer's list of searched partitions if the node has searched every requested partition. Comparing the
- * counts suffices, because a node searches only requested partitions.
- * @returns false, without consuming any bytes, if the node has searched fewer partitions
+ * Returns whether the node has searched all requested partitions, and if so, moves the reader past the answer's list of
+ * partitions. Otherwise, no bytes are consumed. Comparing the counts suffices, because a node searches only requested
+ * partitions.
  */
 export function skipIfAllCovered(r: ByteReader, askedCount: number): boolean {
   const start = r.at

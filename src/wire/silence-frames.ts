@@ -1,12 +1,14 @@
 /**
- * Frames with which members of an in-sync set ask each other whether they still hear a process
- * (docs/internals/replication/failover.md, "Silent processes"), on the `operations` streams between nodes. From feature
- * level 4 on.
+ * The frames with which in-sync replicas ask each other whether a process has stopped responding
+ * (docs/internals/replication/failover.md, "Silent processes"). Nodes send these frames on their `operations` streams,
+ * from feature level 4 on.
  *
  * ```
- * SILENCE := type(0x2f) round:varint count:varint incarnation:text*      the processes that the sender does not hear
- * SILENT  := type(0xad) round:varint count:varint incarnation:text*      those of them that the receiver does not hear
+ * SILENCE := type(0x2f) round:varint count:varint incarnation:text*
+ * SILENT  := type(0xad) round:varint count:varint incarnation:text*
  * ```
+ * SILENCE lists the processes from which the sender hears nothing. The answer, SILENT, lists the subset from which the
+ * answering node hears nothing either.
  */
 
 import type { ByteReader } from '../kernel/bytes.ts'

@@ -77,13 +77,14 @@ export function withAdvancedCursor(
 }
 
 /**
- * The recipients of a resent entry are encoded as dummy cursors, whose `site` is the recipient's id plus this offset.
+ * An entry can be resent to selected sites only. Each recipient is then encoded as a dummy `Cursor`, whose `site` is
+ * the recipient's id plus this offset.
  */
 const ADDRESSEE = 2 ** 32
 
 /**
- * Restricts a resent entry to the given sites, by appending a dummy cursor for each site (X16). The dummy cursors have
- * the position START, so they have no effect in an older release, which simply stores the entry.
+ * Addresses a resent entry to the given sites only, by appending a dummy cursor for each site (X16). An older release
+ * ignores these cursors, because their position is START, and simply stores the entry.
  */
 export function withRecipients(seen: readonly Cursor[], sites: readonly number[]): readonly Cursor[] {
   return sites.length === 0 ? seen : [...seen, ...sites.map((site) => ({ ...START, site: ADDRESSEE + site }))]
@@ -98,10 +99,10 @@ const KINDS = [
   'set',
   /** A value that a loader has stored. */
   'load',
-  /** An existing entry that is sent again. */
+  /** An existing entry that is resent to other sites, for example to warm them. */
   'copy',
   'delete',
-  /** A delete that is sent instead of a set whose value could not be sent. */
+  /** A delete that replaces a set, because the set's value could not be sent. */
   'dropped',
   /** A delete that keeps the entry for its grace period. */
   'stale',
@@ -114,7 +115,7 @@ const KINDS = [
   'tag',
   /** A tag was invalidated in all partitions. This kind occurs only in the stream of tag invalidations. */
   'regionTag',
-  /** The equivalent of `restart` in the stream of tag invalidations. */
+  /** Tag invalidations may be missing, because the partition that logs them has lost data. */
   'regionRestart',
 ] as const
 export type ChangeKind = (typeof KINDS)[number]
@@ -132,11 +133,14 @@ export interface ChangedValue {
   readonly tagCount: number
   readonly tags: Uint8Array
   /**
-   * Whether the sending site may have invalidated tags since the value was written. If so, the receiver stores the
-   * value as older than all invalidations, which matters to reads that name additional tags.
+   * Whether the sending site may have invalidated tags since the value was written. If so, the receiving site treats
+   * the value as older than all its invalidations when a read passes extra tags to check.
    */
   readonly isOld: boolean
-  /** The positions up to which the writer knew the tag invalidations of each site, including its own site. */
+  /**
+   * Records which tag invalidations the writing site knew of, as one log position per site, including the writing site
+   * itself.
+   */
   readonly tagsSeen: readonly Cursor[]
   readonly bytes: Uint8Array
 }
@@ -149,11 +153,17 @@ export interface SiteChange {
   /** The log position of the change. All changes of an atomic group have the same position. */
   readonly position: Position
   readonly timeMs: number
-  /** The positions up to which the partition had received the other sites' changes when this change was made. */
+  /**
+   * Records which changes of the other sites the partition had received before this change, as one log position per
+   * site.
+   */
   readonly seen: readonly Cursor[]
   /** The key, key prefix or tag that the change affects, depending on `kind`. */
   readonly name: Uint8Array
-  /** The entry's expiry time, or 0 for no expiry. `unnamedRemoval` reuses this field for the digest of the key. */
+  /**
+   * The entry's expiry time, or 0 for no expiry. In a change created by `unnamedRemoval`, this field holds the hash of
+   * the key instead.
+   */
   readonly expiresAtMs: number
   /**
    * The grace period of a value. In a tag invalidation, this is the longest time for which the tagged entries stay
@@ -163,12 +173,15 @@ export interface SiteChange {
   readonly value: ChangedValue | undefined
 }
 
-/** All changes of one stream after the position `from` and up to `to`. A heartbeat is a section without changes. */
+/**
+ * A batch of consecutive changes from one stream, after the position `from` and up to `to`. A batch without changes
+ * serves as a heartbeat.
+ */
 export interface Section {
   readonly stream: number
   readonly from: Position
   readonly to: Position
-  /** The wall-clock time as of which this section is up to date. The stream had no later changes at that time. */
+  /** The wall-clock time at which the stream had no changes beyond this batch. */
   readonly asOfMs: number
   readonly changes: readonly SiteChange[]
 }
@@ -181,7 +194,10 @@ export interface Origin {
   readonly partitionCount: number
 }
 
-/** A message on the bus between sites. It carries a list of sections, or one part of a list that was split. */
+/**
+ * A message on the bus between sites. It carries batches of changes (`Section`). A large message is split into several
+ * parts.
+ */
 export interface SiteMessage {
   readonly format: number
   readonly region: string

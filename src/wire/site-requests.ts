@@ -42,7 +42,9 @@ import {
 } from './site-changes.ts'
 import type { SiteLinkStatus } from './site-status.ts'
 
-/** From this version of the protocol on, FEED has `receivers` and COPY has `sites`. */
+/**
+ * From this protocol version on, a FEED request has the field `receivers`, and a COPY request has the field `sites`.
+ */
 export const RECEIVERS_VERSION = 8
 
 export function encode<T>(layout: Layout<T>, value: T): Uint8Array {
@@ -74,7 +76,7 @@ export interface FeedRequest {
   /** The id of the sender's site. */
   readonly site: number
   readonly waitMs: number
-  /** The positions up to which this site knows the tag invalidations of each site. */
+  /** Records which tag invalidations the local site knows of, as one log position per site. */
   readonly tagsSeen: readonly Cursor[]
   /**
    * The streams to read. `delivered` is the position up to which all other sites have received the stream's changes.
@@ -87,11 +89,11 @@ export interface FeedRequest {
 export interface FeedReceiver {
   /** The id of the receiving site. */
   readonly site: number
-  /** The age of the oldest section of changes that the site has not received yet. */
+  /** The age of the oldest batch of changes that has not reached the receiving site yet. */
   readonly waitedMs: number
   /**
-   * The streams in which this site has received more changes than the slowest site. `FeedRequest.places` has the
-   * positions of the slowest site.
+   * The delivered positions of the streams in which this receiver is ahead of the slowest receiver. For all other
+   * streams, the position in `FeedRequest.places` applies.
    */
   readonly ahead: readonly { readonly stream: number; readonly delivered: Position }[]
 }
@@ -105,7 +107,7 @@ export interface FeedPart {
   readonly state: 'current' | 'behind' | 'elsewhere'
   /** If set, the changes up to this position were skipped, because they were already delivered or are lost. */
   readonly from: Position | undefined
-  /** If set, the position to which the other sites must advance their cursors. */
+  /** If set, the log position that the other sites have reached once they have applied these changes. */
   readonly to: Position | undefined
   /**
    * The changes that were read. If a resent entry's value is too large for a frame, its bytes are omitted and `large`
@@ -139,15 +141,16 @@ export interface FeedAnswer {
 }
 
 /**
- * Numbers that order an imported value relative to the cluster's tag invalidations, which are numbered in ascending
- * order. Every invalidation that the value's writer did not know of has a higher number (stamp).
+ * The logical timestamps (stamps) that a value from another site gets on import. Tag invalidations have timestamps from
+ * the same sequence. An invalidation that the value's writer did not know of has a higher timestamp, and so invalidates
+ * the value.
  */
 export interface Stamps {
-  /** The value is refused if one of its own tags has an invalidation with a higher number than this. */
+  /** The imported value is refused if any of its own tags was invalidated after this logical time. */
   readonly ofOwn: number
   /**
-   * The number that is stored with the entry. It is compared with the invalidations of any other tags that a read
-   * names.
+   * The logical write time that is stored with the entry. If a read passes extra tags to check, their invalidation
+   * times are compared with this time.
    */
   readonly ofOthers: number
 }
@@ -157,11 +160,14 @@ export const NO_STAMPS: Stamps = { ofOwn: 0, ofOthers: 0 }
 export interface ImportedSection {
   readonly section: Section
   /**
-   * Whether no earlier section of the same stream is in flight. If so, any changes that are missing before this section
+   * Whether no earlier batch of the same stream is still in flight. If so, a gap before this batch means that changes
    * are lost, and not merely delayed.
    */
   readonly isFirst: boolean
-  /** One element per change of the section, which orders that change relative to the cluster's tag invalidations. */
+  /**
+   * The logical timestamps of each change in this batch, which show whether the change came before or after a tag
+   * invalidation.
+   */
   readonly stamps: readonly Stamps[]
 }
 
@@ -173,8 +179,8 @@ export interface ImportRequest {
 }
 
 /**
- * The request of IMPORT_TAGS for a range of another site's tag invalidations. It is sent with the step `begin` before
- * the tags are invalidated, and with `finish` afterwards.
+ * A request to import consecutive tag invalidations of another site (IMPORT_TAGS). The importer sends the request
+ * twice: with the step `begin` before it invalidates the tags, and with `finish` afterwards.
  */
 export interface TagImportRequest {
   readonly origin: Origin
@@ -183,15 +189,18 @@ export interface TagImportRequest {
   readonly to: Position
   readonly asOfMs: number
   readonly changes: number
-  /** The position of the last `regionRestart` change in the range, if there is any. */
+  /**
+   * The last position between `from` and `to` at which the other site may have lost invalidations (a `regionRestart`
+   * change), or undefined if there is none.
+   */
   readonly restart: Position | undefined
   /** The invalidated tags, which are sent with the step `begin`. The list is empty if there are too many tags. */
   readonly tags: readonly { readonly tag: Uint8Array; readonly position: Position }[]
 }
 
 /**
- * The log record that announces a tag invalidation before it is applied. `invalidationStamp` is the announcement's
- * serial number. When the tags are then invalidated, they must get higher numbers.
+ * The log record that announces an upcoming tag invalidation. `invalidationStamp` is the logical time of the
+ * announcement. The invalidation itself must get a later time.
  */
 export interface Announcement {
   readonly site: number
@@ -203,8 +212,8 @@ export interface TagImportAnswer {
   /** The position up to which the cluster has already imported the site's tag invalidations. */
   readonly cursor: Position
   /**
-   * The log record that the importer must now refer to when it invalidates the tags, or undefined if nothing is left to
-   * do.
+   * The log record that announces the invalidation. The importer must pass it along when it invalidates the tags. It is
+   * undefined if there is nothing left to invalidate.
    */
   readonly announcement: Announcement | undefined
   /** Whether the whole region has to be cleared. */
@@ -223,8 +232,8 @@ export interface AnnouncementsPlace {
 export interface AnnouncementsAnswer {
   readonly place: AnnouncementsPlace
   /**
-   * The position, for each site, up to which tag invalidations may be missing from this answer because the node no
-   * longer has their log records.
+   * The log position, for each site, up to which the node no longer has the records of tag invalidations. These older
+   * invalidations may be missing from the answer.
    */
   readonly lost: readonly Cursor[]
   /** The announced invalidations. An empty tag matches every tag. */

@@ -4,8 +4,8 @@
 export const LAGGING_MS = 10_000
 
 /**
- * The status of one region's replication from one other site. A node reports only on the partitions for which it is the
- * primary, and counts from the start of its process.
+ * The status of a region's incoming replication from one other site. A node reports only on the partitions for which it
+ * is the primary. The counters begin at the start of the node's process.
  */
 export interface SiteLinkStatus {
   readonly region: string
@@ -26,8 +26,8 @@ export interface SiteLinkStatus {
   /** The number of sets that arrived while a local set of the same key was still on its way to the other site. */
   readonly conflicts: number
   /**
-   * The number of values whose key was removed instead of being set, because the value was too large, had waited too
-   * long, or could not be ordered against local changes.
+   * The number of replicated sets that were turned into deletes. This happens if a value is too large, has waited too
+   * long, or cannot be ordered relative to local changes.
    */
   readonly dropped: number
 }

@@ -84,8 +84,8 @@ export type Lane = 'operations' | 'bulk' | 'gossip' | 'control'
 export interface Dialer {
   open(address: string, options: DialOptions, handler: FrameHandler): FrameStream
   /**
-   * Resolves when all gracefully closing streams have ended or timed out. A dialer omits this method if its `close`
-   * never drops their queued frames.
+   * Waits until all gracefully closing streams have ended or timed out, so that `close` does not drop their queued
+   * frames. A dialer whose `close` never drops such frames omits this method.
    */
   flush?(): Promise<void>
   /** Releases the resources that the dialer keeps between streams, such as connections. */
@@ -126,7 +126,10 @@ export interface RemoteCertificate {
   readonly fingerprint: string
   /** The time at which the certificate expires, in milliseconds since the Unix epoch. */
   readonly expiresAtMs: number
-  /** Whether the certificate may be used by a server. Node certificates may, and client certificates may not. */
+  /**
+   * Whether the certificate is valid for server authentication. This is true for node certificates, and false for
+   * client certificates.
+   */
   readonly isServer: boolean
   /** Returns whether the certificate is valid for a host name or IP address. */
   covers(host: string): boolean

@@ -1,5 +1,5 @@
 /**
- * The wire format of WATCH: positions in the logs of partitions, and the changes after these positions
+ * The wire format of WATCH, which returns the changes that follow given positions in the logs of partitions
  * (docs/internals/wire-format.md, "Watching").
  *
  * ```
@@ -8,8 +8,8 @@
  * change   := kind:u8 epoch:varint next:varint key:blob [codec:u8 value:blob]
  * ```
  *
- * `next` is the first sequence that the watcher has not seen. `record` is a node-local number, with which the node that
- * returned the position finds it again.
+ * `next` is the first sequence number that the watcher has not seen. `record` is the node's internal number for that
+ * place in the log. The watcher sends the number back, so that the same node can find the place again.
  */
 
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -38,7 +38,7 @@ export const ChangeKind = {
 
 export const SectionState = {
   known: 0,
-  /** Some changes between the requested position and the start of this section are missing. */
+  /** Some changes are missing between the requested position and the first returned change. */
   gap: 1,
   /** This node is not the primary of the partition. */
   elsewhere: 2,
