@@ -66,7 +66,7 @@ describe('the unstorage driver', () => {
     expect((await Promise.all((await driver.getKeys()).map(driver.getItem))).sort()).toEqual(['a', 'b'])
   })
 
-  it('closes its own client when idle, never during a call, and opens a new client for the next call', async () => {
+  it('closes its own client only when idle, and opens a new client for the next call', async () => {
     const { cache, run, time } = await open()
     onTestFinished(() => void vi.restoreAllMocks())
     vi.spyOn(backgroundScheduler, 'after').mockImplementation((ms, task) => time.after(ms, task))

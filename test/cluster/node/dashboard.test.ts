@@ -48,7 +48,7 @@ describe('the load history of a node', () => {
     expect(hitsOf(history)).toEqual([20])
   })
 
-  it('can be added to the load reported by an older release, which has no error count', () => {
+  it('sums load figures even if an older release reports no error count', () => {
     const { errors: _, ...older } = unpackLoad([1, 2, 3, 4, 5, 6])
     expect(sumLoads([older, unpackLoad([1, 2, 3, 4, 5, 6, 7])])).toEqual(unpackLoad([2, 4, 6, 8, 5, 12, 7]))
   })
@@ -66,8 +66,8 @@ describe('the load history of a node', () => {
   })
 })
 
-describe('answers that are shared among dashboard viewers', () => {
-  it('are fetched once for all viewers, and fetched again after they expire', async () => {
+describe("the dashboard's cache of node answers", () => {
+  it('fetches an answer once for all viewers, and again after the answer expires', async () => {
     const time = new VirtualTime()
     const shared = new SharedAnswers({ clock: time, scheduler: time })
     let calls = 0
@@ -77,7 +77,7 @@ describe('answers that are shared among dashboard viewers', () => {
     expect(await time.until(get())).toEqual({ reply: 2 })
   })
 
-  it('delay only the first poll when a node hangs', async () => {
+  it('makes only the first poll wait for a hanging node', async () => {
     const time = new VirtualTime()
     const shared = new SharedAnswers({ clock: time, scheduler: time })
     const hang = () => sleep(time, 1500).then(() => Promise.reject(new CacheError('TIMEOUT', 'no answer')))
@@ -185,7 +185,7 @@ describe('the problem diagnosis of the dashboard', () => {
       ],
     })
 
-  it('reports a lost majority based on the voters that answer, regardless of topology and gossip', async () => {
+  it('detects a lost majority by counting the voters that answer, regardless of topology and gossip', async () => {
     const { cluster } = await openOwnCluster({}, { nodes: 3 })
     const control = cluster.nodes[0]?.core?.admin
     const topology = control?.topology()
@@ -227,7 +227,7 @@ describe('the problem diagnosis of the dashboard', () => {
     })
   })
 
-  it('reports missing copies only once, as part of the report about a down node if there is such a node', () => {
+  it('reports missing replicas only once, and merges that report into any report of a down node', () => {
     const findings = [
       ...findingIfAny('partitions-single', 2, '2 partitions have one copy'),
       ...findingIfAny('partitions-incomplete', 2, '2 partitions lack copies'),
@@ -245,7 +245,7 @@ describe('the problem diagnosis of the dashboard', () => {
     )
   })
 
-  it('begins its advice for a down node by saying that all partitions are still served, if they are', () => {
+  it('says first that all partitions are still served when a down node causes no outage', () => {
     const nodes = [node('a'), node('b'), node('c', { silence: 'unreachable' })]
     expect(problemsOf({ nodes })[0]?.advice).toMatch(/^The other nodes serve every partition/)
     expect(problemsOf({ nodes, isAllServed: false })[0]?.advice).toMatch(/^Start the process/)
@@ -256,7 +256,7 @@ describe('the problem diagnosis of the dashboard', () => {
     ['unreachable', 'abc', ['ringcache start --node x', 'ringcache node remove x']],
     ['stalled', 'abc', ['ringcache node info x']],
   ] as const)(
-    'suggests only useful commands for a node that is %s while the nodes %s are healthy',
+    'suggests suitable commands for a node that is %s (healthy nodes: %s)',
     (silence, others, commands) => {
       const nodes = [...[...others].map((id) => node(id)), node('x', { silence })]
       expect(problemsOf({ nodes })[0]?.commands).toEqual(commands)

@@ -1,6 +1,7 @@
 /**
- * Tests a node whose peers send frames that no correct node would send. Such a peer can falsify the logs of its own
- * partitions, but must not break the node. Each bad frame ends its stream, and the frames before it stay applied.
+ * Tests a node whose peers send frames that no correct node would send. Such a peer can falsify the logs of the
+ * partitions that it leads, but must not break the node. The node closes a stream at the first bad frame, and keeps the
+ * effects of the earlier frames.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -225,7 +226,9 @@ class PeerFrames {
     return wrong ? mutated(random, body.subarray(0, 2000), 1) : body
   }
 
-  /** Returns a random message for the control lane. The message is corrupted if `wrong` is true. */
+  /**
+   * Returns a random control-plane message, such as a consensus proposal. The message is corrupted if `wrong` is true.
+   */
   control(wrong: boolean): Uint8Array {
     const random = this.#random
     const slot = integerBetween(random, 1, 3)

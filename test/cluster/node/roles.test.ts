@@ -37,7 +37,7 @@ describe('roles', () => {
     }
   })
 
-  it('a restarted node has no role until the cluster readmits it as a new incarnation', async () => {
+  it('a restarted node is neither primary nor follower until the cluster readmits it as a new incarnation', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -65,7 +65,7 @@ describe('roles', () => {
     for (const at of [0, 1, 2]) expect(bench.node(at).core?.diverged).toBe(0)
   })
 
-  it('a client that connects before the cluster has formed gets NOT_READY, and is served afterwards', async () => {
+  it('a client gets NOT_READY until the cluster has formed, and is then served', async () => {
     bench = await ClusterBench.start()
     const [first, second, late] = [bench.node(0), bench.node(1), bench.node(2)]
     for (const node of [first, second, late]) bench.cluster.killNode(node)
@@ -133,12 +133,12 @@ describe('roles', () => {
     expect(await bench.copies(lasting)).toEqual(['v', 'v', 'v'])
   })
 
-  it('entries that a primary evicts to stay within maxEntries are removed from the followers too', async () => {
+  it('followers also remove the entries that their primary evicts to stay within maxEntries', async () => {
     bench = await ClusterBench.start({ regions: [{ maxEntries: 30 }] })
     await expectBudget(bench, 300, 20)
   })
 
-  it('entries that a primary evicts to stay within sizeBytes are removed from the followers too', async () => {
+  it('followers also remove the entries that their primary evicts to stay within sizeBytes', async () => {
     bench = await ClusterBench.start({ regions: [{ sizeBytes: 30_000 }] })
     await expectBudget(bench, 300, 500)
   })

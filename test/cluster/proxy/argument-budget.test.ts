@@ -1,6 +1,6 @@
 /**
- * Tests, on virtual time, commands that wait because other connections have used up the proxy's budget for command
- * arguments.
+ * Tests the proxy's argument budget, which limits the memory for the arguments of running commands. A command has to
+ * wait if other connections have used up the budget. The tests run on virtual time.
  */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
@@ -50,7 +50,7 @@ it.each([1, 2, 3])(
   },
 )
 
-it("a pipeline does not queue again for every command while the proxy's budget for arguments is used up", async () => {
+it('a pipeline does not wait anew for each command when the proxy is short of memory for arguments', async () => {
   const { cluster, proxy } = await start()
   const redis = proxy.connect()
   const mget = `MGET${' k'.repeat(20)}`
@@ -64,10 +64,10 @@ it("a pipeline does not queue again for every command while the proxy's budget f
   await cluster.run(Promise.all(flood))
 })
 
-it('a command that waits too long for the argument budget is refused, and its connection stays usable', async () => {
+it('the proxy refuses a command that waits too long for argument memory, and keeps the connection usable', async () => {
   const { cluster, proxy } = await start()
-  // Make one command slow, so that it holds the budget for a long time. An outage would not work here, because commands
-  // soon begin to fail immediately.
+  // Make one command slow, so that its arguments occupy the memory budget for a long time. A cluster outage would not
+  // have this effect, because commands soon fail immediately during an outage.
   const run = vi.spyOn(Database.prototype, 'run')
   onTestFinished(() => run.mockRestore())
   run.mockReturnValueOnce(new Promise((resolve) => cluster.time.after(2 * BUDGET_WAIT_MS, () => resolve(1))))
@@ -85,21 +85,21 @@ it('a command that waits too long for the argument budget is refused, and its co
   expect(await cluster.run(proxy.connect().all(hset('late', LONG_FIELDS)))).toEqual([':1'])
 })
 
-it('the command of a dropped connection stops waiting for the argument budget at once', async () => {
+it('a command stops waiting for argument memory as soon as its connection is dropped', async () => {
   const { cluster, proxy } = await start()
   const check = vi.spyOn(Connection.prototype, 'check')
   onTestFinished(() => check.mockRestore())
   for (const node of cluster.nodes) cluster.killNode(node)
   for (const key of ['running', 'waiting']) void proxy.connect().all(hset(key, LONG_FIELDS))
-  // The argument budget has room for this command beside the running command. This command is invalid, so the proxy can
-  // reply although all nodes are down.
+  // This third command fits into the memory budget, and is blocked only by the waiting command ahead of it. The third
+  // command is deliberately invalid, so that the proxy can reply although all nodes are down.
   const reply = proxy.connect().all(`${hset('behind', 1000)} odd`)
   await cluster.time.advance(1500)
   ;(check.mock.contexts[1] as Connection).drop('memory')
   expect(await cluster.run(reply, 100)).toEqual([expect.stringMatching(/wrong number/)])
 })
 
-it('a script that scans keys is refused when the scanning scripts already queued hold too many bytes', async () => {
+it('the proxy refuses a key-scanning script if the queue of such scripts already holds too many bytes', async () => {
   const { cluster, proxy } = await start()
   const argument = 'x'.repeat(8 * 1024 * 1024)
   const scan = () => proxy.connect().send('EVAL', "return #redis.call('KEYS', '*')", 0, argument)
@@ -110,7 +110,7 @@ it('a script that scans keys is refused when the scanning scripts already queued
   expect(await cluster.run(scan())).toBe(':0')
 })
 
-it('WATCH bypasses the argument budget, because a refused WATCH would leave its transaction unguarded', async () => {
+it('WATCH bypasses the memory limit for arguments, because a refusal would leave its transaction unguarded', async () => {
   const { cluster, proxy } = await start()
   const run = vi.spyOn(Database.prototype, 'run').mockReturnValue(new Promise(() => {}))
   onTestFinished(() => run.mockRestore())

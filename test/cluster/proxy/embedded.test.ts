@@ -74,7 +74,7 @@ it.each([
   expect(await redis.send('GET', 'k')).toBe('nil')
 })
 
-it('a command that is too large to apply atomically is applied key by key, or refused if it must be atomic', async () => {
+it('the proxy applies an oversized command key by key, or refuses the command if it must be atomic', async () => {
   const large = randomBytes(100_000).toString('latin1')
   const keys = Array.from({ length: 2000 }, (_, i) => `{t}${i}`)
   expect(await redis.send('MSETNX', '{t}a', large, '{t}b', 1)).toMatch(/nothing was changed/)

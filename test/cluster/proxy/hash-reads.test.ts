@@ -28,10 +28,11 @@ it('many concurrent reads of a large hash share a few fetches, and decode the ha
   expect(await ask('HGET h 7', 'HSET h 7 b', 'HGET h 7')).toEqual(['$a', ':0', '$b'])
 })
 
-it('a read that waits for a fetch is not overtaken by a later change', async () => {
+it('a read that waits for the cluster does not see a later write from the same pipeline', async () => {
   const { ask } = await start()
   const changes = [['SET h a'], ['INCR h'], ['MULTI', 'SET h a', 'SET h b', 'EXEC'], ['RENAME other h']]
-  // HDEL runs as a transaction, so the rest of the pipeline has to wait if HDEL is the first command.
+  // Test both a pipeline that runs at once (after PING) and a pipeline that has to wait. HDEL causes the wait, because
+  // it runs as a transaction.
   for (const first of ['PING', 'HDEL h n'])
     for (const change of changes) {
       // Send many commands first, because each reply raises the number of commands that the connection may run

@@ -33,7 +33,10 @@ beforeEach(async () => {
 })
 afterAll(() => cluster.close())
 
-/** Makes the other proxy run the next of `pipelines` before each attempt to delete the source key. */
+/**
+ * Injects commands into a rename. Before each attempt to delete the source key, the other proxy runs the next element
+ * of `pipelines`.
+ */
 function beforeDeletes(...pipelines: string[][]): void {
   const remove = cache.delete.bind(cache)
   vi.spyOn(cache, 'delete').mockImplementation(async (...args) => {

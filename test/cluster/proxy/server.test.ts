@@ -195,7 +195,7 @@ it('INFO shows memory, hits and keys, and still answers without a cluster', asyn
   expect(await ask('INFO all')).toEqual([matching(/# Memory\r\nmaxmemory:.*loading:0/s)])
 })
 
-it('without a majority, a proxy is not ready, whether or not it needs passwords', async () => {
+it('a proxy is not ready while the cluster lacks a majority, whether or not the proxy requires passwords', async () => {
   const { cluster, proxy } = await start()
   const guarded = await simulatedProxy(cluster, 'guarded', {
     connect: (token) =>
@@ -219,7 +219,7 @@ it.each([
   expect(inlineWords(line)).toEqual(words)
 })
 
-it('short replies that wait for a full socket are merged into a few buffers, and keep their order', () => {
+it('the proxy merges short replies into a few buffers, in order, while the socket is full', () => {
   const writes: string[] = []
   const waiting: (() => void)[] = []
   const socket = new Duplex({
@@ -266,7 +266,7 @@ it.each([
   ['SELECT 1', ['SET k v'], /database 1/],
   ['WATCH k', ['MULTI', 'SET k v', 'EXEC'], /WATCH has failed/],
 ])(
-  'writes are refused after %s has failed because the proxy had not yet reached the cluster',
+  'the proxy refuses writes if a preceding %s failed for lack of a cluster connection',
   async (guard, writes, refusal) => {
     const { cluster, proxy, ask } = await start()
     const connect = vi

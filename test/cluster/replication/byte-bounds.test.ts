@@ -33,7 +33,7 @@ it('a node remembers only the access-role tags of a removed entry', () => {
   expect(removals.tagsOf(0, 1, 7)).toEqual(joined([roleTag('admin')]))
 })
 
-it('the removal of an entry is hidden from all access roles once its role tags are dropped to save memory', () => {
+it("a node hides the removal of an entry from all roles after dropping the entry's access tags to save memory", () => {
   const removals = new ReservedRemovals()
   const role = roleTag('r'.repeat(250))
   const tags = joined(Array.from({ length: 16 }, () => role))
@@ -45,7 +45,7 @@ it('the removal of an entry is hidden from all access roles once its role tags a
   expect([isShown(1), isShown(5000)]).toEqual([false, true])
 })
 
-it('a node ends the leases of running loads when the tags invalidated during those loads take too much memory', () => {
+it('a node revokes the leases of running loads if its list of invalidated tags takes too much memory', () => {
   const engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(64 * MIB) })
   const leases = new FillLeases(engine, new VirtualTime(), undefined, () => {}, new PassedValues(64 * MIB))
   const countSurvivingLoads = (loads: number): number => {
@@ -88,7 +88,7 @@ it('a unary batch returns no more than 256 MiB', async () => {
   ])
 })
 
-it("published messages that wait for the primary's lease use up flow-control credit, and keep their order", async () => {
+it('published messages keep their order and use flow-control credit while the primary waits for its lease', async () => {
   const bench = await ClusterBench.start({
     node: { partitionCount: 1, creditBytes: MIB, replicaTimeoutMs: 10_000 },
   })

@@ -215,7 +215,7 @@ describe('a learner (a replica that is still catching up)', () => {
     expect(cluster.node(3).plane?.replicator.largeValuesIn.heldBytes).toBe(0)
   })
 
-  it('receives the outcomes of earlier operations, and uses them to answer retries once it is primary', async () => {
+  it('receives the outcomes of earlier operations, so that it can answer retries after becoming primary', async () => {
     const client = await start({ nodes: 4 })
     const session = '00000000000000aa'
     const first = await cluster.client(0, session)
@@ -262,7 +262,7 @@ describe('a learner (a replica that is still catching up)', () => {
     expect(cluster.replica(3)?.lastSequence).toBe(2001)
   })
 
-  it('needs no second copy if the in-sync set changes between catching up and being promoted', async () => {
+  it('does not copy the partition again if the in-sync set changes just before its promotion', async () => {
     const client = await start()
     await cluster.run(client.set('k', text('v')))
     cluster.register.refuses = ({ kind }) => kind === 'LearnerPromoted'
@@ -301,7 +301,7 @@ describe('a learner (a replica that is still catching up)', () => {
     await promoted(3)
   })
 
-  it('counts no write as rolled back if it had merely fallen behind its primary', async () => {
+  it('reports no rolled-back writes if it had merely fallen behind its primary', async () => {
     await start({ nodes: 3 })
     const settled = () =>
       cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
@@ -332,7 +332,7 @@ describe('a learner (a replica that is still catching up)', () => {
     expect(sent).toBeLessThan(210 * KIB)
   })
 
-  it('is not asked to copy all the other waiting partitions after it has answered "busy"', async () => {
+  it('is not flooded with requests to copy further partitions after answering "busy"', async () => {
     await start({ nodes: 2, replicas: 1, partitions: 64 })
     const own = cluster.register.topology.partitions.flatMap(({ primary, partitionEpoch }, partition) =>
       primary === 0 ? [{ partition, partitionEpoch, node: 1 }] : [],

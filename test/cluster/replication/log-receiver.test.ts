@@ -121,7 +121,7 @@ describe('a follower', () => {
     expect(await acked()).toEqual({ frame: frames, rejected: [] })
   })
 
-  it('sets its clock from a heartbeat only right after it has begun to receive a copy of the partition', () => {
+  it('ignores the time in a heartbeat unless it has just started to copy the partition', () => {
     const replica = node.core.dataPlane?.replicator.replica(0)
     const timeMs = (): number => Math.round(replica?.clock.nowMs(node.time.monotonicMs()) ?? 0)
     const nowMs = node.time.wallMs()
@@ -135,7 +135,7 @@ describe('a follower', () => {
     expect(lateClocks?.size).toBe(0)
   })
 
-  describe('whose primary reports a time in the past', () => {
+  describe('when the primary sends a timestamp in the past', () => {
     const behindMs = (): number => {
       const clock = node.core.dataPlane?.replicator.replica(0)?.clock
       return Math.round(node.time.wallMs() - (clock?.nowMs(node.time.monotonicMs()) ?? 0))
@@ -154,14 +154,14 @@ describe('a follower', () => {
       await node.time.advance(2000)
     })
 
-    it('leaves its clock unchanged if the record was merely delayed', async () => {
+    it('the follower leaves its clock unchanged if the log record was merely delayed', async () => {
       replicate([{ sequence: 1 }], stream, node.time.wallMs() - 1900)
       expect([last(), behindMs()]).toEqual([1, 0])
       await heartbeats(0)
       expect(behindMs()).toBe(0)
     })
 
-    it('sets its clock back once further frames show that the clock of the primary stood still', async () => {
+    it('the follower sets its clock back once further frames confirm that the clock of the primary is behind', async () => {
       replicate([{ sequence: 1 }], stream, node.time.wallMs() - 1900)
       await heartbeats(1900)
       expect(behindMs()).toBe(1900)
@@ -169,13 +169,13 @@ describe('a follower', () => {
       expect([last(), behindMs()]).toEqual([2, 1900])
     })
 
-    it('sets its clock back by the short delay of later heartbeats, not by the long delay of one record', async () => {
+    it('the follower adjusts its clock to later heartbeats, not to a single long-delayed log record', async () => {
       replicate([{ sequence: 1 }], stream, node.time.wallMs() - 1900)
       await heartbeats(60)
       expect(behindMs()).toBe(60)
     })
 
-    it('sets its clock back at once if the difference is too large to be a delay', () => {
+    it('the follower sets its clock back at once if the difference is too large to be a network delay', () => {
       replicate([{ sequence: 1 }], stream, node.time.wallMs() - 60_000)
       expect(behindMs()).toBe(60_000)
     })
@@ -190,7 +190,7 @@ describe('a follower', () => {
     expect(last()).toBe(3)
   })
 
-  it('rejects even the next expected record if it arrives in the same event-loop turn as a gap', async () => {
+  it('rejects all records of a partition for the rest of the event-loop turn after a gap in the log', async () => {
     replicate([{ sequence: 2 }])
     replicate([{ sequence: 1 }])
     expect(last()).toBe(0)
@@ -220,7 +220,7 @@ describe('a follower', () => {
     expect((await acked()).rejected).toEqual(['1 noRole 1 0', '2 epoch 1 0', '77 noRole 0 0'])
   })
 
-  it('reports no log position once it must copy the partition again, nor after that copy is cancelled', async () => {
+  it('stops reporting its log position once it must copy the partition again, even if the copy is cancelled', async () => {
     replicate([{ sequence: 1 }, { sequence: 2 }])
     const { topology } = node
     const learn = (epoch: number, learners: PartitionRecord['learners']): Promise<DirectStream> => {

@@ -24,7 +24,7 @@ describe('a linearizable read', () => {
     await cluster.time.advance(600)
   }
 
-  it('waits for a round of acknowledgements even if the primary holds a lease, like a failed conditional write', async () => {
+  it('waits for acknowledgements from a quorum even if the primary holds a lease', async () => {
     await start()
     const client = await cluster.client(0)
     cluster.cut(0, 1)

@@ -38,7 +38,7 @@ function certificate(more: Partial<RemoteCertificate>, hosts: readonly string[])
   return { ...PLAIN, tls: { certificate: { ...facts, ...more, covers: (host) => hosts.includes(host) } } }
 }
 
-/** Returns the harmful frames that an attacker might send, grouped by lane. */
+/** Returns the harmful frames that an attacker might send, grouped by the kind of stream (lane) that carries them. */
 function attackFrames(topology: Topology): Readonly<Record<Lane, readonly Uint8Array[]>> {
   const ballot = { round: Number.MAX_SAFE_INTEGER, proposer: '~' }
   const far = encodeTopology(
@@ -169,7 +169,7 @@ describe('an unauthenticated peer that connects to a node', () => {
     node.core.close()
   })
 
-  it('is refused if it sends any other frame before authenticating', async () => {
+  it('is refused if it sends a frame before the authentication handshake', async () => {
     const it = await GuardedNode.build([SECRET], PLAIN)
     const before = it.state
     for (const lane of LANES) {
