@@ -15,7 +15,7 @@ import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replic
 const LINEARIZABLE = ReadCode.linearizable << 2
 const MAJORITY = ReadCode.majority << 2
 
-describe('a read', () => {
+describe('reads', () => {
   let cluster: ReplicaCluster
   afterEach(() => cluster.close())
 
@@ -44,7 +44,7 @@ describe('a read', () => {
     return replica !== undefined && reads(at).hasLease(replica)
   }
 
-  it.each([LINEARIZABLE, MAJORITY])('is answered at once while the primary holds a lease (read flags: %i)', async (kind) => {
+  it.each([LINEARIZABLE, MAJORITY])('the primary answers at once while it holds a lease (read flags: %i)', async (kind) => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -55,7 +55,7 @@ describe('a read', () => {
     expect(reads().waiting).toBe(0)
   })
 
-  it('waits until a quorum has the state that the read returns, even if that state is a deletion', async () => {
+  it('the primary returns a value or reports a deletion only after a quorum has that state', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -70,7 +70,7 @@ describe('a read', () => {
     expect(shown(await cluster.run(read))).toBe('absent')
   })
 
-  it('waits for a new response from a quorum if the primary has no lease', async () => {
+  it('a primary without a lease waits for a new response from a quorum before answering', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -89,7 +89,7 @@ describe('a read', () => {
     expect(setResultOf(await cluster.run(failed))).toBe('condition failed')
   })
 
-  it('fails with TIMEOUT if no quorum confirms it', async () => {
+  it('a read fails with TIMEOUT if no quorum confirms it', async () => {
     await start()
     const client = await cluster.client(0)
     cluster.cut(0, 1)
@@ -98,7 +98,7 @@ describe('a read', () => {
     expect(await within(client.get('k', LINEARIZABLE), 2100)).toBe('TIMEOUT')
   })
 
-  it('is refused by a node that is isolated from the voters, unless it sets allowStale', async () => {
+  it('a node that is isolated from the voters refuses reads without allowStale', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -113,7 +113,7 @@ describe('a read', () => {
     expect(shown(await cluster.run(client.get('k')))).toBe('v')
   })
 
-  it('gets no value in majority mode from a node that is still taking over, even with allowStale', async () => {
+  it('a node answers no majority read before finishing its takeover, even with allowStale', async () => {
     await start()
     cluster.register.refuses = () => true
     const client = await cluster.client(0)
@@ -147,7 +147,7 @@ describe('a read', () => {
     expect(shown(await cluster.run(reader.get('k', MAJORITY | Flag.allowStale)))).toBe('new')
   })
 
-  it("cannot use a lease at a new partition's first primary if that primary was replaced before it began serving", async () => {
+  it('a node gets no read lease from an outdated topology that names it primary of a new partition', async () => {
     await start()
     const { register } = cluster
     register.refuses = () => true
@@ -172,9 +172,9 @@ describe('a read', () => {
     await cluster.waitFor(() => cluster.replica(next, 1)?.partitionEpoch === 2)
     await cluster.time.advance(300)
     expect(cluster.replica(late, 1)).toBeUndefined()
-    // The node `late` only now receives the outdated topology that names it primary. Its streams to the other replicas
-    // were opened before the partition existed, and still deliver acknowledgements. These must not give the node a
-    // lease.
+    // Only now deliver the outdated topology that names the node `late` as primary. That node still receives
+    // acknowledgements on streams that were opened before the partition existed. These acknowledgements must not give
+    // the node a lease.
     cluster.node(late).learned(created, cluster.time.monotonicMs())
     const replica = cluster.replica(late, 1) as Replica
     expect(replica).toMatchObject({ role: 'primary', partitionEpoch: 1 })
@@ -186,7 +186,7 @@ describe('a read', () => {
     expect(hadLease).toBe(false)
   })
 
-  it('is confirmed by the voters if the primary has no followers', async () => {
+  it('a primary without followers confirms a read with the voters', async () => {
     await start({ replicas: 1 })
     const at = cluster.primaryOf()
     const client = await cluster.client(at)
@@ -205,7 +205,7 @@ describe('a read', () => {
     [undefined, true],
     ['takeover-waits-for-leases', false],
   ])(
-    "waits at a new primary until the unreachable old primary's lease has expired (disabled safety rule: %s)",
+    'a new primary waits until the lease of the unreachable old primary has expired (disabled safety rule: %s)',
     async (rule, waits) => {
       await start({ ...(rule === undefined ? {} : { brokenRules: new Set([rule]) }) })
       const client = await cluster.client(0)
@@ -228,7 +228,7 @@ describe('a read', () => {
     },
   )
 
-  it('can be served by a new primary without delay if the old primary is proven dead', async () => {
+  it('a new primary serves without delay if the old primary is proven dead', async () => {
     await start()
     await cluster.time.advance(600)
     const dead = cluster.crash(0)
@@ -239,7 +239,7 @@ describe('a read', () => {
     expect(cluster.time.monotonicMs() - fromMs).toBeLessThan(60)
   })
 
-  it('cannot rely on a lease that was granted before a jump of the wall clock', async () => {
+  it('a primary stops trusting its lease after a jump of the wall clock', async () => {
     await start()
     await cluster.time.advance(600)
     expect(hasLease()).toBe(true)

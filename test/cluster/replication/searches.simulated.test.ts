@@ -42,7 +42,7 @@ it("a tag invalidation handles a node's partitions together, without repeating w
   }
 })
 
-describe('a key search over the same partitions as the previous search', () => {
+describe('repeated key searches over the same partitions', () => {
   const PARTITIONS = 12
   /** The partitions whose primary is the first node. */
   const FIRST_NODE_PARTITIONS = [0, 3, 6, 9]
@@ -83,13 +83,13 @@ describe('a key search over the same partitions as the previous search', () => {
     cluster.commit({ kind: 'PrimaryMoved', moves: [{ partition, partitionEpoch, node: 1 }] })
   }
 
-  it('finds an entry that was stored between the two searches', async () => {
+  it('a search finds an entry that was stored since the previous search', async () => {
     await start()
     await cluster.run(fill(client, keyIn(6), 'v', 0, ['t']))
     expect(await cluster.run(invalidate())).toEqual({ found: [6], left: [] })
   })
 
-  it('leaves out a partition while writes to that partition are frozen', async () => {
+  it('a search skips a partition while writes to that partition are frozen', async () => {
     const replica = await start()
     replica.frozen = true
     expect(await cluster.run(invalidate())).toEqual({ found: [], left: [3] })
@@ -97,19 +97,19 @@ describe('a key search over the same partitions as the previous search', () => {
     expect(await cluster.run(invalidate())).toEqual({ found: [], left: [] })
   })
 
-  it('leaves out a partition whose followers need to be resynchronized', async () => {
+  it('a search skips a partition whose followers need to be resynchronized', async () => {
     for (const member of (await start()).members) member.state = 'needs-sync'
     expect(await cluster.run(invalidate())).toEqual({ found: [], left: [3] })
   })
 
-  it('leaves out a partition that has moved', async () => {
+  it('a search skips a partition that has moved to another node', async () => {
     const replica = await start()
     move(replica)
     await cluster.waitFor(() => replica.role !== 'primary')
     expect(await cluster.run(invalidate())).toEqual({ found: [], left: [3] })
   })
 
-  it('leaves out a partition that moves while the search waits for acknowledgements', async () => {
+  it('a search skips a partition that moves while the search waits for acknowledgements', async () => {
     const replica = await start()
     for (const peer of ['n1', 'n2']) cluster.network.delay('n0', peer, 100)
     const answer = invalidate()
@@ -118,7 +118,7 @@ describe('a key search over the same partitions as the previous search', () => {
     expect(await cluster.run(answer)).toEqual({ found: [], left: [3] })
   })
 
-  it("has an unknown outcome if a partition's followers leave its epoch before they acknowledge the search", async () => {
+  it('a search ends with OUTCOME_UNKNOWN if the followers change epoch before acknowledging it', async () => {
     const replica = await start()
     for (const peer of ['n1', 'n2']) cluster.network.delay('n0', peer, 20)
     const answer = invalidate()
@@ -131,7 +131,7 @@ describe('a key search over the same partitions as the previous search', () => {
     expect(await cluster.run(answer)).toBe('OUTCOME_UNKNOWN')
   })
 
-  it('waits with durability `all` for an earlier write that has reached only a quorum', async () => {
+  it('a search with durability `all` waits until an earlier write has reached every replica', async () => {
     await start()
     cluster.cut(0, 2)
     await cluster.run(client.set(keyIn(3), text('v')))
@@ -139,7 +139,7 @@ describe('a key search over the same partitions as the previous search', () => {
     expect(await cluster.run(invalidate('t', DurabilityCode.all))).toBe('OUTCOME_UNKNOWN')
   })
 
-  it('shares an event-loop turn with other searches that were queued behind a long search', async () => {
+  it('the node runs several queued searches per event-loop turn after a long search', async () => {
     await start()
     const { keySearches } = cluster.node(0).plane?.replicator ?? expect.unreachable()
     const region = cluster.register.topology.regions[0] ?? expect.unreachable()

@@ -11,7 +11,7 @@ import type { RegionRecord } from '../../../src/topology/topology.ts'
 import { setResultOf, shown, text } from '../../support/clusters/cluster-bench.ts'
 import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 
-describe("a partition's set of in-sync replicas", () => {
+describe('in-sync replica sets', () => {
   let cluster: ReplicaCluster
   const loggedLines: string[] = []
   const log: Log = {
@@ -38,7 +38,7 @@ describe("a partition's set of in-sync replicas", () => {
     return plane.replicator
   }
 
-  it('drops a silent follower, but keeps its quorum size until that change is committed', async () => {
+  it('the primary drops a silent follower, but keeps the old quorum size until that change is committed', async () => {
     await start()
     const client = await cluster.client(0)
     cluster.register.refuses = () => true
@@ -53,7 +53,7 @@ describe("a partition's set of in-sync replicas", () => {
     expect(cluster.replica(0)).toMatchObject({ role: 'primary', partitionEpoch: 2 })
   })
 
-  it('refuses a write with durability `all` while a follower is silent, and changes nothing', async () => {
+  it('a write with durability `all` is refused without effect while a follower is silent', async () => {
     await start()
     const client = await cluster.client(0)
     cluster.register.refuses = () => true
@@ -64,7 +64,7 @@ describe("a partition's set of in-sync replicas", () => {
     expect(cluster.replica(0)?.lastSequence).toBe(0)
   })
 
-  it('keeps a follower that is merely slow if the set has only two replicas', async () => {
+  it('a slow follower stays in a set that has only two replicas', async () => {
     await start({ replicas: 2 })
     cluster.cut(0, 1)
     await cluster.time.advance(4000)
@@ -75,7 +75,7 @@ describe("a partition's set of in-sync replicas", () => {
     expect(setResultOf(await cluster.run(client.set('k', text('v'))))).toBe(1)
   })
 
-  it('drops a follower that lags beyond the replication backlog, and readmits it after a new copy', async () => {
+  it('a follower that lags beyond the replication backlog is dropped, and rejoins after copying the partition', async () => {
     await start({ node: { backlogBytes: 2000 } })
     const client = await cluster.client(0)
     cluster.network.cut('n0', 'n2')
@@ -91,7 +91,7 @@ describe("a partition's set of in-sync replicas", () => {
     await cluster.waitFor(() => cluster.replica(2)?.lastSequence === 60)
   })
 
-  it('moves its primary within milliseconds, and loses no write', async () => {
+  it('the primary role moves to another replica within milliseconds, and no write is lost', async () => {
     await start()
     const client = await cluster.client(0)
     for (let i = 0; i < 20; i++) await cluster.run(client.set(`k${i}`, text('v')))
@@ -109,7 +109,7 @@ describe("a partition's set of in-sync replicas", () => {
     expect(cluster.replica(0)?.lastSequence).toBe(22)
   })
 
-  it('resumes writes at the old primary if a move of the primary is not committed', async () => {
+  it('the old primary accepts writes again if the handover of its role is not committed', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v')))
@@ -122,7 +122,7 @@ describe("a partition's set of in-sync replicas", () => {
     expect(setResultOf(await cluster.run(client.set('k', text('w'))))).toBe(2)
   })
 
-  it('restarts from a surviving replica after losing its majority, once the old primary can no longer serve', async () => {
+  it('after a loss of the majority, the surviving replica takes over only once the old primary can no longer serve', async () => {
     await start({ nodes: 4, replicas: 3 })
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -145,7 +145,7 @@ describe("a partition's set of in-sync replicas", () => {
     expect(shown(await cluster.run(again.get('k')))).toBe('v')
   })
 
-  it('counts the unreplicated writes of a former primary as rolled back', async () => {
+  it('a former primary counts its unreplicated writes as rolled back', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -166,7 +166,7 @@ describe("a partition's set of in-sync replicas", () => {
     expect(replicator(0).counters.rolledBackWrites).toBe(7)
   })
 
-  it('detects and logs a replica whose data differs, and copies the partition to it again', async () => {
+  it('a replica whose data differs is reported in the log, and receives a new copy of the partition', async () => {
     await start()
     const client = await cluster.client(0)
     for (let i = 0; i < 50; i++) await cluster.run(client.set(`k${i}`, text('v'), { durability: 3 }))
@@ -188,7 +188,7 @@ describe("a partition's set of in-sync replicas", () => {
     expect([...replicator(1).replicas()].length).toBe(1)
   })
 
-  it('removes the entries of a dropped region, even on a node that never knew the region', async () => {
+  it('the entries of a dropped region are removed, even on a node that never knew the region', async () => {
     await start({ nodes: 4, replicas: 3 })
     const client = await cluster.client(0)
     const { regionId: _, ...other } = cluster.register.topology.regions[0] as RegionRecord
@@ -217,7 +217,7 @@ describe("a partition's set of in-sync replicas", () => {
     expect([0, 1, 2, 3].map((at) => cluster.node(at).plane?.engine.entries(0))).toEqual([1, 1, 1, 1])
   })
 
-  it('frees the memory of a removed replica incrementally', async () => {
+  it('a node frees the memory of a removed replica incrementally', async () => {
     await start({ nodes: 4, replicas: 3 })
     const client = await cluster.client(0)
     await cluster.run(Promise.all(Array.from({ length: 1200 }, (_, i) => client.set(`k${i}`, text('v')))))
@@ -238,7 +238,7 @@ describe("a partition's set of in-sync replicas", () => {
     expect(cluster.node(1).plane?.engine.stats.entries).toBe(0)
   })
 
-  it('does not move its primary until the primary has confirmed the previous change of the set', async () => {
+  it('the primary role does not move until the primary has confirmed the previous change of the set', async () => {
     await start({ nodes: 4, replicas: 4 })
     const client = await cluster.client(0)
     cluster.register.refuses = ({ kind }) => kind === 'Settled'

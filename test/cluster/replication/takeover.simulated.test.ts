@@ -131,7 +131,7 @@ describe('takeovers', () => {
     expect(setResultOf(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBeGreaterThan(0)
   })
 
-  it('the new primary waits for the old lease to expire, even if the follower that granted it has left and rejoined', async () => {
+  it("the new primary waits out the old primary's lease, even if the granting follower has left and rejoined", async () => {
     await start()
     const old = await cluster.client(0)
     await cluster.run(old.set('k', text('v'), { durability: 3 }))

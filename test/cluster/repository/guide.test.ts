@@ -199,7 +199,7 @@ describe('the locks in the examples of the guide', () => {
     for (const key of ['report:today', 'import', 'cleanup']) expect(await isFree(cache, key)).toBe(true)
   })
 
-  it("use fencing tokens to reject a former holder's write once the next holder has read the account", async () => {
+  it("reject a former holder's write by its fencing token, once the next holder has read the data", async () => {
     const { cache, account } = await run<{ cache: Cache; account: Account }>(
       findExample('Fencing tokens 1'),
       {},

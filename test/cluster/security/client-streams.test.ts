@@ -137,7 +137,7 @@ describe('a stream', () => {
     expect([renewed.error, renewed.closed]).toEqual([undefined, false])
   })
 
-  it("ignores a renewal with a wrong token, and ends after a renewal with another caller's token", async () => {
+  it('ignores a credential renewal with an invalid token, but ends if the new token belongs to another caller', async () => {
     await serving()
     const one = stream(TOKEN)
     renew(one, OTHER)

@@ -11,7 +11,7 @@ describe('a write', () => {
 
   afterEach(() => bench.cluster.close())
 
-  it('with durability `all` is on every copy when it is acknowledged', async () => {
+  it('is acknowledged with durability `all` only when every copy has it', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -20,7 +20,7 @@ describe('a write', () => {
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
   })
 
-  it('with durability `quorum` succeeds while one follower is dead', async () => {
+  it('succeeds with durability `quorum` while one follower is dead', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -32,7 +32,7 @@ describe('a write', () => {
     expect(bench.replica(2, key).lastSequence).toBe(20)
   })
 
-  it('with durability `quorum` is refused without effect once both followers are known to be down', async () => {
+  it('is refused without effect if it needs a quorum and both followers are known to be down', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -110,7 +110,7 @@ describe('a write', () => {
     expect(setResultOf(await bench.run(second))).toBe('condition failed')
   })
 
-  it('reaches a follower that was cut off once the link is restored', async () => {
+  it('reaches a disconnected follower once the link is restored', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)

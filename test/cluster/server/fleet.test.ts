@@ -70,7 +70,7 @@ it.each(['nextTurn', 'endOfTurn'] as const)(
   },
 )
 
-it('the sessions of 20,000 departed clients neither block a new client nor evict a write result kept for retries', async () => {
+it('a node still serves new clients and deduplicates retries while it holds the sessions of 20,000 former clients', async () => {
   bench = await ClusterBench.start({ node: { memoryLimitBytes: 1024 ** 3 } })
   const key = bench.keyOf(0)
   const early = await bench.client(0)

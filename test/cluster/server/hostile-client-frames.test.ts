@@ -155,7 +155,7 @@ describe('a node that is sent hostile frames', () => {
     expectEqualCopies(cluster)
     honest.close()
     for (let i = 0; i < PARTITIONS; i++) clear(cluster, i)
-    // Recreate the write-behind region, because its pending records are removed only together with the region.
+    // Drop and recreate the write-behind region, because that is the only way to remove its unflushed writes here.
     await recreateRegion(cluster, 'rows')
     // Wait until no client can retry any more, so that the nodes forget the sessions.
     await cluster.time.advance(100_000)

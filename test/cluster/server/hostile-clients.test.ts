@@ -206,7 +206,7 @@ describe('a hostile client', () => {
     expect(one.paused).toBe(false)
   })
 
-  it("cannot exceed its stream's memory credit with failed conditional writes that wait for a commit", async () => {
+  it("cannot exceed its stream's memory limit by piling up failed conditional writes", async () => {
     bench = await ClusterBench.start({ node: { creditBytes: 1024 * 1024, replicaTimeoutMs: 60_000 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -284,7 +284,7 @@ describe('a hostile client', () => {
     await expectOthersServed()
   })
 
-  it('that sends no HELLO is disconnected', async () => {
+  it('is disconnected if it sends no HELLO', async () => {
     bench = await ClusterBench.start()
     const streams = Array.from({ length: 50 }, () => {
       const one = new DirectStream()
@@ -309,7 +309,7 @@ describe('a hostile client', () => {
     await expectOthersServed()
   })
 
-  it('that floods the node with CANCEL frames causes no harm', async () => {
+  it('causes no harm by flooding the node with CANCEL frames', async () => {
     bench = await ClusterBench.start()
     const one = stream()
     const w = new ByteWriter(64)

@@ -24,7 +24,7 @@ import type { RawClient, RawResult } from '../../support/protocol/raw-client.ts'
 
 const SESSION = '00112233aabbccdd'
 
-describe('a write that is sent again under its operation id', () => {
+describe('retries under the same operation id', () => {
   let bench: ClusterBench
   let key: string
 
@@ -50,7 +50,7 @@ describe('a write that is sent again under its operation id', () => {
     return [one, await bench.run(send(second))]
   }
 
-  it('returns the original version of a set, and does not overwrite a later write', async () => {
+  it('a retried set returns the original version, and does not overwrite a later write', async () => {
     const other = await bench.client(0)
     const [one, two] = await twice(
       (client) => client.set(key, text('first'), { counter: 1 }),
@@ -60,13 +60,13 @@ describe('a write that is sent again under its operation id', () => {
     expect(await bench.copies(key)).toEqual(['later', 'later', 'later'])
   })
 
-  it('increments a counter only once', async () => {
+  it('a retried increment changes the counter only once', async () => {
     const [one, two] = await twice((client) => client.increment(key, 5, { counter: 1 }))
     expect([one.reader.float64(), two.reader.float64()]).toEqual([5, 5])
     expect(bench.replica(0, key).lastSequence).toBe(1)
   })
 
-  it('reports a delete as successful, although the first attempt already removed the entry', async () => {
+  it('a retried delete reports success, although the first attempt already removed the entry', async () => {
     const other = await bench.client(0)
     await bench.run(other.set(key, text('v')))
     const [one, two] = await twice((client) => client.delete(key, { counter: 1 }))
@@ -77,7 +77,7 @@ describe('a write that is sent again under its operation id', () => {
   it.each([
     ['getAndDelete', Opcode.getAndDelete, ['later', 'later', 'later']],
     ['getAndTouch', Opcode.getAndTouch, ['later', 'later', 'later']],
-  ] as const)('returns the value that %s found in the first attempt', async (_, opcode, left) => {
+  ] as const)('a retried %s returns the value that the first attempt found', async (_, opcode, left) => {
     const other = await bench.client(0)
     await bench.run(other.set(key, text('v')))
     const [one, two] = await twice(
@@ -89,14 +89,14 @@ describe('a write that is sent again under its operation id', () => {
     expect(bench.replica(0, key).lastSequence).toBe(3)
   })
 
-  it('reports a conditional set as successful, although the first attempt made the condition false', async () => {
+  it('a retried conditional set reports success, although the first attempt made the condition false', async () => {
     const [one, two] = await twice((client) =>
       client.set(key, text('v'), { counter: 1, condition: 'absent' }),
     )
     expect([setResultOf(one), setResultOf(two)]).toEqual([1, 1])
   })
 
-  it('returns the number of entries that a clear removed in the first attempt', async () => {
+  it('a retried clear returns the number of entries that the first attempt removed', async () => {
     const other = await bench.client(0)
     for (let i = 0; i < 20; i++) await bench.run(other.set(bench.keyOf(0, i), text('v')))
     const partition = partitionOfKey(key)
@@ -110,7 +110,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(await bench.copies(key)).toEqual(['later', 'later', 'later'])
   })
 
-  it('applies an atomic group only once, and returns the same results', async () => {
+  it('a retried atomic group is applied only once, and returns the same results', async () => {
     const send = (client: RawClient): Promise<RawResult> =>
       client.request((w) => writeIncrements(w, key, 1, 3))
     const [one, two] = await twice(send)
@@ -121,7 +121,7 @@ describe('a write that is sent again under its operation id', () => {
     expect((await bench.run(other.increment(key, 0))).reader.float64()).toBe(3)
   })
 
-  it('stores a large value only once, and frees the second upload', async () => {
+  it('the node stores a large value only once, and frees the upload of the retry', async () => {
     const value = new Uint8Array(200_000).fill(65)
     const [one, two] = await twice((client) => client.setLarge(key, value, { counter: 1 }), undefined, 'bulk')
     expect([setResultOf(one), setResultOf(two)]).toEqual([1, 1])
@@ -134,7 +134,7 @@ describe('a write that is sent again under its operation id', () => {
     }
   })
 
-  it('is applied once if both attempts are in the same frame', async () => {
+  it('a write is applied once if the first attempt and the retry are in the same frame', async () => {
     const client = await bench.client(0, SESSION)
     const w = new ByteWriter(256)
     beginRequest(w, 77, 1000, 1)
@@ -149,7 +149,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(bench.replica(0, key).lastSequence).toBe(2)
   })
 
-  it('waits for a first attempt that is still pending, and returns the same result', async () => {
+  it('a retry waits for a first attempt that is still pending, and returns the same result', async () => {
     bench.cut(0, 1)
     bench.cut(0, 2)
     const client = await bench.client(0, SESSION)
@@ -164,7 +164,7 @@ describe('a write that is sent again under its operation id', () => {
     expect([setResultOf(await bench.run(one)), setResultOf(await bench.run(two))]).toEqual([1, 1])
   })
 
-  it('is refused if it names a key of another partition', async () => {
+  it('a retry is refused if it names a key of another partition', async () => {
     const client = await bench.client(0, SESSION)
     await bench.run(client.set(key, text('v'), { counter: 1 }))
     const keys = Array.from({ length: 30 }, (_, n) => bench.keyOf(0, n))
@@ -174,7 +174,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(shown(await bench.run(client.get(far ?? '')))).toBe('absent')
   })
 
-  it('is refused as stale if the client has already reported that operation as complete', async () => {
+  it('a retry is refused if the client has already reported the operation as complete', async () => {
     const client = await bench.client(0, SESSION)
     await bench.run(client.set(key, text('v'), { counter: 5 }))
     client.firstIncomplete = 6
@@ -182,7 +182,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
   })
 
-  it('can be recognized by the followers, which keep each outcome until the client reports the write as complete', async () => {
+  it('followers keep the outcome of each write until the client reports the write as complete', async () => {
     const client = await bench.client(0, SESSION)
     client.firstIncomplete = 1
     for (let counter = 1; counter <= 10; counter++) {
@@ -199,7 +199,7 @@ describe('a write that is sent again under its operation id', () => {
     }
   })
 
-  it("can be recognized until the retry period ends, when the nodes forget the client's session", async () => {
+  it("the nodes forget a client's session when the period for retries ends", async () => {
     const client = await bench.client(0, SESSION)
     await bench.run(client.set(key, text('v'), { counter: 1 }))
     const counts = (): (number | undefined)[] =>
@@ -207,13 +207,14 @@ describe('a write that is sent again under its operation id', () => {
     await bench.cluster.time.advance(55_000)
     expect(counts()).toEqual([1, 1, 1])
     await bench.cluster.time.advance(15_000)
-    // The followers keep the session a little longer than the primary, which is the node that admits retries.
+    // The primary forgets the session first, and the followers forget it a little later. Only the primary decides
+    // whether to accept a retry.
     expect(counts()).toEqual([0, 1, 1])
     await bench.cluster.time.advance(30_000)
     expect(counts()).toEqual([0, 0, 0])
   })
 
-  it('returns the original value, even from a node that has since copied the partition and taken over', async () => {
+  it('a retry gets the original value even from a new primary that copied the partition after the first attempt', async () => {
     const client = await bench.client(0, SESSION)
     const value = 'x'.repeat(60_000)
     client.firstIncomplete = 1
@@ -244,7 +245,7 @@ describe('a write that is sent again under its operation id', () => {
     for (const i of [0, 17, count - 1]) expect(shown(await late(i))).toBe(`${i}${value}`)
   })
 
-  it('can be recognized as stale by a follower that was cut off when the client reported the write as complete', async () => {
+  it('a reconnected follower learns which writes the client has reported as complete', async () => {
     const client = await bench.client(0, SESSION)
     bench.cut(0, 2)
     for (let counter = 1; counter <= 10; counter++) {

@@ -6,7 +6,7 @@ it.each([
   ['the first of its frame', ['a', 'absent']],
   ['the last of its frame', ['absent', 'a']],
 ])(
-  'a read that is %s protects its entry from the next eviction, but not from later evictions',
+  'a read protects its entry from the next eviction only (the read is %s)',
   async (_, keys) => {
     const { cache, run } = await openOwnCluster(
       {},

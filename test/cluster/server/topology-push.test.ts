@@ -52,8 +52,8 @@ test("a node's failure and return cause few topology changes, and no node pushes
   await cluster.time.advance(2000)
   cluster.startNode(node)
   await cluster.time.advance(20_000)
-  // Each of the 256 partitions loses a copy and regains it in three steps. The number of topologies stays low only if
-  // these changes are batched.
+  // Check that changes are batched into few topologies. Without batching there would be far more, because each of the
+  // 256 partitions takes three steps to lose and regain a copy.
   const epochs = epoch() - before
   expect(epochs).toBeLessThan(100)
   for (const at of ['node-1', 'node-2']) {
