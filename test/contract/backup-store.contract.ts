@@ -40,21 +40,21 @@ async function names(store: BackupStore, prefix: string): Promise<string[]> {
 
 /** Registers the contract tests. `open` must return an empty store. */
 export function backupStoreContract(open: () => Promise<BackupStore>): void {
-  it('returns the content that was stored', async () => {
+  it('a backup store returns the content that was stored', async () => {
     const store = await open()
     expect(await store.put('a/manifest.json', once('{"whole":true}'))).toBe(14)
     expect(Buffer.from(await readWhole(store, 'a/manifest.json', 100)).toString()).toBe('{"whole":true}')
     await store.close()
   })
 
-  it('stores an empty object', async () => {
+  it('a backup store accepts an empty object', async () => {
     const store = await open()
     expect(await store.put('empty', randomChunks(0))).toBe(0)
     expect(await whole(store.get('empty'))).toHaveLength(0)
     await store.close()
   })
 
-  it('stores a large multipart object byte for byte', async () => {
+  it('a backup store preserves a large multipart object byte for byte', async () => {
     const store = await open()
     const bytes = 18 * MIB + 12_345
     expect(await store.put('big/0001.part', randomChunks(bytes, 7))).toBe(bytes)
@@ -66,7 +66,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('returns a byte range of an object', async () => {
+  it('a backup store returns a byte range of an object', async () => {
     const store = await open()
     const bytes = 3 * MIB + 7
     const given = await whole(randomChunks(bytes, 9))
@@ -84,7 +84,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('lists objects by prefix, with their sizes', async () => {
+  it('a backup store lists objects by prefix, with their sizes', async () => {
     const store = await open()
     for (const name of ['day-2/b', 'day-1/b', 'day-1/a', 'day-10/x', 'day', 'day-1.log'])
       await store.put(name, once(name))
@@ -99,7 +99,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('replaces the whole content of an existing object', async () => {
+  it('put() replaces the whole content of an existing object', async () => {
     const store = await open()
     await store.put('x', once('a longer text'))
     await store.put('x', once('short'))
@@ -107,7 +107,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('removes objects, and ignores names that do not exist', async () => {
+  it('delete() removes objects, and ignores names that do not exist', async () => {
     const store = await open()
     await store.put('a/b/c', once('1'))
     await store.put('a/b2', once('2'))
@@ -118,13 +118,13 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('reports an error when a missing object is read', async () => {
+  it('get() fails if the object does not exist', async () => {
     const store = await open()
     await expect(whole(store.get('nowhere'))).rejects.toThrow(/there is no/)
     await store.close()
   })
 
-  it('stores nothing if the content stream fails', async () => {
+  it('put() stores nothing if the content stream fails', async () => {
     const store = await open()
     const broken = async function* (): AsyncIterable<Uint8Array> {
       yield* randomChunks(9 * MIB)
@@ -135,7 +135,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('rejects put and get with ABORTED when their signal is aborted', async () => {
+  it('put() and get() reject with ABORTED when their signal is aborted', async () => {
     const store = await open()
     const stop = new AbortController()
     const content = async function* (): AsyncIterable<Uint8Array> {
@@ -155,7 +155,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
   })
 
   it.each(['', '/', '../x', 'a//b', 'a/../b', '.hidden', 'a/.b', 'ü', 'a b', 'x'.repeat(600)])(
-    'refuses the name %j',
+    'a backup store refuses the object name %j',
     async (name) => {
       const store = await open()
       await expect(store.put(name, once('1'))).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })

@@ -25,7 +25,7 @@ export function keyValueStoreContract(open: (table: string) => Required<DataStor
   const contract = dataStoreContract({ store: open('contract'), value: (n) => ({ n }), refused: () => {} })
   for (const { name, run } of contract) it(name, run)
 
-  it('writes and loads values of all types and keys with special characters', async () => {
+  it('the store writes and loads values of all types, and keys with special characters', async () => {
     const store = open('varied')
     const rows = VARIED_VALUES.map((value, i) => ({ key: `${i}'";\\{,}😀 `, value, stamp: 2n ** 128n - 1n }))
     rows.push({ key: 'NULL', value: 1, stamp: 1n }, { key: 'k'.repeat(1024), value: 2, stamp: 1n })
@@ -34,7 +34,7 @@ export function keyValueStoreContract(open: (table: string) => Required<DataStor
     expect(loaded).toStrictEqual(new Map(rows.map(({ key, value }) => [key, value])))
   })
 
-  it('writes a batch of values of several MiB each', async () => {
+  it('the store writes a batch of values of several MiB each', async () => {
     const store = open('varied')
     const rows = ['a', 'b', 'c', 'd'].map((key) => ({ key, value: key.repeat(5 << 20), stamp: 1n }))
     await store.write(rows, never)
@@ -42,7 +42,7 @@ export function keyValueStoreContract(open: (table: string) => Required<DataStor
     expect(rows.map(({ key, value }) => loaded.get(key) === value)).toEqual([true, true, true, true])
   })
 
-  it('does not write once the abort signal has fired', async () => {
+  it('the store writes nothing once the abort signal has fired', async () => {
     const store = open('varied')
     const writing = store.write([{ key: 'aborted', value: 1, stamp: 1n }], AbortSignal.abort())
     await expect(writing).rejects.toMatchObject({ code: 'ABORTED' })

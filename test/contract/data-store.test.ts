@@ -104,7 +104,7 @@ describe('the contract test suite', () => {
     expect(failed).toContainEqual(expect.stringContaining(rule))
   })
 
-  it('omits the tests of write ordering (stamps) for a store without a generation() method', async () => {
+  it('omits the tests of write ordering for a store that lacks the optional generation() method', async () => {
     const store = memoryStore()
     const write: DataStore<unknown>['write'] = async (rows) =>
       store.seed(Object.fromEntries(rows.map(({ key, value }) => [key, value])))

@@ -30,7 +30,7 @@ async function connection() {
   return { outflow, far: far as Socket, state }
 }
 
-it('a frame that was partly written to a full socket arrives intact although other connections write', async () => {
+it('writes on other connections do not corrupt a frame that is waiting on a full socket', async () => {
   const [full, other] = [await connection(), await connection()]
   let sent = 0
   for (; full.outflow.queuedBytes === 0; sent++) full.outflow.send(new Uint8Array(MESSAGE_BYTES).fill(1))

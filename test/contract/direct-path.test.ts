@@ -70,8 +70,8 @@ async function turnsUntil(isReached: () => boolean): Promise<void> {
 
 const data = (payload: Uint8Array) => http2Frame(Http2Frame.data, 0, 1, payload)
 
-describe("the choice between ringcache's own HTTP/2 framing (the direct path) and node:http2", () => {
-  it('uses the same opening bytes as earlier releases', () => {
+describe("negotiation of ringcache's own HTTP/2 framing (the direct path)", () => {
+  it('the opening bytes of a connection are the same as in earlier releases', () => {
     const text = (...parts: Buffer[]) => Buffer.concat(parts).toString('latin1')
     const settings = '\0\0\x12\x04\0\0\0\0\0\xf0\xca\0\0\0\x01\0\x02\0\0\0\0\0\x05\0\xff\xff\xff'
     expect(text(frames.OFFER)).toBe(`PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n${settings}`)
@@ -92,7 +92,7 @@ describe("the choice between ringcache's own HTTP/2 framing (the direct path) an
     ['off', 'http2'],
     [' FALSE ', 'http2'],
   ])(
-    'follows RINGCACHE_DIRECT=%j and picks %s, whether the node or the client sets the variable',
+    'RINGCACHE_DIRECT=%j selects the path %s, whether the node or the client sets the variable',
     async (text, path) => {
       for (const end of ['node', 'client']) {
         vi.stubEnv('RINGCACHE_DIRECT', end === 'node' ? text : '')
@@ -106,12 +106,12 @@ describe("the choice between ringcache's own HTTP/2 framing (the direct path) an
     },
   )
 
-  it('fails if RINGCACHE_DIRECT has an unknown value', () => {
+  it('connecting fails if RINGCACHE_DIRECT has an unknown value', () => {
     vi.stubEnv('RINGCACHE_DIRECT', 'of')
     expect(dial).toThrow('RINGCACHE_DIRECT is "of"; give "on" or "off"')
   })
 
-  it('results in the direct path for both outgoing and incoming peer connections of a real node', async () => {
+  it('a real node uses the direct path for both outgoing and incoming peer connections', async () => {
     await listen()
     const nodes = [
       { id: 'real', address: `127.0.0.1:${PORT + 1}`, dataDir: 'none' },
@@ -130,7 +130,7 @@ describe("the choice between ringcache's own HTTP/2 framing (the direct path) an
     expect(answer.subarray(0, frames.SETTINGS.length)).toEqual(frames.SETTINGS)
   })
 
-  it('costs no extra request with an ordinary HTTP/2 server, and is made again when a node replaces that server', async () => {
+  it('a client falls back to ordinary HTTP/2 without an extra request, and negotiates again when it reconnects', async () => {
     let requests = 0
     const earlier = createHttp2Server().on('stream', (stream) => {
       requests++
@@ -153,7 +153,7 @@ describe("the choice between ringcache's own HTTP/2 framing (the direct path) an
     dialer.close()
   })
 
-  it('is correct however the opening bytes are split, even if only their last byte tells the paths apart', async () => {
+  it('a node picks the right path however the opening bytes are split into chunks', async () => {
     await listen()
     const ordinary = Buffer.concat([
       frames.OFFER.subarray(0, -1),
@@ -174,7 +174,7 @@ describe("the choice between ringcache's own HTTP/2 framing (the direct path) an
     }
   })
 
-  it('can rely on reading sockets into a shared buffer in this release of Node.js', async () => {
+  it('this release of Node.js can read sockets into a shared buffer, as the direct path expects', async () => {
     const listener = createServer()
     onTestFinished(() => void listener.close())
     await once(listener.listen(PORT, '127.0.0.1'), 'listening')
@@ -326,7 +326,7 @@ describe("a node that uses ringcache's own HTTP/2 framing", () => {
     expect([live.closed, server?.streams]).toEqual([false, 1])
   })
 
-  it('pings a silent stream early and ends it, once the stream limit is reached', async () => {
+  it('ends an unresponsive stream early when the stream limit is reached', async () => {
     await listen({ streamsMax: { cache: 1, cluster: 1 } })
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
     const dead = await raw()

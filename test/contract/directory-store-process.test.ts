@@ -58,9 +58,9 @@ function processes(): number[] {
 
 const untilWorkersExit = (): Promise<void> => expect.poll(processes).toEqual([])
 
-describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
+describe.skipIf(process.platform !== 'linux')('the store for a backup folder', () => {
   it.each([1, 4])(
-    'blocks neither topology writes nor DNS look-ups when it hangs (thread pool size: %i)',
+    'blocks neither topology writes nor DNS look-ups when the folder hangs (thread pool size: %i)',
     async (threads) => {
       const { stdout } = await promisify(execFile)(
         process.execPath,
@@ -81,7 +81,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     },
   )
 
-  it('has a worker process that exits when its parent does, even after SIGKILL', async () => {
+  it('leaves no worker process behind when the parent process exits, even after SIGKILL', async () => {
     const parent: ChildProcess = spawn(process.execPath, ['--import', 'tsx', HUNG_FOLDER, folder], {
       stdio: 'ignore',
     })
@@ -122,7 +122,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     expect(taken).toBeLessThanOrEqual(2 * MIB)
   })
 
-  it('ends its worker process when it is idle or closed', async () => {
+  it('ends its worker process when the store is idle or closed', async () => {
     const idle = await open({ worker: new FolderWorker(folder, { idleMs: 1 }) })
     await untilWorkersExit()
     await idle.put('x', randomChunks(10))
@@ -152,7 +152,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     expect(await store.put('x', randomChunks(10))).toBe(10)
   })
 
-  it('reuses a worker process that the caller supplies, and leaves that process running when closed', async () => {
+  it('reuses a worker process that the caller supplies, and does not end that process on close()', async () => {
     const worker = new FolderWorker(folder, { idleMs: Number.POSITIVE_INFINITY })
     await worker.start()
     const present = processes()

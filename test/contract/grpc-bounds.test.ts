@@ -81,7 +81,7 @@ describe('the port of a node', () => {
   })
 
   it.runIf(hasManyLoopbackAddresses)(
-    'still accepts connections from other addresses when one address has reached the total limit',
+    'still accepts connections from other addresses when one address tries to use up the connection limit',
     async () => {
       await listen({ connectionsMax: 32 })
       const greedy = []
@@ -94,7 +94,7 @@ describe('the port of a node', () => {
   )
 
   it.runIf(hasManyLoopbackAddresses)(
-    'still accepts streams from other addresses when one address has reached the total limit',
+    'still accepts streams from other addresses when one address tries to use up the stream limit',
     async () => {
       const accepted = await listen({ streamsMax: { cache: 16, cluster: 1 }, streamsPerConnectionMax: 1 })
       for (let i = 0; i < 20; i++) {

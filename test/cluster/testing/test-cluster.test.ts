@@ -121,7 +121,7 @@ describe('a loader on a test cluster', () => {
     expect(await cluster.run(cache.getOrSet('a', async () => (await stat('.')).isDirectory()))).toBe(true)
   })
 
-  it('stops holding back virtual time once its real timer has fired, even if the loader then hangs', async () => {
+  it('lets virtual time advance again once its real timer has fired, even if the loader then hangs', async () => {
     const { cluster, cache } = await connected({ nodes: 1 })
     cache.getOrSet('a', () => realSleep(50).then(() => new Promise(() => {}))).catch(() => {})
     await cluster.run(new Promise<void>((resolve) => cluster.time.after(20_000, resolve)))
@@ -140,7 +140,7 @@ describe('a loader on a test cluster', () => {
 
 describe('a long advance of virtual time', () => {
   it.each([1, 3, 5])(
-    'takes few events, causes no failover and expires entries on time (%i idle nodes)',
+    'needs few simulation events, causes no failover and expires entries on time (%i idle nodes)',
     async (nodes) => {
       const { cluster, cache } = await connected({ nodes })
       await cluster.run(cache.set('a', 1, { ttl: HOUR_MS - 1000 }))

@@ -104,8 +104,8 @@ describe('a scheduled warming job', () => {
   })
 })
 
-describe('events that trigger warming', () => {
-  it('load each key in only one process, although all processes receive the event from a channel', async () => {
+describe('event-driven warming', () => {
+  it('loads each key in only one process, although all processes receive the event from a channel', async () => {
     const { cluster, all, first } = await processes(['a', 'b', 'c'])
     const loader = vi.fn(load)
     for (const { warmer } of all)
@@ -118,7 +118,7 @@ describe('events that trigger warming', () => {
     expect(await cluster.run(first.cache.publish('logins', 3))).toBe(2)
   })
 
-  it('load their keys in shared batches, even if some events fail or overflow the queue', async () => {
+  it('loads the keys of several events in one batch, even if other events fail or overflow the queue', async () => {
     const { cluster, first, onError } = await processes(['a'])
     const emitter = new EventEmitter()
     const error = new Error('no such user')

@@ -92,8 +92,8 @@ describe("the recording of a process's reads", () => {
   })
 })
 
-describe('processes with predictive warming', () => {
-  it('share their read history across restarts, and load keys once before the local hour that needs them', async () => {
+describe('predictive warming', () => {
+  it('keeps its read history across restarts, and loads each key once before the hour in which it is usually read', async () => {
     const cluster = await createTestCluster({ nodes: 1, network: { latencyMinMs: 0, latencyMaxMs: 0 } })
     onTestFinished(() => cluster.close())
     const cache = await cluster.connect()
@@ -106,7 +106,8 @@ describe('processes with predictive warming', () => {
         new Warmer(cache, { host, onError }).predictive({ load, timeZone: 'Europe/Berlin' }),
       )
     }
-    // Summer time begins after these two days.
+    // Record reads on the last two days before daylight saving time begins, to check that predictions follow local
+    // time.
     for (const day of [29, 30]) {
       const predictors = startAt(`2024-03-${day}T09:59:59+01:00`)
       for (const [i, predictor] of predictors.entries())
@@ -135,7 +136,7 @@ describe('processes with predictive warming', () => {
     [{ threshold: 70 }, 'from 0 to 1'],
     [{ timeZone: 'Mars' }, 'not a time zone'],
     [{ load: () => [], ttl: '1m' }, 'before the hour'],
-  ])('refuse the options %o', async ([options, text]) => {
+  ])('refuses the options %o', async ([options, text]) => {
     const warmer = new Warmer(await openCache())
     expect(() => warmer.predictive(options)).toThrow(text)
   })

@@ -88,7 +88,7 @@ describe('rows passed to warm()', () => {
 })
 
 describe('keys passed to warm()', () => {
-  it('are loaded in batches if they are missing, and also if they are present when refresh is set', async () => {
+  it('are loaded in batches, skipping cached keys unless refresh is set', async () => {
     const on = await open()
     await on.run(on.cache.set('k0', 'old'))
     const load = vi.fn((keys: readonly string[]) => keys.map((one) => (one === 'k3' ? undefined : one)))
@@ -165,7 +165,7 @@ describe('invalid rows passed to warm()', () => {
     expect(result).toMatchObject({ stored: 2, failed: 1, failures: [{ key: 'k1' }] })
   })
 
-  it('do not fail the other keys of their query when the store cannot decode them', async () => {
+  it('do not fail the other keys of the same query if the store cannot decode a row', async () => {
     const on = await open()
     const load = async (keys: readonly string[]) => {
       const bad = keys.find((one) => one.endsWith('3'))
@@ -180,13 +180,13 @@ describe('invalid rows passed to warm()', () => {
   })
 })
 
-describe('keys that are warmed in a region with a backing store', () => {
+describe('warming a region with a backing store', () => {
   it.for([
     [{}, {}, 0.1],
     [{ ttlJitter: 0.3 }, {}, 0.3],
     [{ ttlJitter: 0.3 }, { ttlJitter: 0.5 }, 0.5],
   ] as const)(
-    'get jittered expiry times, with the region options %o and the call options %o',
+    'adds jitter to the expiry times (region options: %o, call options: %o)',
     async ([ofRegion, ofCall, share]) => {
       const on = await open()
       const keys = ids(100).map(key)
@@ -198,7 +198,7 @@ describe('keys that are warmed in a region with a backing store', () => {
     },
   )
 
-  it('are reloaded if `refresh` is set, unless a write to the store is pending', async () => {
+  it('reloads cached keys if `refresh` is set, except keys with a pending write to the store', async () => {
     const on = await open()
     const rows = new Map(ids(4).map((id) => [key(id), 'old']))
     const store = { load: async () => new Map(rows), write: () => Promise.reject(new Error('away')) }
@@ -213,7 +213,7 @@ describe('keys that are warmed in a region with a backing store', () => {
     await on.run(region.flush())
   })
 
-  it('make the run fail with STORAGE_FAILED if the store is unavailable', async () => {
+  it('fails with STORAGE_FAILED if the store is unavailable', async () => {
     const on = await open()
     const region = on.cache.region('hourly', { store: { load: () => Promise.reject(new Error('away')) } })
     expect(await on.failure(warmerOf(on, region).warm(['k']))).toMatchObject({ code: 'STORAGE_FAILED' })
@@ -252,7 +252,7 @@ describe('a warming run', () => {
     expect(ahead).toBeLessThan(30)
   })
 
-  it.for(['INVALID_ARGUMENT', 'UNSUPPORTED'] as const)('stops when the region answers %s', async (code) => {
+  it.for(['INVALID_ARGUMENT', 'UNSUPPORTED'] as const)('stops when a write to the region fails with %s', async (code) => {
     const on = await open()
     const refusal = new CacheError(code, 'this region takes no plain set')
     const mset = vi.spyOn(on.cache, 'mset').mockResolvedValue(new Map([['k0', refusal]]))
