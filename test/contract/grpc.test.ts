@@ -117,7 +117,8 @@ describe('gRPC transport', () => {
     expect(near.ends[0]).toMatchObject({ code: 'UNAVAILABLE', failure: 'reset' })
     await new Promise((resolve) => rude.close(resolve))
     const late = new Recorder()
-    // Also connect by host name, because a name may resolve to several addresses.
+    // Also connect by host name. The failure must be reported as 'refused' even if the name resolves to several
+    // addresses.
     for (const host of ['127.0.0.1', 'localhost']) dialer.open(`${host}:7557`, { service: 'cluster' }, late)
     await until(() => late.ends.length === 2)
     expect(late.ends).toMatchObject([{ failure: 'refused' }, { failure: 'refused' }])

@@ -76,11 +76,11 @@ async function advanceTime(ms: number, eachStep?: () => void): Promise<void> {
   }
 }
 
-describe('a dead peer behind a proxy', () => {
+describe('dead peers behind a proxy', () => {
   it.each([
     ['an idle client', 'cache', 9_000],
     ['a node with an unused stream', 'cluster', 33_500],
-  ] as const)('is noticed by %s', async (_who, service, withinMs) => {
+  ] as const)('%s notices that its peer is dead', async (_who, service, withinMs) => {
     const { near, lose } = await open(service)
     await advanceTime(20_000)
     lose()
@@ -88,7 +88,7 @@ describe('a dead peer behind a proxy', () => {
     expect(near.ends).toEqual(TIMED_OUT)
   })
 
-  it('is noticed by an idle client after the proxy has sent GOAWAY', async () => {
+  it('an idle client notices a dead node even after the proxy has sent GOAWAY', async () => {
     const { near, lose } = await open()
     proxy.goAway()
     await advanceTime(20_000)
@@ -99,7 +99,7 @@ describe('a dead peer behind a proxy', () => {
   })
 
   it.each(['cache', 'cluster'] as const)(
-    'loses its %s stream within 30 s, while live peers keep their streams',
+    'a node ends the %s stream of a dead peer within 30 s, and keeps the streams of live peers',
     async (service) => {
       const [gone, staying] = [await open(service), await open(service)]
       gone.lose()
@@ -108,7 +108,7 @@ describe('a dead peer behind a proxy', () => {
     },
   )
 
-  it('is noticed even after the node has paused the stream because responses are piling up', async () => {
+  it('a node notices a dead client even while backpressure has paused the stream', async () => {
     const { far, lose } = await open()
     lose()
     far.stream.send(LARGE)
@@ -118,9 +118,9 @@ describe('a dead peer behind a proxy', () => {
   })
 })
 
-describe('a live peer behind a proxy keeps its stream', () => {
+describe('live peers behind a proxy', () => {
   it.each(['cache', 'cluster'] as const)(
-    'while a %s stream is idle, at the cost of only a few pings',
+    'an idle %s stream stays open, and needs only a few pings',
     async (service) => {
       const { near, far, toNode, toDialler } = await open(service)
       await advanceTime(10_000)
@@ -132,7 +132,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
     },
   )
 
-  it("if the peer runs an earlier release that does not understand ringcache's ping frames", async () => {
+  it("a stream stays open if the peer runs an earlier release without ringcache's ping frames", async () => {
     proxy.droppedHeader = PINGS_HEADER
     const { near, far, toNode, toDialler } = await open()
     const before = [toNode.bytes, toDialler.bytes]
@@ -142,7 +142,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
     expect(toNode.bytes).toBe(toDialler.bytes)
   })
 
-  it.each([0, 2_000, 4_000, 6_000])('if it sends nothing for 19 s, starting after %i ms', async (fromMs) => {
+  it.each([0, 2_000, 4_000, 6_000])('a stream survives 19 s of silence that begins after %i ms', async (fromMs) => {
     const { far, toNode } = await open('cluster')
     await advanceTime(fromMs)
     toNode.allow(0)
@@ -153,7 +153,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
   })
 
   it.each(['near', 'far'] as const)(
-    'while the %s end does not read, and the other end has filled the flow-control window',
+    'a stream stays open while the flow-control window is full because the %s end does not read',
     async (end) => {
       const { near, far } = await open()
       const [reader, writer] = end === 'near' ? [near, far] : [far, near]
@@ -164,7 +164,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
     },
   )
 
-  it('while its pings wait behind a slow upload', async () => {
+  it('a stream stays open while the pings of the client wait behind a slow upload', async () => {
     const { near, far, toNode } = await open()
     toNode.allow(0)
     near.stream.send(LARGE)
@@ -173,7 +173,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
   })
 
   it.each([false, true])(
-    'while the pings of the node wait behind a slow download (paused: %s)',
+    'a stream stays open while the pings of the node wait behind a slow download (paused: %s)',
     async (isPaused) => {
       const { near, far, toDialler } = await open()
       toDialler.allow(0)
@@ -185,7 +185,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
   )
 })
 
-it("a node widens the flow-control window of a proxy's connection even after earlier calls, and keeps it wide", async () => {
+it('a node can enlarge the flow-control window of a proxy connection that has already carried other calls', async () => {
   const windows = (): unknown[] => [
     proxy.toNode.remoteSettings.initialWindowSize,
     (proxy.toNode.state.remoteWindowSize ?? 0) > WINDOW_BYTES / 2,

@@ -78,7 +78,7 @@ async function* zeros(bytes: number): AsyncIterable<Uint8Array> {
   yield Buffer.alloc(bytes)
 }
 
-describe('a wrong local clock', () => {
+describe('with a wrong local clock', () => {
   /**
    * Acts as a server whose clock is 20 minutes ahead. The server accepts a request only if the time in the signature is
    * close to the server's time.
@@ -93,7 +93,7 @@ describe('a wrong local clock', () => {
     return { ...(isRight ? LISTING : refusal(403, 'RequestTimeTooSkewed')), headers: { date } }
   }
 
-  it("is compensated for by signing requests with the server's time", async () => {
+  it("the S3 store signs its requests with the server's time", async () => {
     const { server, endpoint } = await serve(ahead)
     const store = await open(endpoint)
     expect(server.asked).toHaveLength(2)
@@ -101,7 +101,7 @@ describe('a wrong local clock', () => {
     expect(server.asked).toHaveLength(3)
   })
 
-  it('is reported as a configuration error if the server does not send its time', async () => {
+  it('the S3 store reports a configuration error if the server does not send its time', async () => {
     const { endpoint } = await serve(() => ({
       ...refusal(403, 'RequestTimeTooSkewed'),
       headers: { date: 'unknown' },
@@ -113,18 +113,18 @@ describe('a wrong local clock', () => {
   })
 })
 
-describe('a bucket in another region', () => {
+describe('with a bucket in another AWS region', () => {
   it.each<[string, ScriptedResponse]>([
     ['a redirect', { ...refusal(301, 'PermanentRedirect'), headers: { 'x-amz-bucket-region': 'there' } }],
     ['a refused signature', refusal(400, 'AuthorizationHeaderMalformed', '<Region>there</Region>')],
-  ])('is found through %s', async (_what, answer) => {
+  ])('the S3 store learns the right region from %s', async (_what, answer) => {
     const { server, endpoint } = await serve((asked) => (regionOf(asked) === 'there' ? undefined : answer))
     const store = await open(endpoint)
     await store.put('x', randomChunks(1))
     expect(server.asked.map(regionOf)).toEqual(['here', 'there', 'there'])
   })
 
-  it('causes an error that names the region if the retry in that region fails too', async () => {
+  it("the error names the bucket's region if the retry in that region fails too", async () => {
     const { server, endpoint } = await serve(() =>
       refusal(400, 'AuthorizationHeaderMalformed', '<Region>there</Region>'),
     )
@@ -136,7 +136,7 @@ describe('a bucket in another region', () => {
   })
 })
 
-describe('a bucket that requires Content-MD5', () => {
+describe('with a bucket that requires Content-MD5', () => {
   const locked = (asked: RecordedRequest): ScriptedResponse | undefined => {
     const md5 = createHash('md5').update(asked.body).digest('base64')
     if (asked.method !== 'PUT' || asked.headers['content-md5'] === md5)
@@ -147,7 +147,7 @@ describe('a bucket that requires Content-MD5', () => {
     }
   }
 
-  it('receives the header with every upload after the first refusal', async () => {
+  it('the S3 store adds the header to all uploads once the bucket has refused an upload', async () => {
     const { server, endpoint } = await serve(locked)
     const store = await open(endpoint)
     await store.put('x', zeros(10))
@@ -155,7 +155,7 @@ describe('a bucket that requires Content-MD5', () => {
     expect(server.asked.map(({ method }) => method)).toEqual(['GET', 'PUT', 'PUT', 'PUT'])
   })
 
-  it('receives the header in every retry after refusing several concurrent uploads', async () => {
+  it('the S3 store retries each of several concurrently refused uploads with the header', async () => {
     const { server, endpoint } = await serve(locked)
     const store = await open(endpoint)
     const sizes = [1, 2, 3, 20 * MIB]
@@ -185,7 +185,7 @@ it('the S3 store picks up renewed credentials from the shared AWS credentials fi
   expect(server.asked.map(accessKeyOf)).toEqual(['first', 'first', 'first', 'second'])
 })
 
-describe('a bucket of S3 Express One Zone', () => {
+describe('with an S3 Express One Zone bucket', () => {
   /**
    * Stores one object.
    * @returns the access key id, the security token and the S3 session token of each request
@@ -208,12 +208,12 @@ describe('a bucket of S3 Express One Zone', () => {
   }
   const ofRole = ['key', 'of-role', undefined]
 
-  it("is used through a session, which is opened with the role's token", async () => {
+  it('the S3 store opens a session with the token of its AWS role, and then signs with the session credentials', async () => {
     const ofSession = ['session', undefined, 'of-session']
     expect(await signers()).toEqual([ofRole, ofSession, ofSession])
   })
 
-  it("is used with the role's token if sessions are disabled", async () => {
+  it('the S3 store signs requests with the token of its AWS role if sessions are disabled', async () => {
     vi.stubEnv('AWS_S3_DISABLE_EXPRESS_SESSION_AUTH', 'true')
     expect(await signers()).toEqual([ofRole, ofRole])
   })

@@ -17,7 +17,8 @@ const STEP_MS = 250
 const VALUE_BYTES = 900_000
 
 /**
- * Connects the two ends of a direct connection through a relay, which forwards bytes only when the test calls `step`.
+ * Opens a connection with ringcache's own HTTP/2 framing through a relay. The relay forwards bytes only when the test
+ * calls `step`.
  */
 async function linked() {
   const far = new Recorder()

@@ -76,7 +76,7 @@ export function snapshotStoreContract(name: string, open: () => Promise<StoreBen
         expect((await until(all(store))).map(([key]) => key)).toEqual(['a/1', 'c/1'])
       }))
 
-    it('can be read while it is written to, and reading can end early', () =>
+    it('allows writes during an iteration, and lets the iteration end early', () =>
       withStore(async ({ store, until }) => {
         await until(put(store, ['a', 'b', 'c', 'd']))
         const seen: string[] = []

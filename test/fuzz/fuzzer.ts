@@ -4,7 +4,7 @@
  *
  * A case fails if the parser
  * - throws anything but a CacheError with a documented code,
- * - takes too many steps for the size of its input (a step is a call of a ByteReader, which reads every binary format),
+ * - makes too many ByteReader calls ("steps") for the size of its input (all binary formats are read with ByteReader),
  * - uses too much memory for the size of its input, or
  * - returns a value that changes when it is encoded and parsed again.
  */
@@ -49,7 +49,10 @@ class TooManySteps extends Error {}
 let stepsLeft = Number.POSITIVE_INFINITY
 const COUNTED = ['uint8', 'skip', 'varint'] as const
 
-/** Counts the steps of all ByteReaders until the returned function is called. */
+/**
+ * Counts the read calls of all ByteReaders towards the parser's step limit. Counting ends when the returned function is
+ * called.
+ */
 export function countSteps(): () => void {
   const originals = COUNTED.map((name) => [name, ByteReader.prototype[name]] as const)
   for (const [name, original] of originals) {
@@ -73,7 +76,10 @@ export class Fuzzer {
     this.#samples = samples
   }
 
-  /** @throws Error if a sample is not valid */
+  /**
+   * Creates a fuzzer for `target`.
+   * @throws Error if one of the target's sample inputs is not valid
+   */
   static async of(target: Target): Promise<Fuzzer> {
     // Convert the samples to plain Uint8Arrays. `slice` does not copy a Buffer, so mutations would otherwise change the
     // samples.

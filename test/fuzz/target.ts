@@ -15,7 +15,10 @@ export interface Target<Meaning = unknown> {
   readonly headBytes?: number
   /** Gives a changed input a valid checksum, if the format has one. */
   seal?(input: Uint8Array): Uint8Array
-  /** @throws CacheError with one of `refusals` when the input is malformed */
+  /**
+   * Parses one input.
+   * @throws CacheError with one of the codes in `refusals` if the input is malformed
+   */
   read(input: Uint8Array): Meaning | Promise<Meaning>
   /**
    * Encodes a result of `read` again. Parsing the returned bytes must give the same result. Returns undefined if the
@@ -23,8 +26,8 @@ export interface Target<Meaning = unknown> {
    */
   write?(meaning: Meaning): Uint8Array | undefined
   /**
-   * Whether the first round trip may change a value, because other writers can produce forms that this release never
-   * writes. Later round trips must leave the value unchanged.
+   * Whether a parsed value may change the first time that it is encoded and parsed again. Such a change is possible if
+   * other encoders produce forms that this release never writes. Further round trips must leave the value unchanged.
    */
   readonly settles?: boolean
   /** The documented error codes with which the parser may reject an input. */

@@ -1,6 +1,6 @@
 /**
  * The fuzz target for whole backups, as a restore reads them. An input is the concatenation of the objects of one
- * backup. Mutated objects get matching checksums, because otherwise no code after the checksum test would run.
+ * backup. Checksums are recomputed after each mutation, so that the input gets past the checksum verification.
  */
 
 import { crc32 } from 'node:zlib'

@@ -119,7 +119,7 @@ const messages = target({
   },
 })
 
-/** The fuzz target for the current entry that a node attaches to its response when a write's condition fails. */
+/** The fuzz target for decoding the existing entry, which a node returns when a conditional write fails. */
 const shown = target({
   name: 'shown entries',
   samples: () =>

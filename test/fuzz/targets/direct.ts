@@ -41,8 +41,8 @@ class InstantSocket extends EventEmitter {
 }
 
 /**
- * Feeds the input to one end of a connection in chunks of `pieceBytes`. Returns the data that the end delivers, the
- * bytes that it writes, and its error.
+ * Feeds the input to one endpoint of a connection in chunks of `pieceBytes`. Returns the data that the endpoint
+ * delivers, the bytes that it writes back, and any error.
  */
 function outcomeOf(end: End, input: Uint8Array, pieceBytes: number): { effects: string[]; error: unknown } {
   const fake = new InstantSocket()

@@ -1,6 +1,6 @@
 /**
- * The fuzz target for snapshot records. A mutated record gets a valid checksum, because otherwise no code after the
- * checksum test would run.
+ * The fuzz target for snapshot records. The checksum is recomputed after each mutation, so that the record gets past
+ * the checksum verification.
  */
 
 import { ByteReader } from '../../../src/kernel/bytes.ts'
