@@ -17,8 +17,8 @@ export interface Traffic {
   /** The number of messages sent by the busiest node. */
   readonly busiest: number
   /**
-   * The duration of the scenario in virtual time, or 0 for an idle cluster. An invalidation lasts until the call
-   * returns, a failure until all partitions are served again, and a join until all partition moves have finished.
+   * The duration of the scenario in virtual time, or 0 for an idle cluster. An invalidation ends when the call returns.
+   * A node failure ends when all partitions are served again. A join ends when all partition moves have finished.
    */
   readonly ms: number
   /** The number of messages of each frame type. */
@@ -60,8 +60,8 @@ const FRAME_NAMES = new Map<number | undefined, string>(
  */
 export async function* measureTraffic(nodes: number, seed = 1): AsyncGenerator<[TrafficScenario, Traffic]> {
   const cluster = new TestCluster({ nodes, seed, node: { partitionCount: PARTITIONS } })
-  // The node to kill and later to pause. The node with the highest id is chosen because it is neither a voter in a
-  // large cluster nor the coordinator in a small cluster.
+  // The node to kill and later to pause. The node with the highest id is chosen to avoid nodes with special roles. That
+  // node is not a voter in a large cluster, and not the coordinator in a small cluster.
   const victim = cluster.nodes.toSorted((a, b) => (a.nodeId < b.nodeId ? -1 : 1)).at(-1)
   if (victim === undefined) return
   const rebalanced = (): Promise<number> => until(cluster, () => isBalanced(cluster))

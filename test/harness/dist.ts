@@ -16,10 +16,7 @@ export async function fromDist<T>(build: string, module: string): Promise<T> {
   return (await import(pathToFileURL(`${build}/dist/${module}`).href)) as T
 }
 
-/**
- * Returns the `connect` function that applications get from a build. The function is in dist/lib, except in the first
- * release.
- */
+/** Loads the public `connect` function of a build. The function is in dist/lib in all releases but the first. */
 export async function connectOf(build: string): Promise<typeof connect> {
   const module = existsSync(`${build}/dist/lib/index.js`) ? 'lib/index.js' : 'index.js'
   return (await fromDist<{ connect: typeof connect }>(build, module)).connect

@@ -32,7 +32,10 @@ export interface OpenLoopCall {
 const OUTCOMES: readonly CallOutcome[] = ['ok', 'failed', 'unknown']
 const TICK_MS = 2
 const ERRORS_KEPT = 20
-/** The maximum number of calls in flight. A call that becomes due at this limit immediately counts as failed. */
+/**
+ * The maximum number of calls in flight. While this limit is reached, each new call is counted as failed instead of
+ * being made.
+ */
 const PENDING_MAX = 50_000
 const INITIAL_CAPACITY = 65_536
 

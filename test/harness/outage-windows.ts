@@ -21,9 +21,9 @@ export interface Episode extends Span {
 }
 
 export interface WindowSummary {
-  /** The duration of the longest episode. */
+  /** The duration of the longest episode, which is a continuous period of failed, uncertain or slow calls. */
   readonly windowMs: number
-  /** The total duration of all episodes. */
+  /** The total duration of all episodes (periods of failed, uncertain or slow calls). */
   readonly badMs: number
   readonly errors: number
   readonly unknown: number
@@ -96,7 +96,7 @@ export interface OutsideSummary {
   readonly unknown: number
 }
 
-/** Counts the calls that overlap none of the spans, and the failures among those calls. */
+/** Counts the calls that lie outside all the given time spans, and the failures among those calls. */
 export function outside(all: readonly Samples[], spans: readonly Span[]): OutsideSummary {
   let [calls, errors, unknown] = [0, 0, 0]
   for (const { dueMs, endMs, outcome } of all) {

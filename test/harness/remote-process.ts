@@ -23,7 +23,10 @@ interface Waiting {
   readonly reject: (error: Error) => void
 }
 
-/** The parent's handle for calling methods in a child process. @typeParam M maps each method name to the types of its parameters and result */
+/**
+ * The parent's handle for calling methods in a child process.
+ * @typeParam M maps each method name to the types of its parameters and result
+ */
 export class RemoteProcess<M extends { [Name in keyof M]: { params: unknown; result: unknown } }>
   implements AsyncDisposable
 {

@@ -3,7 +3,8 @@
 import { launchCommand, type Printed, type Running } from './launch.ts'
 
 /**
- * Returns `words` with options for the node addresses and for a timeout that suffices on a slow and busy machine.
+ * Appends the node addresses and a timeout to the command-line arguments `words`. The timeout is long enough for a slow
+ * and busy machine.
  * @param addresses the nodes to contact, in this order
  */
 export function withConnectionOptions(addresses: readonly string[], words: readonly string[]): string[] {

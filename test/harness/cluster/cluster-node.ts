@@ -117,8 +117,8 @@ export class ClusterNode {
 
   async #listening(): Promise<void> {
     const { network, id } = this.#options
-    // Do not wait for a node in a network namespace, because this process cannot reach such a node. Nor is the wait
-    // needed there: it serves to open a node's proxies at the right time, and that network has no proxies.
+    // Skip the wait if the node runs in a network namespace, where this process cannot reach it. Skipping is safe,
+    // because the wait only determines when to open the node's proxies, and a namespace network has no proxies.
     if (network.kind === 'namespaces') return
     const [host, port] = network.addressOf(id).split(':') as [string, string]
     const giveUpAt = nowMs() + UP_TIMEOUT_MS

@@ -1,6 +1,6 @@
 /**
- * Runs `ringcache` commands against the cluster under test, as an operator would. The commands run at a client endpoint
- * of the test network.
+ * Runs `ringcache` commands against the cluster under test, as an operator would. The commands reach the nodes through
+ * the test network, in the same way as a client.
  */
 
 import { launchCommand } from '../launch.ts'

@@ -44,7 +44,7 @@ export async function startBusyShop(
     log: { level: 'error' },
     ...more(folder),
   })
-  // Standard error is discarded, because the shop prints every request that fails through an injected fault.
+  // Discard the shop's standard error. Injected faults make requests fail, and the shop would print every failure.
   const shop = launchShop(join(folder, 'shop.db'), cluster.addresses, { stdio: ['ignore', 'pipe', 'ignore'] })
   let rushed: number | undefined
   let isOpen = true

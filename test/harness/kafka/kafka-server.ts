@@ -120,8 +120,8 @@ function configuration({ port, secure }: KafkaServerOptions): string {
     'log.dirs': 'data',
     'offsets.topic.replication.factor': 1,
     'offsets.topic.num.partitions': 1,
-    // Sessions are kept short, because the controller lets a killed broker rejoin only after its old session has
-    // expired.
+    // Use a short broker session timeout, so that a killed broker can restart quickly. The Kafka controller lets the
+    // broker rejoin only after the old session has expired.
     'broker.heartbeat.interval.ms': 500,
     'broker.session.timeout.ms': 3_000,
     'log.cleaner.dedupe.buffer.size': 2 ** 21,

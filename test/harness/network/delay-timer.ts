@@ -1,7 +1,7 @@
 /** The timers that a proxy uses to delay bytes. All times are on the clock of `performance.now()`. */
 
 export interface DelayTimer {
-  /** Returns the time at which the bytes that are currently being read arrived. */
+  /** Returns the arrival time of the bytes that the proxy is currently reading. */
   arrivalMs(): number
   at(dueMs: number, callback: () => void): void
 }
@@ -45,9 +45,10 @@ export class FineTimer implements DelayTimer {
   }
 
   /**
-   * Either runs the due callbacks or sleeps briefly, but never does both in one event-loop turn. `arrivalMs` assumes
-   * that bytes arrive in the middle of a sleep, which would be too late for a quick reply to bytes that a callback has
-   * just forwarded.
+   * Either runs the due callbacks or sleeps briefly, but never does both in one event-loop turn.
+   *
+   * A callback forwards bytes, and the reply may arrive immediately. If a sleep followed in the same turn, `arrivalMs`
+   * would date that reply to the middle of the sleep, which is too late.
    */
   #turn(): void {
     const nowMs = performance.now()

@@ -1,5 +1,5 @@
 /**
- * A network with a TCP proxy for every ordered pair of a dialling endpoint and a node. Each process learns from its
+ * A network with a separate TCP proxy from each client or node to each other node. Each process learns from its
  * environment which proxy leads to which node (redirect.mjs). Every node thus keeps a single address, and yet faults
  * can be injected for each pair separately. The network needs no privileges and works wherever Node.js does.
  */
@@ -11,7 +11,10 @@ import type { End, Launch, Network } from './network.ts'
 import { type Direction, PairProxy } from './pair-proxy.ts'
 
 const REDIRECT = fileURLToPath(new URL('./redirect.mjs', import.meta.url))
-/** The maximum number of nodes. This many ports are reserved for nodes, and the ports of the proxies follow. */
+/**
+ * The maximum number of nodes. The first `NODES_MAX` ports are reserved for nodes, and the proxies use the following
+ * ports.
+ */
 const NODES_MAX = 9
 
 export class ProxyNetwork implements Network {
