@@ -19,8 +19,8 @@ export function median(values: readonly number[]): number {
 }
 
 /**
- * Returns the quantile by the nearest-rank method: the smallest value that the fraction `share` (0..1) of the values do
- * not exceed.
+ * Returns the quantile for `share` (0..1) by the nearest-rank method. For example, a share of 0.99 gives the smallest
+ * value that is greater than or equal to 99 % of the values.
  */
 export function quantile(values: readonly number[], share: number): number {
   const sorted = Float64Array.from(values).sort()

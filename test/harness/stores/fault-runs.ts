@@ -20,8 +20,8 @@ export interface BehindPlan {
 
 export interface BehindResult extends Comparison {
   /**
-   * The number of rows that became outdated while the process that was about to write them to the database was paused.
-   * If the number is 0, the pause has tested nothing.
+   * The number of rows in the paused process's batch for which the database received a newer version during the pause.
+   * If the number is 0, the batch was not outdated, so the pause has tested nothing.
    */
   readonly overtaken: number
 }
@@ -66,8 +66,8 @@ export async function runBehind(
       if (pauseMs <= TAKEOVER_MS) await writers.flush()
     })
   }
-  // The phase that pauses a flushing process comes late. That process resumes with an outdated batch, and many later
-  // writes would hide any damage that the batch does to the database.
+  // Pause a flushing process only near the end of the run. That process resumes with an outdated batch, which could
+  // overwrite newer rows. After an early pause, later writes would repair those rows and hide the bug.
   const phases: readonly Phase[] = [
     { name: 'an application is killed', ms: marginMs, fault: () => writers.kill(0) },
     { name: 'the database is away', ms: outageMs + marginMs, fault: outage },
@@ -81,9 +81,8 @@ export async function runBehind(
   await writers.start()
   let elapsedMs = 0
   for (const { name, ms, fault } of phases) {
-    // Before the pause phase, wait until all pending writes have reached the database. A process can be paused only
-    // when it flushes a batch, and a process that is still backing off from an earlier fault might not flush during
-    // this phase.
+    // Wait until all pending writes have reached the database, so that no process is still backing off from an earlier
+    // fault. Such a process might not flush during this phase, and the test can pause a process only while it flushes.
     if (fault === pause) await writers.rest()
     say(name)
     const faultAt = (keys.length * (elapsedMs + marginMs / 2)) / totalMs
@@ -114,7 +113,8 @@ export async function runThrough(
   writesPerKill: number,
 ): Promise<Comparison[]> {
   const keysOf = (_: unknown, writer: number): Uint32Array =>
-    // The list has an odd length, so that the periodic deletes reach every key as the list repeats.
+    // Use a list of odd length, so that every key is eventually deleted. Every 20th write is a delete, and with this
+    // length the deletes hit different positions each time the list repeats.
     Uint32Array.from({ length: 101 }, (_, at) => (7 * at + 3 * writer) % THROUGH_KEYS)
   await using writers = new Writers(target, Array.from({ length: THROUGH_WRITERS }, keysOf))
   const load = {

@@ -1,8 +1,9 @@
 /**
  * Records the writes that a writer process has attempted and their outcomes, in a file that outlives the process.
  *
- * Each write has a slot, which is filled before the call and again after the answer. A writer that is killed in between
- * leaves a write with an unknown outcome. Times come from the machine's monotonic clock, which all processes share.
+ * Each write has a fixed-size slot in the file. The writer fills the slot before calling the cache, and updates the
+ * slot after the answer. If the writer is killed in between, the write's outcome stays unknown. Times come from the
+ * machine's monotonic clock, which all processes share.
  */
 
 import { constants, existsSync, openSync, readFileSync, statSync, writeSync } from 'node:fs'
@@ -44,7 +45,10 @@ export const FAILED: number = Number.NEGATIVE_INFINITY
 const FIELDS = 4
 const SLOT_BYTES = FIELDS * Float64Array.BYTES_PER_ELEMENT
 
-/** Returns the function that fills a slot. The file stays open until the process ends. */
+/**
+ * Opens the journal file, and returns a function that records a write at a given index. The file stays open until the
+ * process ends.
+ */
 export function openJournal(file: string): (index: number, write: Write) => void {
   const descriptor = openSync(file, constants.O_WRONLY | constants.O_CREAT)
   return (index, { key, isDeletion, startMs, endMs }) => {
@@ -70,8 +74,8 @@ export function readJournal(file: string): Write[] {
 }
 
 /**
- * Checks the database rows against the journalled writes. A row is wrong unless it comes from a write that could be the
- * last for its key. A write cannot be the last if it ended before an acknowledged write of that key began.
+ * Checks the database rows against the journalled writes. Each row must come from a write that may have been the last
+ * write of its key. A write is ruled out if it ended before another acknowledged write of that key began.
  * @param rowOf returns the `startMs` in the row of a key, or undefined if the key has no row
  */
 export function judge(writes: readonly Write[], rowOf: (key: number) => number | undefined): Verdict {

@@ -1,6 +1,6 @@
 /**
- * Defines the rows that the store tests write, and opens the client and the stores from `dist`, the code that users
- * install.
+ * Defines the rows that the store tests write, and opens the client and the stores. Their code is loaded from `dist`,
+ * so that the tests run the same code that users install.
  */
 
 import { fileURLToPath } from 'node:url'

@@ -13,7 +13,10 @@ import type { Load, WriterMethods, WriterSettings } from './writers.ts'
 
 /** One write in this many is a delete. */
 const DELETE_EVERY = 20
-/** A writer that falls behind its schedule catches up on at most this many milliseconds of writes. */
+/**
+ * The limit on catch-up bursts. A writer that falls behind its target rate makes up for at most this many milliseconds
+ * of missed writes.
+ */
 const BURST_MS = 200
 
 interface Opened {
@@ -46,7 +49,8 @@ async function open(settings: WriterSettings): Promise<Opened> {
 }
 
 /**
- * Claims the pause request by deleting its file, and returns whether that succeeded. At most one process can succeed.
+ * Claims the test's request that one writer process pause itself. The request is a file, which only one process can
+ * delete. Returns whether this process has deleted the file.
  */
 function takeRequest(file: string): boolean {
   try {
@@ -91,7 +95,7 @@ async function write({ settings, region, record }: Opened, load: Load): Promise<
         outcome === 'unknown' ? UNKNOWN : FAILED,
       )
       record(index, { ...begun, endMs })
-      // This read makes loads from the database race with the writes of other processes.
+      // Read a key too, so that cache misses load rows from the database while other processes write those rows.
       if (load.reads) await region.get(keyOf(keys[(index + 1) % keys.length] as number)).catch(() => {})
     }
   }

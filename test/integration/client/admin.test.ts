@@ -109,7 +109,7 @@ describe('the admin client', () => {
     expect(await admin.regions.get('carts')).toBeUndefined()
   })
 
-  it('changes a schedule, and runs a job', async () => {
+  it('changes the schedule of a job, and runs a job on demand', async () => {
     const wanted = { schedule: '0 5 * * *', timeZone: 'Europe/Berlin' }
     expect((await admin.jobs.schedule('cleanup', wanted)).definition).toMatchObject(wanted)
     expect((await admin.jobs.schedule('cleanup', { schedule: 'never' })).nextMs).toBeUndefined()
@@ -147,7 +147,8 @@ describe('the admin client', () => {
       const { gained, ...result } = await admin.failoverNode('node1', processes.addresses[1] as string)
       expect(result).toEqual({ from: 'node1', to: 'node2', primaries: 0, handoversLeft: 0 })
       expect(gained['node2']).toBeGreaterThan(0)
-      // The rebalancer plans to give no primaries back to node1, and node1 still has all its copies.
+      // Check that a rebalance does not undo the failover. node1 must keep all its copies, but be the primary of no
+      // partition.
       expect((await admin.rebalance({ wait: true })).loads[0]).toMatchObject({
         primaries: 0,
         primariesWanted: 0,

@@ -11,8 +11,8 @@ import { PATIENT, until } from '../../support/runner/patience.ts'
 const FIRST_PORT = 17_670
 const OPTIONS = { replication: { partitions: 64 } }
 /**
- * Only the connect timeout is raised. Calls keep the default timeout, because that timeout also decides when a node
- * counts as unreachable. The tests therefore retry calls that must succeed.
+ * Raise only the connect timeout. The call timeout keeps its default, because it also determines when a node counts as
+ * unreachable. A call may therefore time out on a slow machine, so the tests retry calls that must succeed.
  */
 const { connectTimeout } = PATIENT
 /**
@@ -53,8 +53,8 @@ const CALLS: Record<string, (cache: Cache) => Promise<unknown>> = {
   stats: (cache) => cache.stats(),
 }
 
-describe('the crash of a majority', () => {
-  it('makes calls to the remaining node fail without retries until the other nodes are back', async () => {
+describe('after a majority of the nodes has crashed', () => {
+  it('calls to the remaining node fail without retries until the other nodes are back', async () => {
     await using processes = await startNodeProcesses(FIRST_PORT + 9, 3, OPTIONS)
     let retries = 0
     const retry = (): number => {
@@ -131,7 +131,7 @@ describe('calls fail at once while all nodes are known to be unreachable, and su
     await expect.poll(() => [cache.status, idle.status]).toEqual(['connected', 'connected'])
     expect(events.filter((event) => event === 'disconnected')).toEqual(['disconnected'])
     expect(events.at(-1)).toBe('connected')
-    // Retry each call, because the last nodes to return may not have their roles yet.
+    // Retry each call, because nodes that have only just returned may not serve their partitions yet.
     for (const [name, call] of Object.entries(CALLS)) {
       const end = (): Promise<unknown> => call(cache).then(() => 'answered', String)
       await expect.poll(end, { message: name }).toBe('answered')

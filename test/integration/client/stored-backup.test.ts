@@ -30,7 +30,8 @@ it('a backup of format 5 restores its regions, entries and tags, but no entry wh
     { name: 'pages', sizeBytes: 8 * 2 ** 20, policy: 's3-fifo', maxEntryBytes: 2 ** 20 },
   ])
   expect(await cache.region('pages').get('home')).toBe('<h1>Home</h1>')
-  // Both prices have the tag `prices`, which was invalidated between their writes.
+  // `price:1` must be missing and `price:2` present. Both have the tag `prices`, but only `price:1` was written before
+  // that tag was invalidated.
   const keys = ['user:1', 'visits', 'soft', 'price:1', 'price:2']
   expect(await cache.mget(keys)).toEqual([{ name: 'Ada' }, 42, 1, undefined, 2])
   await cache.invalidateTags('prices')

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { silentLog } from '../../../src/kernel/log.ts'
 import { CacheNode } from '../../../src/node/cache-node.ts'
 
-it('when whenServing() times out, its error says why the node cannot connect to a missing peer', async () => {
+it('the timeout error of whenServing() says why the node cannot connect to a missing peer', async () => {
   const nodes = [
     { id: 'a', address: '127.0.0.1:22091', dataDir: 'none' },
     { id: 'b', address: '127.0.0.1:22092', dataDir: 'none' },

@@ -74,7 +74,7 @@ it('a node joins and is decommissioned under load, without a failed write', asyn
   const fourth = startNode4(config)
   try {
     using observed = new ObservedNode(ASKED[0] as string)
-    // Returns the number of replicas on node4. The new node should receive its share without any command.
+    // Returns the number of replicas on node4. The cluster should move replicas to this new node automatically.
     const holds = async (): Promise<number> => {
       const { nodes: list } = await observed.admin.listNodes({})
       const node = list.find(({ nodeId }) => nodeId === 'node4')
@@ -168,8 +168,8 @@ it('`cluster verify` names the node whose copy of a value differs, and exits wit
 })
 
 /**
- * Asserts that `cluster cancel` drains node4, unless the prompt is declined. Call this after the rebalance for node4
- * has ended.
+ * Asserts that `cluster cancel` undoes the join of node4 by draining that node, but only if the user confirms the
+ * prompt. Call this function after the rebalance onto node4 has ended.
  */
 async function cancelsTheJoin(): Promise<void> {
   const isDrained = async (): Promise<boolean> =>

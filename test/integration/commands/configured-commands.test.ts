@@ -77,7 +77,7 @@ describe('with the configuration of another cluster', () => {
   })
 })
 
-it('a configuration without a cluster name fits any cluster, but a name is checked even if it equals the default', async () => {
+it('commands check the cluster name only if the configuration sets a name, even if that is the default name', async () => {
   expect((await ringcache('status', {})).code).toBe(0)
   expect((await ringcache('status', { name: 'ringcache' })).code).toBe(1)
 })
@@ -100,7 +100,8 @@ describe('cluster apply', () => {
     }
     const steps =
       'deny web to write, keys *\ncreate group small\nalter region default: ttlMs\ncreate region carts\n'
-    // The earlier file refers to an environment variable that is no longer set.
+    // `--since` must accept this earlier configuration file, although the file refers to an environment variable that
+    // is no longer set.
     const earlier = fileWith('earlier', { ...SHOP, log: { level: `\${GONE}` } })
     expect((await ringcache('cluster apply --dry-run', edited)).stdout).toBe(`${steps}nothing was changed\n`)
     await web.set('cart', 1)

@@ -60,8 +60,8 @@ it('the commands `events tail` and `metrics show` cover all nodes', async () => 
     [...text.matchAll(new RegExp(`^${name}\\{node="node\\d",region="default"\\} (\\d+)$`, 'gm'))]
       .map(([, value]) => Number(value))
       .reduce((a, b) => a + b, 0)
-  // Poll the total, because it can be wrong while primaries move, as they do for a while after a node has stalled. Each
-  // node counts only the entries for which it is the primary.
+  // Poll until the total number of entries is right. Each node counts only the entries for which it is the primary, so
+  // the total can be wrong while primaries move. Such moves go on for a while after a node has stalled.
   const entries = async (): Promise<number> => {
     text = outputOf(await ringcache('metrics', 'show'))
     return sum('ringcache_region_entries')

@@ -28,8 +28,8 @@ import { PATIENT, PATIENT_COMMAND, PATIENT_REPLICATION } from '../../support/run
 import { folderForSuite } from '../../support/runner/temporary-folder.ts'
 
 /**
- * A command line, paired with either its expected output or a function that runs and checks it. `DIR` in the line is
- * replaced by the test's folder.
+ * One test step: a command line, paired with either the expected output or a function that runs and checks the command.
+ * `DIR` in the line is replaced by the test's folder.
  */
 type Step = readonly [line: string, check: RegExp | ((line: string) => Promise<unknown>)]
 
@@ -114,8 +114,8 @@ function whileItRuns(check: (output: () => string) => Promise<unknown>): (line: 
     onTestFinished(async () => void (await command.end('SIGKILL')))
     await check(() => command.output)
     await command.end('SIGTERM')
-    // Also accept death by the signal, which leaves no exit code. A command that needs no cleanup does not handle
-    // SIGTERM.
+    // Treat a missing exit code as success. A command that needs no cleanup does not handle SIGTERM, so the signal ends
+    // it without an exit code.
     expect((await command.finished).code ?? 0, command.output).toBe(0)
   }
 }
@@ -335,7 +335,7 @@ afterAll(async () => {
   await Promise.all([stopCluster(configOf('eu')), stopCluster(configOf('us'))])
 })
 
-it('STEPS covers every command that needs a cluster', async () => {
+it('the list of test steps covers every command that needs a cluster', async () => {
   const namesOf = ({ commands, fullName }: Command): string[] =>
     commands.length === 0 ? [fullName.replace('ringcache ', '')] : commands.flatMap(namesOf)
   const hasStep = (name: string): boolean => STEPS.some(([line]) => `${line} `.startsWith(`${name} `))

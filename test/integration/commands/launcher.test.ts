@@ -66,7 +66,7 @@ describe('launcher', () => {
     expect((await cluster('down', '--nodes', '5')).output).toContain('5 nodes stopped')
   })
 
-  it('runs a cluster with TLS after `cert init`, even with a different number of nodes', async () => {
+  it('runs a cluster with TLS after `cert init`, even if --nodes changes the number of nodes', async () => {
     const cert = await run('dist/cli/main.js', 'cert', 'init', '-c', config)
     expect(cert).toMatchObject({ code: 0, output: expect.stringContaining('Added a `tls` section') })
     const start = launchScript(['scripts/start.mjs', '--config', config])
