@@ -1,6 +1,6 @@
 /**
- * Tests the outbox, its triggers and the invalidator on a real PostgreSQL server. Faults and shared databases are
- * tested in separate files.
+ * Tests cache invalidation from a real PostgreSQL server: the outbox table, the triggers that fill it, and the
+ * invalidator that applies its rows to the cache. Faults and shared databases are tested in separate files.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -66,8 +66,9 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     const { invalidator, errors } = await start(cache, options)
     const fill = () => cache.mset(tags.map((tag) => [tag, 1, { tags: [tag] }] as const))
     /**
-     * Flushes the invalidator, and then stores all entries again.
-     * @returns the keys of the entries that had been invalidated
+     * Waits until the invalidator has processed the outbox, and notes which entries it has removed. Then stores all
+     * entries again for the next check.
+     * @returns the keys of the removed entries
      */
     const dropped = async (): Promise<string[]> => {
       await invalidator.flush(FLUSH)
@@ -101,7 +102,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   }
 
   describe('the SQL function ringcache_invalidate', () => {
-    it('is created safely when several invalidators start at once, and works without an explicit flush', async () => {
+    it('is installed correctly when several invalidators start at once', async () => {
       const cache = await openCache()
       await Promise.all([start(cache), start(cache), start(cache)])
       await cache.set('page', 1, { tags: ['product:7'] })
@@ -110,7 +111,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect.poll(waiting).toBe(0)
     })
 
-    it('takes effect when its transaction commits, however late, and not after a rollback', async () => {
+    it('takes effect only when the calling transaction commits, however late that is', async () => {
       const { dropped } = await open(['late', 'early', 'undone'])
       const end = await hold(`select ringcache_invalidate('pages', array['late'])`)
       await sql(`begin; select ringcache_invalidate('pages', array['undone']); rollback`)
@@ -130,7 +131,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped()).toEqual([...odd, ...many])
     })
 
-    it('prevents a load that began before the commit from storing its outdated value', async () => {
+    it('prevents a getOrSet that is already loading from caching an outdated value', async () => {
       const { cache, invalidator } = await open([])
       const load = async (): Promise<string> => {
         await commit('pages', ['tag'], ['by key'])
@@ -186,8 +187,8 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     },
   )
 
-  describe('a bad outbox row', () => {
-    it('has its invalid tags and keys reported to onError, while its valid tags and keys are invalidated', async () => {
+  describe('outbox rows that cannot be applied', () => {
+    it("the invalidator reports a row's invalid tags and keys to onError, and applies the rest of the row", async () => {
       const { cache, dropped, errors } = await open(['a', 'b', 'c'])
       const long = 'x'.repeat(2_000_000)
       await expect(cache.set('k', 1, { tags: [long] })).rejects.toMatchObject({
@@ -201,7 +202,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       ])
     })
 
-    it('does not block other rows if its region is unknown, and is eventually dropped', async () => {
+    it('a row with an unknown region does not block other rows, and is eventually dropped', async () => {
       const { invalidator, dropped, errors } = await open(['a'])
       await sql(`select ringcache_invalidate('pagse', array['a']) from generate_series(1, 1500);
         select ringcache_invalidate(null, array['a']), ringcache_invalidate('pages', array['a']);
@@ -214,7 +215,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect.poll(waiting).toBe(0)
     })
 
-    it('stays in the outbox for another client if this client lacks permission to invalidate its keys', async () => {
+    it('an invalidator leaves a row to other invalidators if it lacks the permission to apply the row', async () => {
       const roles = ['web', 'admin']
       const tokens = roles.map((_, i) => newToken(new SeededRandom(i + 1)))
       await using cluster = await startNodeCluster(PORT + 2, 1, {
@@ -248,7 +249,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   })
 
   describe('an invalidator', () => {
-    it('deletes an outbox row only after the cache has applied it, and reports the backlog meanwhile', async () => {
+    it('keeps a row in the outbox until the cache has applied the invalidation', async () => {
       await using away = await connect({ nodes: [`127.0.0.1:${PORT + 3}`], lazy: true, timeout: 200 })
       const { invalidator } = await start(away)
       await commit('pages', ['a'])
@@ -258,7 +259,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect([backlog, failed, Math.floor(lagMs / 3_600_000)]).toEqual([1, 0, 1])
     })
 
-    it('reads the outbox again for a flush, instead of relying on a read that began before the flush', async () => {
+    it('starts a new read of the outbox on flush(), even if another read is in progress', async () => {
       let gate: Promise<void> | undefined
       let isHeld = false
       const pool = observedPool((text) => {
@@ -280,7 +281,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await cache.has('second')).toBe(false)
     })
 
-    it('is the only one of several that polls the outbox, and another takes over when it closes', async () => {
+    it('stays on standby while another invalidator polls the outbox, and takes over when that invalidator closes', async () => {
       const cache = await openCache()
       const polls = Array.from({ length: 8 }, () => 0)
       const all = await Promise.all(
@@ -393,7 +394,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped('truncate products')).toEqual(TAGS)
     })
 
-    it('with the option `columns` ignore updates of other columns', async () => {
+    it('ignore updates of unrelated columns if the option `columns` is set', async () => {
       await products({ columns: ['details'] })
       await sql(`insert into products values (1, 'a')`)
       const dropped = await droppedBy()
@@ -414,7 +415,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped('truncate products')).toEqual(['product:1', 'category:a'])
     })
 
-    it('treat special characters in names and values as plain text, and format keys as a store does', async () => {
+    it('build correct tags and keys from names and values that contain special characters', async () => {
       const table = `Shop.it's $$ "odd"`
       const definition = `create extension citext; create domain email as citext; create schema "Shop"; create table "Shop"."it's $$ ""odd""" ("a'\\b" text, day date, name email, code char(4))`
       await install(definition, {
@@ -430,7 +431,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
 
     it.each(PRINT_SETTINGS)(
-      'detect each change and produce the same tags in a session with %s',
+      'produce the usual tags even if the session uses the setting %s',
       async (setting) => {
         await install(
           `drop table if exists scores; create table scores (score real, at timestamptz, span interval, b bytea, f float8, origin regclass);
@@ -463,7 +464,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await dropped(`insert into products values (1, repeat('x', 100000))`)).toEqual(['product:1'])
     })
 
-    it('make the migration fail if a tag refers to an unknown column', async () => {
+    it('cannot be installed if a tag refers to an unknown column', async () => {
       await expect(products({ tags: ['product:{di}'] })).rejects.toThrow('column t.di does not exist')
     })
 

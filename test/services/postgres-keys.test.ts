@@ -92,7 +92,7 @@ describe.skipIf(!postgresInstalled)('keys in PostgreSQL', () => {
 
   describe.each(['through', 'behind'] as const)('with write-%s', (mode) => {
     it.each(CASES)(
-      'identify exactly one row, or are refused at once (case: $name)',
+      'a key either identifies exactly one row or is refused at once (case: $name)',
       async ({ table: text, options, keys, where, refused }) => {
         const table = await create(text)
         await using cache = await cacheWith({ rows: mode })
@@ -117,7 +117,7 @@ describe.skipIf(!postgresInstalled)('keys in PostgreSQL', () => {
       },
     )
 
-    it('may be enum labels that were added after the store was opened', async () => {
+    it('an enum label works as a key even if it was added after the store was opened', async () => {
       const table = await create(`create type $T_mood as enum ('sad'); ${keyed('$T_mood')}`)
       await using cache = await cacheWith({ rows: mode })
       const rows = cache.region('rows', { store: store(table), storeTimeout: '1m' })
@@ -131,7 +131,7 @@ describe.skipIf(!postgresInstalled)('keys in PostgreSQL', () => {
       expect(await column(`select n from ${table} order by id`)).toEqual([1, 2, 3])
     })
 
-    it('are refused and change no row if the key column is not unique', async () => {
+    it('a write is refused and changes no row if the key column is not unique', async () => {
       const table = await create(`${PAIRED}; insert into $T values (1, 'a', 0), (2, 'a', 0)`)
       const cache = await cacheWith({ rows: mode })
       const rows = cache.region('rows', { store: store(table), storeTimeout: '1m' })

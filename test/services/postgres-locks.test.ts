@@ -79,7 +79,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     }
 
     it.each([1, 40])(
-      'do not stop write-behind from storing the other rows, and are stored once unlocked (%i locked)',
+      'write-behind stores the unlocked rows at once, and the locked rows after their release (%i locked)',
       async (lockedCount) => {
         const { opened, unlock, changed } = await open(lockedCount)
         const client = await startBehind(opened)
@@ -94,12 +94,12 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     )
 
     it.each([1, 40])(
-      'make write-through fail for these rows only, with an error saying that nothing was written (%i locked)',
+      'write-through fails only for the locked rows, and leaves them unchanged (%i locked)',
       async (lockedCount) => {
         const { opened, unlock, changed } = await open(lockedCount)
         await using cache = await cacheWith({ rows: 'through' })
-        // One call writes both the locked rows, which must time out, and the other rows. With this timeout, the rows
-        // are retried for 12 s, and the remaining time is a margin for a stalled machine.
+        // The `storeTimeout` must let the writes of the locked rows time out, while the other writes of the same call
+        // succeed. With 20 s, the locked rows are retried for 12 s, which leaves a margin for a stalled machine.
         const rows = cache.region('rows', { store: opened, flushInterval: '1h', storeTimeout: '20s' })
         const outcomes = await rows.mset(entries(1))
         const failed = KEYS.filter((key) => outcomes.get(key) instanceof Error)
@@ -115,7 +115,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     )
   })
 
-  it('write-throughs of many locked rows keep fewer than ten SQL statements waiting', async () => {
+  it('fewer than ten SQL statements wait at a time, even if write-through hits many locked rows', async () => {
     const table = await create()
     await using cache = await cacheWith({ rows: 'through' })
     const rows = cache.region('rows', { store: store(table), storeTimeout: '1m' })

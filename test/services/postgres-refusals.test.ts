@@ -10,8 +10,8 @@ import { cacheWith, sharePostgres } from '../support/databases/shared-postgres.t
 const PORT = 21426
 const BY_TIMER = { flushInterval: 50, storeTimeout: '1m' } as const
 /**
- * Timing for tests that flush explicitly. A write whose error looks like an outage is retried for 12 of the 20 seconds,
- * and the remaining time is a margin for a stalled machine.
+ * Timing options for tests that call `flush` explicitly. If a write's error looks like a database outage, the write is
+ * retried for 12 s. The rest of the 20 s `storeTimeout` is a margin for a stalled machine.
  */
 const BY_CALL = { flushInterval: '1h', storeTimeout: '20s' } as const
 
@@ -54,7 +54,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     }
   }
 
-  describe.each(['through', 'behind'] as const)('and write-%s', (mode) => {
+  describe.each(['through', 'behind'] as const)('in a write-%s region', (mode) => {
     it.each(Object.entries(GUARDS))(
       'one row fails with "%s", and the other rows are stored',
       async (reason, guard) => {
@@ -94,7 +94,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     ['the table', 'alter table $T rename to $T_away', 'alter table $T_away rename to $T'],
     ['the key column', 'alter table $T rename id to away', 'alter table $T rename away to id'],
   ])(
-    'a write-through fails without effect if %s is missing, and the key is writable after the repair',
+    'a write-through fails without effect while %s is missing, and succeeds once that is fixed',
     async (_, harm, repair) => {
       const { table, store, values } = await create()
       await using cache = await cacheWith({ rows: 'through' })
@@ -128,7 +128,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     },
   )
 
-  describe('a child row that is flushed before the parent row that it references', () => {
+  describe('when a child row violates its foreign key because the parent row is not flushed yet', () => {
     const writeParentAndChild = async (parentTiming: object, childTiming: object) => {
       const parent = await create()
       const child = await create(`alter table $T add foreign key (n) references ${parent.table}`)
@@ -140,7 +140,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       return { cache, parents, children, values: child.values }
     }
 
-    it('is stored by a later periodic flush', async () => {
+    it('a later periodic flush stores the child row', async () => {
       const { cache, parents, values } = await writeParentAndChild(BY_CALL, BY_TIMER)
       await using _ = cache
       await new Promise((resolve) => cache.on('storeError', resolve))
@@ -148,7 +148,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       await expect.poll(values).toEqual([1])
     })
 
-    it('is stored by the next explicit flush', async () => {
+    it('the next explicit flush stores the child row', async () => {
       const { cache, parents, children, values } = await writeParentAndChild(BY_CALL, BY_CALL)
       await using _ = cache
       await expect(children.flush()).rejects.toThrow(/row "1".*foreign key/)
@@ -157,14 +157,14 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await values()).toEqual([1])
     })
 
-    it('is stored when the cache closes', async () => {
+    it('closing the cache stores the child row', async () => {
       const { cache, children, values } = await writeParentAndChild(BY_CALL, BY_CALL)
       await expect(children.flush()).rejects.toThrow(/foreign key/)
       await cache.close()
       expect(await values()).toEqual([1])
     })
 
-    it('is stored within the same flush if both rows are in one table', async () => {
+    it('a single flush stores both rows if they are in the same table', async () => {
       const { store, values } = await create('alter table $T add foreign key (n) references $T')
       await using cache = await cacheWith({ rows: 'behind' })
       const rows = cache.region('rows', { store, ...BY_CALL, batchSize: 2 })

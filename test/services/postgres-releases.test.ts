@@ -87,7 +87,7 @@ describe.skipIf(!postgresInstalled || !hasCommit(RELEASES.atLevel7))('with Postg
     },
   )
 
-  describe.each(['old', 'new'])('and nodes of the %s release', (age) => {
+  describe.each(['old', 'new'])('on nodes of the %s release', (age) => {
     let nodes: readonly string[]
     beforeAll(() => {
       const processes = new MixedProcesses(PORT + 1, 1, { regions: REGIONS, replication: { partitions: 4 } })

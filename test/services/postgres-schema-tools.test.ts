@@ -23,10 +23,10 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
   let tableCount = 0
 
   /**
-   * Creates a table and opens a store on it as the role `app`. The store gets generation 3. A generation is a counter
-   * from the database that forms the high bits of each write's stamp, the version number that orders writes.
+   * Creates a table and opens a store on it as the role `app`. The store gets generation 3. A generation is a number
+   * from a counter in the database, and forms the high bits of the version numbers that order writes.
    *
-   * In SQL that is passed to `run`, $T is the data table, $S is the table of stamps, and $G is the table of
+   * In SQL that is passed to `run`, $T is the data table, $S is the table of row versions, and $G is the table of
    * generations.
    */
   const create = async (key: string | undefined) => {
@@ -62,7 +62,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toEqual({ n: 2 })
     })
 
-    it('refuses a write whose version predates a reset of the version counter and would outrank newer writes', async () => {
+    it('refuses a write whose version was issued before the version counter was reset', async () => {
       const { run, open, opened } = await create(key)
       await run('drop table $S, $G')
       const later = open()
@@ -106,7 +106,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(opened)).toEqual({ n: 1 })
     })
 
-    it('reports an error, and not an empty table, if row security has no policy for its role', async () => {
+    it('reports an error if row security hides all rows from its database role', async () => {
       const { run, opened } = await create(key)
       await run(
         'alter table $T enable row level security; create policy other on $T to pg_monitor using (true)',
@@ -121,7 +121,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
 
     it.each(['$S', '$G'])(
-      'reports row security on the table %s as a configuration error, and not as a refused row',
+      'reports a configuration error if row security is enabled on its bookkeeping table %s',
       async (side) => {
         const { run, opened } = await create(key)
         await run(`alter table ${side} enable row level security`)

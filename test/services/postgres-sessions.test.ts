@@ -159,7 +159,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(error).toMatchObject({ of: 'table', message: expect.stringContaining('has locked the table') })
     })
 
-    it('limits how long the statement of a write may run', async () => {
+    it('applies a statement timeout to its writes', async () => {
       const table = await create()
       await sql(`create function ${table}() returns trigger language plpgsql as $$ begin perform pg_sleep(20); return new; end $$;
         create trigger slow before update on ${table} for each row execute function ${table}()`)
@@ -270,7 +270,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     })
   })
 
-  it("a store finds types and operators outside the search_path, while triggers still see the session's path", async () => {
+  it('a store finds types and operators outside the search_path without changing the path for triggers', async () => {
     await sql(`create extension citext; create type mood as enum ('glad');
       create table moods (id citext primary key, mood mood); insert into moods values ('Ada');
       create schema audit; create table audit.log ();

@@ -79,7 +79,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       await expect(put(store, 'a\0', 1)).rejects.toThrow(StoreRefusal)
     })
 
-    it('allocates one consecutive generation number per owner, even if several stores ask concurrently', async () => {
+    it('gives each writer its own version prefix from a counter, even under concurrent requests', async () => {
       const asking = ['raced', 'public.raced'].flatMap((table) =>
         ['a', 'b', 'c', 'd'].map((owner) => open(table).generation(owner, never)),
       )
@@ -88,7 +88,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       expect(generations.slice(4).sort()).toEqual([1, 2, 3, 4])
     })
 
-    it('refuses to recreate the lost counter that orders its writes if the table already has rows', async () => {
+    it('refuses to restart its version counter if the counter is missing but the table has rows', async () => {
       const store = open('forgetful')
       await store.generation('a', never)
       await put(store, '1', 1)
@@ -209,7 +209,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       expect(await get(store, '2')).toEqual({ name: 'Grace', n: 1.5, doc: null })
     })
 
-    it('stores the rest of a batch if one row needs a missing column, and can store that row later', async () => {
+    it('stores the other rows of a batch if one row refers to a missing column', async () => {
       const store = await existing('narrow', 'id integer primary key, n integer')
       await using cache = await connect({
         ...PATIENT,
@@ -268,7 +268,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
       expect(await get(store, "'")).toEqual(value)
     })
 
-    it('reads a view with no privilege but SELECT', async () => {
+    it('needs only the SELECT privilege to read from a view', async () => {
       await sql(
         `create view seen as select 1 id, 2 n; create user reader password 'p'; grant select on seen to reader`,
       )
@@ -349,7 +349,7 @@ describe.skipIf(!postgresInstalled)('a store in PostgreSQL', () => {
     expect((await promisify(execFile)(process.execPath, args)).stdout).toBe('[]\n')
   })
 
-  it('fails a write that waits for a lock if the caller aborts or the server crashes, and recovers afterwards', async () => {
+  it('stops waiting for a lock if the caller aborts the write or the server crashes', async () => {
     const store = await existing('crashing', 'id integer primary key, n integer')
     await put(store, '1', { n: 1 })
     const blocker = (await pool.connect()).on('error', () => {})

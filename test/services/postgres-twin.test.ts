@@ -39,8 +39,8 @@ const PORT = 21420
 const RUNS = Number(process.env['TWIN_RUNS'] ?? 12)
 const KEYS = Array.from({ length: KEY_COUNT }, (_, key) => key)
 /**
- * The columns that the simulated application `chosen` lists in the store option `columns`. No migration drops these
- * columns.
+ * The columns that one of the simulated applications (named `chosen`) passes in the store option `columns`. No
+ * migration drops these columns.
  */
 const CHOSEN = ['note', 'n', 'c0', 'c1']
 
@@ -184,8 +184,8 @@ class Twins implements AsyncDisposable {
         return rows.delete(key, { mode: 'stale' })
       case 'flush':
         if (release !== 'chosen') return this.#flush(this.#release(release))
-        // The application `chosen` knows only some columns, so it cannot flush writes to the others. A new client that
-        // knows all columns therefore flushes afterwards.
+        // Flush a second time with a new client that knows all columns. The application named `chosen` knows only some
+        // columns, so it cannot flush writes to the other columns.
         await rows.flush().catch((error: unknown) => expectOutcome(error, false))
         return this.#flush(await this.#open())
       case 'add':
@@ -219,8 +219,8 @@ class Twins implements AsyncDisposable {
 
   /**
    * Builds the fields of a write, both as JavaScript values and as SQL literals. Each write sets a new `note`, so that
-   * it always changes the row. Otherwise, the UPDATE of the twin table would fire triggers, but the write through the
-   * cache would not.
+   * it always changes the row. A write that changed nothing would fire triggers as a plain UPDATE but not through the
+   * cache, and the two tables would diverge.
    */
   #buildWrite(release: Release, { key, cells, n }: Edit): { members: Row; cells: Record<string, string> } {
     const note = `note ${++this.#noteCount}`
@@ -307,8 +307,8 @@ class Twins implements AsyncDisposable {
   /** Changes a column to a wider type, and then clears the cache, because cached rows still have the old type. */
   async #widen(name: string, { wider, ...type }: ColumnType): Promise<void> {
     if (wider === undefined) return
-    // Flush before changing the column's type. Afterwards, a pending write of an unchanged row would look like a
-    // change, and would fire the trigger on the cached table only.
+    // Flush before changing the column's type. After the type change, a pending write that changes nothing would look
+    // like a real change. It would then fire the trigger in the cached table but not in the twin table.
     if (this.#plan.rules.includes('tidy')) await this.#flush(this.#release('running'))
     this.#types.set(name, type)
     await this.#migrate(`alter ${name} type ${wider}`)

@@ -102,7 +102,8 @@ it.skipIf(program === '')(
       regions: { orders: { write: 'behind' } },
     })
     await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
-    // Register a second site, so that the site metrics exist. That site never has to send anything.
+    // Register a second site, so that the metrics for cross-site replication exist. The metrics appear even though that
+    // site sends nothing.
     await using admin = await connectAdmin({ ...PATIENT, nodes: cluster.addresses })
     const members = [(await admin.sites.list()).clusterId, 'ff'].map((clusterId, i) => ({
       name: `site${i}`,

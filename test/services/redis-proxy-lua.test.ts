@@ -25,8 +25,8 @@ const NUMBERS = words(
   `0 1 2 3 -1 -2 2.5 -0.5 16 255 1/3 2^32+2 -2^32+1 2^53 2^63 1e300 1/0 -1/0 0/0 '2' '10' '4294967297'`,
 )
 /**
- * Large numbers for use as arguments. Functions that take a count do not get these numbers, because such a count would
- * keep Redis busy for a long time.
+ * Large numbers to pass to Lua functions. They are never passed as a count, because such a count would keep Redis busy
+ * for a long time.
  */
 const LARGE = words('2^31-1 2^31 -2^31 3e9 1700000000123')
 const TEXTS = words(
@@ -146,8 +146,8 @@ it(`Lua functions give the same results as in Redis, even with missing or unusua
     const theirs = await evaluate(redis, calls.map(scriptOf))
     expect(theirs.filter((answer) => answer[0] !== '$')).toEqual([])
     const ours: Answer[] = []
-    // Send only 50 scripts at a time. Virtual time does not advance during a pipeline, so all its scripts share one
-    // time limit.
+    // Send only 50 scripts at a time, to stay within the proxy's time limit for scripts. All scripts of a pipeline
+    // count against the same limit here, because virtual time does not advance during the pipeline.
     for (let i = 0; i < calls.length; i += 50)
       ours.push(...(await cluster.run(evaluate(proxy, calls.slice(i, i + 50).map(scriptOf)))))
     for (const [i, call] of calls.entries())

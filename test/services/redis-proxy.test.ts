@@ -60,7 +60,7 @@ function comparable(answer: Answer, command = ''): Answer {
   return answer.replace(/^(-.*), on @user_script:\d+\.$/, '$1')
 }
 
-describe.each([2, 3])('in the proxy and in Redis, with RESP%i', (protocol) => {
+describe.each([2, 3])('the proxy compared with Redis (RESP%i)', (protocol) => {
   async function compare(run: (redis: RespClient, other: RespClient) => Promise<unknown>): Promise<void> {
     const results = [proxy.port, REDIS_PORT].map(async (port) => {
       const [redis, other] = [
@@ -177,7 +177,7 @@ describe.each([2, 3])('in the proxy and in Redis, with RESP%i', (protocol) => {
   )
 
   it.each(['', '+0', '-1', '-', '0'.repeat(30), `${2n ** 64n - 1n}`, `${2n ** 64n}`, `-${2n ** 64n}`])(
-    'the cursor %j gets the same replies',
+    'SCAN and HSCAN give the same replies for the cursor %j',
     (cursor) => compare((redis) => redis.all(`SCAN ${cursor}`, 'HSET h a 1', `HSCAN h ${cursor}`)),
   )
 

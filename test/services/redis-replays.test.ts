@@ -68,7 +68,7 @@ async function play(port: number, replay: Replay): Promise<Answer[]> {
 }
 
 it.each(Object.entries(REPLAYS))(
-  'the commands of %s get the same replies as from Redis',
+  'the proxy answers the commands of %s in the same way as Redis',
   async (_, replay) => {
     const expected = await play(REDIS_PORT, replay)
     expect(await play(proxy.port, replay)).toEqual(expected)

@@ -78,7 +78,7 @@ describe.skipIf(!s3ServerInstalled)('a backup store in an S3 bucket', () => {
     expect(await list()).toEqual([])
   })
 
-  it('uploads with CRC-32 checksums, as it would to Amazon S3, if the option `endpoint` is not set', async () => {
+  it('sends CRC-32 checksums with uploads if no custom `endpoint` is set', async () => {
     const store = await S3Store.open({ bucket: BUCKET, prefix: 'crc' })
     closings.push(() => store.close())
     for (const bytes of [10, 5 * MIB, 10 * MIB, 17 * MIB]) {

@@ -73,7 +73,7 @@ describe.skipIf(!postgresInstalled)('the shop on PostgreSQL', () => {
     await expect.poll(() => visit('/products/4'), { interval: 1000 }).toContain('$43.21')
   })
 
-  it('keeps a cart when the shop is killed, and writes the last change to the database on SIGTERM', async () => {
+  it('keeps a cart across a crash, and flushes pending cart changes to the database on SIGTERM', async () => {
     const visit = browser()
     await visit('/cart', 'product=7')
     await expect.poll(carts).toEqual([{ products: [7] }])
