@@ -16,8 +16,8 @@ export interface ColumnType {
   /** The initial values of the rows, as SQL literals. Many of these values lose precision when they are loaded. */
   readonly seeds: readonly string[]
   /**
-   * The values that the test writes. Each differs from every initial value (`seeds`), even after loading has rounded
-   * that value. Otherwise, the write would look as if it left the column unchanged.
+   * The values that the test writes. Each value differs from every initial value (`seeds`), including the rounded form
+   * in which the initial value is loaded. Otherwise, the write would look as if it left the column unchanged.
    */
   readonly samples: readonly Sample[]
   /** A wider type to which a migration may change the column. */
@@ -33,8 +33,11 @@ export interface KeyShape {
 }
 
 /**
- * A release of the simulated application. `chosen` uses only some of the columns, `running` was started before all
- * migrations, and `latest` was started after the last migration.
+ * Identifies one of three simulated applications:
+ *
+ * - `chosen` uses only some of the columns.
+ * - `running` was started before the first schema migration.
+ * - `latest` was started after the most recent schema migration.
  */
 export type Release = 'chosen' | 'running' | 'latest'
 export type Rule = 'check' | 'required' | 'guard' | 'tidy' | 'policy' | 'generated'

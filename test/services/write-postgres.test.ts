@@ -17,7 +17,7 @@ const PORT = 21480
 const WRITES = 6000
 /**
  * The `storeTimeout` for write-through. If a process is killed during a write, the key stays blocked for this long, so
- * the test must wait as long.
+ * this value also determines how long the test has to wait.
  */
 const STORE_MS = 10_000
 
@@ -50,8 +50,8 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL behind a cluster', () => {
   })
 
   it('write-behind stores every acknowledged write despite killed and paused processes and a database outage', async () => {
-    // Choose the sequence of keys so that during each fault, many keys are written for the last time. A later write
-    // would hide a lost write.
+    // Order the keys so that many keys receive their final write during each fault. Only the loss of a final write is
+    // detectable, because a later write of the key would hide the loss.
     const keys = Uint32Array.from(
       { length: WRITES },
       (_, at) => Math.floor((at % (WRITES / 2)) / 3) + (at % 7) * 60,
@@ -64,7 +64,7 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL behind a cluster', () => {
   })
 })
 
-describe("the check that compares a table's row with the history of writes", () => {
+describe('the checker that compares a row with the history of its writes', () => {
   const set = (startMs: number, endMs: number): Write => ({ key: 1, isDeletion: false, startMs, endMs })
   const deletion = (startMs: number, endMs: number): Write => ({ ...set(startMs, endMs), isDeletion: true })
 
@@ -74,7 +74,7 @@ describe("the check that compares a table's row with the history of writes", () 
     ['no row after a delete', [set(1, 2), deletion(3, 4)], [undefined]],
     ['a write with an unknown outcome', [set(1, 2), set(3, UNKNOWN)], [1, 3]],
     ['no write that has failed', [set(1, FAILED), set(3, UNKNOWN)], [undefined, 3]],
-  ])('accepts %s, and nothing else', (_, writes, accepted) => {
+  ])('accepts %s as the final state', (_, writes, accepted) => {
     expect([undefined, 1, 3, 9].filter((row) => judge(writes, () => row).wrong.length === 0)).toEqual(
       accepted,
     )

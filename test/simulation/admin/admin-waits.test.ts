@@ -93,7 +93,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
     ['failed: node-3', [2]],
     ['missing: node-2, node-3', [1, 2]],
   ])(
-    'the admin client reports "%s" and times out, but the moves resume when the nodes return',
+    'the admin client\'s wait reports "%s" and times out, but partition moves resume when the nodes return',
     async (cause, victims) => {
       const cluster = await ScriptedCluster.start({ nodes: 4 })
       const { said, end } = await startWaitAndKill(cluster, work, victims)
@@ -143,7 +143,7 @@ describe.each(['drainNode', 'decommissionNode', 'rebalance'])('when nodes fail d
   })
 })
 
-it('waiting for a safe cluster survives a long outage of one node and a restart of the polled node', async () => {
+it('the admin client keeps waiting for a safe cluster even if the node that it polls restarts', async () => {
   const cluster = await ScriptedCluster.start()
   cluster.killNode(cluster.node(2))
   await cluster.time.advance(1000)

@@ -24,7 +24,7 @@ function coreOf({ nodes }: TestCluster): NodeCore {
   return nodes.find(({ core }) => core !== undefined)?.core as NodeCore
 }
 
-/** Returns the distinct in-sync sets among the partitions of a placement group. */
+/** Returns the distinct sets of in-sync replicas that the partitions of a placement group have. */
 function setsOf(cluster: TestCluster, name: string): string[] {
   const { groups, partitions, nodes } = coreOf(cluster).control.topology as Topology
   const { firstPartition = 0, partitionCount = 0 } = groups.find((group) => group.name === name) ?? {}
@@ -70,7 +70,7 @@ describe('a placement group', () => {
     expect(await run(cache.mget(KEYS))).toEqual(VALUES)
   })
 
-  it('does not block the repair of other groups when it is short of a node, and appears in the cluster check', async () => {
+  it('does not block the repair of other groups when it has too few nodes', async () => {
     const { cluster, admin, run } = await withUsers()
     cluster.killNode(nodeOf(cluster, 'node-4'))
     await cluster.waitFor(() => setsOf(cluster, 'default').join() === 'node-1,node-2,node-3', 60_000)
@@ -81,7 +81,7 @@ describe('a placement group', () => {
     )
   })
 
-  it('lets its nodes be drained only by force, and then moves to other nodes', async () => {
+  it('moves to other nodes if its own nodes are drained by force', async () => {
     const { cluster, cache, admin, run } = await withUsers(5)
     await expect(run(admin.drainNode('node-4'))).rejects.toThrow('of the group users')
     for (const nodeId of ['node-3', 'node-4']) await run(admin.drainNode(nodeId, { force: true, wait: true }))
@@ -101,7 +101,7 @@ describe('a placement group', () => {
     await run(cache.mset(ENTRIES))
   })
 
-  it('rejects invalid or unsatisfiable settings, and reports why waiting for a move cannot finish', async () => {
+  it('rejects invalid or unsatisfiable settings with an explanation', async () => {
     const { admin, run } = await withUsers()
     await run(admin.regions.alter('users', { minInSync: 2 }))
     const refusals: [() => Promise<unknown>, string][] = [
@@ -138,7 +138,7 @@ describe('a placement group', () => {
 
   const deaths = [1, 2, 3, 4].flatMap((node) => [2, 5].map((commits) => [node, commits] as const))
   it.each(sized([[3, 2] as const], deaths))(
-    'loses no acknowledged write if node-%i dies %i topology changes after the placement was altered',
+    'loses no acknowledged write if node-%i dies while the group moves (after %i topology changes)',
     async (node, commits) => {
       const { cluster, cache, run, time } = await withUsers()
       // Delay the links to node-2, so that its copies lack the latest writes. A majority acknowledges these writes
@@ -182,7 +182,7 @@ describe('a placement group', () => {
   })
 })
 
-it('a cluster that grew from one node can raise its replication factor, and cancelRebalance cannot undo that', async () => {
+it('a cluster that grew from one node to three can raise its replication factor', async () => {
   const { cluster, cache, run } = await openOwnCluster({}, { nodes: 1 })
   const admin = adminOf(cluster)
   await run(cache.mset(ENTRIES))
@@ -251,7 +251,7 @@ describe('a partitioner', () => {
     expect(() => partitioner(cache, { partitionKey, partitions: [] } as never)).toThrow('admin')
   })
 
-  it('creates missing groups and regions, also from two processes at once', async () => {
+  it('creates missing groups and regions, even if two processes try at once', async () => {
     const { cluster, cache, run, connect } = await openOwnCluster({}, { network: { latencyMaxMs: 20 } })
     const partitions = [{ name: 'orders', nodes: ['node-2', 'node-3'] }]
     const options = { admin: adminOf(cluster), partitions, partitionKey: () => 'orders' }
@@ -273,7 +273,7 @@ describe('a write with the option `replication: n`', () => {
     clear: (cache, options) => cache.clear(options),
   }
 
-  it("waits for n copies, and never for fewer than the region's durability requires", async () => {
+  it("waits for n copies, or for more if the region's durability requires more", async () => {
     const regions = [{ durability: 'one' }, { name: 'strict', durability: 'all' }] as const
     const node = { partitionCount: 1 }
     const { cluster, cache, run, time } = await openOwnCluster({}, { regions, node })

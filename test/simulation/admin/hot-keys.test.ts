@@ -62,7 +62,7 @@ describe('hot keys', () => {
     expect(behindMax).toBeLessThanOrEqual(given.coherent ? 0 : 1)
   })
 
-  it('near cache hits keep a key hot, and the key leaves the near cache once it is rarely read', async () => {
+  it('a key stays hot while the near cache serves it, and leaves the near cache once reads become rare', async () => {
     const { cluster, cache, run, time } = await openOwnCluster({
       nearCache: 'hot',
       name: 'web',
@@ -98,7 +98,7 @@ describe('hot keys', () => {
   })
 })
 
-it('big keys are listed once each, sorted by size and filtered by region, without deleted keys', async () => {
+it('the list of big keys shows each existing key once, sorted by size, and can be filtered by region', async () => {
   const { cluster, cache, run } = await openOwnCluster({ compression: false })
   await run(
     cache.mset(Array.from({ length: sized(200, 7000) }, (_, i) => [`k${i}`, Buffer.alloc(i % 100)] as const)),
@@ -121,7 +121,7 @@ it('big keys are listed once each, sorted by size and filtered by region, withou
 describe('slow calls', () => {
   const FAR = { network: { latencyMinMs: 10, latencyMaxMs: 10 } }
 
-  it('every slow write is counted even if few calls are sampled, but waiting for a lock is not counted', async () => {
+  it('the count of slow calls includes unsampled writes, but excludes waits for a lock', async () => {
     const { cluster, cache, run } = await openOwnCluster({ name: 'web' }, FAR)
     await run(Promise.all(Array.from({ length: 3000 }, (_, i) => cache.set(`k${i}`, Buffer.alloc(7)))))
     await run(cache.lock('job', { ttl: '2s' }))

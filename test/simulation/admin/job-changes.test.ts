@@ -24,7 +24,7 @@ interface Bench {
   holdFrames(): () => void
 }
 
-/** Starts a cluster that has `JOB`. */
+/** Starts a cluster and defines the job `JOB` in it. */
 async function openBench(): Promise<Bench> {
   const cluster = new TestCluster({ nodes: 3, seed: 1 })
   onTestFinished(() => cluster.close())
@@ -40,7 +40,7 @@ async function openBench(): Promise<Bench> {
 }
 
 describe('defining a job', () => {
-  it('creates the job again if the node has not yet learned that the job was dropped', async () => {
+  it('recreates a dropped job, even on a node that has not yet learned of the drop', async () => {
     const { cluster, coordinator, other, holdFrames } = await openBench()
     const release = holdFrames()
     await cluster.run(coordinator.drop(JOB.name))

@@ -1,6 +1,6 @@
 /**
- * Tests scheduled jobs on complete nodes in virtual time. It checks which node runs each job when nodes die, hang, are
- * cut off or return just as a job is due.
+ * Tests scheduled jobs on complete nodes in virtual time. The tests check which node runs a job if nodes die, hang,
+ * lose their network or return just when the job is due.
  */
 
 import { describe, expect, it } from 'vitest'

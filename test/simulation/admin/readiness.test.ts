@@ -43,7 +43,7 @@ it('a restarted cluster becomes ready without delay even if a new node joins at 
   await expectCallsOnceReady(cluster, 5000)
 })
 
-it('calls succeed once a node is ready, after one node crashed and the other nodes stopped', async () => {
+it('calls succeed as soon as a node is ready, when the cluster restarts after a crash and two clean stops', async () => {
   const cluster = await filled()
   cluster.killNode(cluster.node(1))
   await cluster.time.advance(3000)
@@ -52,7 +52,7 @@ it('calls succeed once a node is ready, after one node crashed and the other nod
   await expectCallsOnceReady(cluster, 5000)
 })
 
-it('calls succeed once a node is ready, after a restart in which one node has lost its disk', async () => {
+it('calls succeed as soon as a node is ready, when the cluster restarts with one disk lost', async () => {
   const cluster = await filled()
   await cluster.stopAll()
   for (const [at, node] of cluster.nodes.entries())
@@ -60,7 +60,7 @@ it('calls succeed once a node is ready, after a restart in which one node has lo
   await expectCallsOnceReady(cluster, 5000)
 })
 
-it('calls succeed once a node is ready, after the nodes have stopped one by one', async () => {
+it('calls succeed as soon as a node is ready, when the cluster restarts after a node-by-node shutdown', async () => {
   const cluster = await filled()
   for (const node of cluster.nodes) {
     await cluster.run(cluster.stopNode(node))
@@ -77,7 +77,7 @@ it('no node is ready while the restarted cluster waits for a node that stays dow
   await expectCallsOnceReady(cluster, 30_000)
 })
 
-it('no node is ready before the partitions have the in-sync copies that their region requires for writes', async () => {
+it('no node is ready until the partitions have enough in-sync copies to accept writes', async () => {
   const cluster = await filled({ regions: [{ minInSync: 2 }] })
   await cluster.stopAll()
   const release = cluster.network.hold(({ type }) => type === FrameType.syncBegin)

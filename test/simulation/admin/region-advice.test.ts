@@ -132,9 +132,9 @@ const WORKLOADS: readonly (readonly [string, Settings, Round, nodes?: number])[]
   ['the policy fifo', { maxEntries: 200, policy: 'fifo' }, cacheAside()],
 ]
 
-describe('the predicted hit ratio curve of a region', () => {
+describe('the sizing advice for a region', () => {
   for (const [title, settings, round, nodes = 1] of WORKLOADS) {
-    it(`is within 3 percentage points of the measured ratios with ${title}`, async () => {
+    it(`predicts hit ratios to within 3 percentage points (workload: ${title})`, async () => {
       const { sizeBytes = 0, maxEntries = 0 } = settings
       const regions = SIZE_FACTORS.map((factor, at) => ({
         ...settings,
@@ -153,7 +153,7 @@ describe('the predicted hit ratio curve of a region', () => {
     })
   }
 
-  it('is available once there are enough reads, and is flat while the region is not full', async () => {
+  it('appears after enough reads, and predicts no gain from more memory while the region is not full', async () => {
     cluster = await createTestCluster({ nodes: 1, regions: [{ sizeBytes: 2 ** 20 }] })
     const cache = await cluster.connect<string>()
     expect(await adviceFor('default')).toMatchObject({ sizes: [], summary: 'No recent reads.' })

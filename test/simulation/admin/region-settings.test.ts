@@ -113,7 +113,7 @@ it.each<[NewRegion, ...string[]]>([
   [{ write: 'behind', maxPendingBytes: '1kb' }, 'refused', 'warned', 'warned'],
   [{ write: 'behind', ttl: 'none' }, 'warned', 'refused', 'warned'],
 ])(
-  'the invalid options %j are refused, except that interfaces which used to accept them only warn',
+  'the invalid options %j cause an error, or only a warning where earlier releases accepted them',
   async (options, ...verdicts) => {
     expect(await verdictsOn(options)).toEqual(verdicts)
   },

@@ -10,7 +10,7 @@ import { ROUND_TRIP_MS, timedCluster } from '../harness/timed-calls.ts'
 
 type Call = (cache: Cache, i: number) => Promise<unknown>
 
-describe('calls on one key at a rate of twenty per round trip', () => {
+describe('many concurrent calls on one key', () => {
   it.each<[string, ...Call[]]>([
     ['get and touch', (cache) => cache.get('k'), (cache) => cache.touch('k')],
     ['ttl and increment', (cache) => cache.ttl('k'), (cache) => cache.increment('k')],
@@ -32,7 +32,7 @@ describe('calls on one key at a rate of twenty per round trip', () => {
       (cache) => cache.has('k'),
       (cache) => cache.atomic().check('k', 'absent').delete('k').execute(),
     ],
-  ])('wait a few round trips at most when they alternate between %s', async (_, ...calls) => {
+  ])('no call waits more than a few round trips when the calls alternate between %s', async (_, ...calls) => {
     const { cluster, cache, steadily } = await timedCluster()
     await cluster.run(cache.increment('k', 1, { ttl: '1h' }))
     const { errors, slowestMs } = await steadily(600, 1, (i) => (calls[i % calls.length] as Call)(cache, i))
@@ -40,7 +40,7 @@ describe('calls on one key at a rate of twenty per round trip', () => {
     expect(slowestMs).toBeLessThanOrEqual(4 * ROUND_TRIP_MS)
   })
 
-  it("all succeed in order if the client's event loop stalls while they are queued", async () => {
+  it("queued calls succeed in order after the client's event loop has stalled", async () => {
     const { cluster, cache } = await timedCluster({}, { timeout: '2s' })
     const host = cluster.clientHost('client')
     // Let this read be sent before any write queues behind it, so that the client has to hold back all later calls.
@@ -54,14 +54,14 @@ describe('calls on one key at a rate of twenty per round trip', () => {
     expect(await cluster.run(Promise.all(calls))).toEqual(calls.map((_, i) => 1 + Math.floor(i / 2)))
   })
 
-  it('keep their order on older nodes, which do not remember read results for retries', async () => {
+  it('the calls keep their order even on older nodes that do not save read results for retries', async () => {
     const { cluster, cache } = await timedCluster({ node: { featureLevels: { min: 1, max: 8 } } })
     const calls = Array.from({ length: 40 }, (_, i) => (i % 2 === 0 ? cache.increment('k') : cache.get('k')))
     expect(await cluster.run(Promise.all(calls))).toEqual(calls.map((_, i) => 1 + Math.floor(i / 2)))
   })
 })
 
-describe('when one key is overloaded, the error names the key and does not blame the cluster', () => {
+describe('the error message for an overloaded key', () => {
   const expectBusy = (errors: readonly Error[], remedy: RegExp) => {
     expect(errors.length).toBeGreaterThan(10)
     for (const { message } of errors) {
@@ -71,7 +71,7 @@ describe('when one key is overloaded, the error names the key and does not blame
     }
   }
 
-  it('for frequent writes of a large value', async () => {
+  it('names the key if a large value is written too often', async () => {
     const { cache, steadily } = await timedCluster({}, { timeout: 400 })
     const value = Buffer.alloc(40_000)
     const { errors } = await steadily(200, 4, (i) =>
@@ -80,20 +80,20 @@ describe('when one key is overloaded, the error names the key and does not blame
     expectBusy(errors, /make the value smaller/)
   })
 
-  it('for writes of a large value that exceed maxPending', async () => {
+  it('names the key if its queued writes exceed maxPending', async () => {
     const { cache, steadily } = await timedCluster({}, { maxPending: 20 })
     const { errors } = await steadily(100, 1, () => cache.set('hot', Buffer.alloc(40_000)))
     expectBusy(errors, /make the value smaller/)
   })
 
-  it('for frequent reads of a very large value', async () => {
+  it('names the key if a very large value is read too often', async () => {
     const { cluster, cache, steadily } = await timedCluster({}, { timeout: 200 })
     await cluster.run(cache.set('hot', Buffer.alloc(1_100_000)))
     const { errors } = await steadily(250, 1, () => cache.get('hot').then(() => {}))
     expectBusy(errors, /smaller/)
   })
 
-  it('for write-throughs to a slow database', async () => {
+  it('names the key if its write-throughs queue up for a slow database', async () => {
     const { cluster, cache, steadily } = await timedCluster({ regions: [{ name: 'rows', write: 'through' }] })
     const store = memoryStore()
     const write: typeof store.write = async (...given) => {
@@ -105,7 +105,7 @@ describe('when one key is overloaded, the error names the key and does not blame
     expectBusy(errors, /less often/)
   })
 
-  it('for a contended lock', async () => {
+  it('names the key if too many callers compete for its lock', async () => {
     const { cluster, cache, steadily } = await timedCluster()
     const work = () => new Promise<void>((resolve) => cluster.time.after(100, resolve))
     const { errors } = await steadily(40, 10, () => cache.withLock('hot', work, { waitTimeout: 500 }))

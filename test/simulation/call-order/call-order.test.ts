@@ -90,8 +90,8 @@ const codeOf = (call: Promise<unknown>) =>
 describe.each([
   ['medium', MEDIUM],
   ['large', LARGE],
-])('a %s value', (_, value) => {
-  it('is stored before a later read or delete of its key runs, even if the write is not awaited', async () => {
+])('call order with a %s value', (_, value) => {
+  it('a set takes effect before a later read or delete, even if the set is not awaited', async () => {
     const { cache, all } = await start()
     const [, has, deleted, found] = await all(
       cache.set('k', value),
@@ -102,14 +102,14 @@ describe.each([
     expect([has, deleted, found]).toEqual([true, true, undefined])
   })
 
-  it('is removed by getAndDelete before a later write tests whether the key is absent', async () => {
+  it('getAndDelete takes effect before a later set-if-absent', async () => {
     const { cache, all, read } = await start()
     await all(cache.set('k', value))
     const [, added] = await all(cache.getAndDelete('k'), cache.set('k', 'later', { when: 'absent' }))
     expect([(added as { ok: boolean }).ok, await read()]).toEqual([true, 'later'])
   })
 
-  it('is returned by get, getAndDelete and getOrSet before a later write replaces it', async () => {
+  it('get, getAndDelete and getOrSet do not see a later write', async () => {
     const { cache, all, read } = await start()
     for (const first of [
       () => cache.get('k'),
@@ -122,7 +122,7 @@ describe.each([
     }
   })
 
-  it('is written in call order within a batch, within an mset, and relative to an atomic group', async () => {
+  it('writes keep their order in batches, msets and atomic groups', async () => {
     const { cache, all, read } = await start()
     await all(cache.batch().set('a', value).delete('a').execute())
     await all(
@@ -142,15 +142,15 @@ describe.each([
     ['invalidateTags', (cache) => cache.invalidateTags('t')],
     ['clear', (cache) => cache.clear()],
     ['a pattern', (cache) => cache.invalidate('pattern', 'k*')],
-  ])('is removed by a later invalidation through %s', async (_, remove) => {
+  ])('a later invalidation removes the value of a pending set (%s)', async (_, remove) => {
     const { cache, all, read } = await start({}, 20)
     await all(cache.set('k', value, { tags: 't' }), remove(cache))
     expect(await read()).toBeUndefined()
   })
 })
 
-describe('a retry', () => {
-  it('of a refused write takes effect before later calls on the key', async () => {
+describe('call order with retries', () => {
+  it('a retried write takes effect before later calls on its key', async () => {
     const { cache, all, refuseOnce, read } = await start()
     refuseOnce()
     const [, found] = await all(cache.set('k', 1), cache.get('k'), cache.set('k', 2))
@@ -159,14 +159,14 @@ describe('a retry', () => {
     expect(await all(...keysOf(5).map(() => cache.increment('n')))).toEqual([1, 2, 3, 4, 5])
   })
 
-  it('of a refused write takes effect before a later invalidation, which removes the entry', async () => {
+  it('a later invalidation removes the entry of a retried write', async () => {
     const { cache, all, refuseOnce, read } = await start()
     refuseOnce()
     await all(cache.set('k', 1, { tags: 't' }), cache.invalidateTags('t'))
     expect(await read()).toBeUndefined()
   })
 
-  it('of a read does not return the value of a later write', async () => {
+  it('a retried read does not return the value of a later write', async () => {
     const { cache, all, loseAnswers } = await start()
     await all(cache.set('a', 'old'))
     loseAnswers()
@@ -178,7 +178,7 @@ describe('a retry', () => {
     expect([a, b, n]).toEqual(['old', { n: 1 }, 5])
   })
 
-  it('of getOrSet does not store its value after a later delete', async () => {
+  it('a retried getOrSet does not undo a later delete', async () => {
     const { cache, all, loseAnswers, read } = await start()
     loseAnswers()
     const [loaded] = await all(
@@ -188,7 +188,7 @@ describe('a retry', () => {
     expect([loaded, await read()]).toEqual(['loaded', undefined])
   })
 
-  it.each(['killNode', 'stopNode'] as const)('after %s keeps the order of a stream of calls', async (end) => {
+  it.each(['killNode', 'stopNode'] as const)('calls keep their order when they are retried after %s', async (end) => {
     const { cluster, cache, all } = await start()
     const calls: Promise<unknown>[] = []
     for (let i = 0; i < 200; i++) {
@@ -205,8 +205,11 @@ describe('a write that has timed out or was aborted', () => {
     const { cluster, cache, all, stallBulk, read } = await start()
     await all(cache.set('opens the stream', LARGE))
     cluster.time.after(200, stallBulk())
-    // Fill the operations stream with other writes, so that the write of `k` must use the stalled bulk stream. These
-    // pending writes also keep the node from rejecting the delayed write of `k` for having an outdated operation id.
+    // Fill the client's normal stream with other writes, so that the write of `k` must use the stalled stream for bulk
+    // data.
+    //
+    // The other writes have a second purpose. While they are pending, the node does not treat the operation id of the
+    // delayed write as outdated, and so does not reject that write.
     const others = keysOf(22).map((key) => cache.set(key, MEDIUM))
     const controller = new AbortController()
     if (how === 'abort') cluster.time.after(50, () => controller.abort())
@@ -218,7 +221,7 @@ describe('a write that has timed out or was aborted', () => {
     expect(await read()).toBeUndefined()
   })
 
-  it('never delays a later read of its key, and stops delaying later writes once the primary changes', async () => {
+  it('holds back later writes of its key until the primary changes, but never holds back reads', async () => {
     const { cluster, cache, all, stallBulk, read } = await start()
     await all(cache.set('k', LARGE), cache.set('k', 'old'))
     const release = stallBulk()
@@ -352,7 +355,7 @@ describe.each(['behind', 'through'])('a write-%s region', (name) => {
 
 describe('a write-through', () => {
   it.each(['an application', 'a test cluster'])(
-    "lets the store's write function call the cache without a deadlock, with the client of %s",
+    "does not deadlock if the store's write function calls the cache (client of %s)",
     async (whose) => {
       const { cluster, cache: ofTest, all } = await start()
       const cache = whose === 'a test cluster' ? ofTest : lazyClient(cluster)
@@ -414,7 +417,7 @@ describe('the values of pending writes', () => {
   })
 })
 
-describe('an integration that clears its prefix', () => {
+describe('clearUnder, which removes all keys with a prefix', () => {
   it('also removes a large value whose write is still pending', async () => {
     const { cache, all, read } = await start()
     await all(cache.set('app:k', LARGE), clearUnder(cache, 'app:'))
@@ -422,9 +425,9 @@ describe('an integration that clears its prefix', () => {
   })
 })
 
-describe('the tags that a loader sets', () => {
+describe('tags in getOrSet', () => {
   it.each(['of the call', 'first', 'second'])(
-    'add to the call\'s tags, so that invalidating the tag "%s" removes the entry',
+    'an entry gets the tags of both the call and its loader (invalidated tag: "%s")',
     async (tag) => {
       const { cache, all, read } = await start()
       const options = { tags: 'of the call' }

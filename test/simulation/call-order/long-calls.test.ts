@@ -38,14 +38,14 @@ function batch(cache: Cache, add: (steps: ReturnType<Cache['batch']>, key: strin
   return steps.execute()
 }
 
-describe('calls on the last key of a long multi-key call', () => {
+describe('a single-key call during a long multi-key call', () => {
   it.each<[string, (cache: Cache) => Promise<unknown>, unknown]>([
     ['mset', (cache) => mset(cache, 'new'), 'new'],
     ['mset of a map', (cache) => cache.mset(new Map(KEYS.map((key) => [key, 'new']))), 'new'],
     ['mdelete', (cache) => cache.mdelete(KEYS), undefined],
     ['batch', (cache) => batch(cache, (steps, key) => steps.set(key, 'new')), 'new'],
     ['mget', (cache) => cache.mget(KEYS).then((values) => expect(values.at(-1)).toBe('old')), 'old'],
-  ])('run after the long call has handled that key, without waiting for its other keys (%s)', async (_, long, expected) => {
+  ])('waits only until the long call has processed the same key (%s)', async (_, long, expected) => {
     const { cache, timed, run } = await start()
     await run(cache.set(LAST, 'old'))
     const [whole, read, write] = await run(
@@ -63,7 +63,7 @@ describe('calls on the last key of a long multi-key call', () => {
         new Warmer(cache, options).warm(KEYS, { key: (key) => key, ttl: '1h', concurrency: 1 }),
     ],
     ['an import from an iterator', (cache) => cache.mset(KEYS.map((key) => [key, 1] as const).values())],
-  ])('do not wait for the other keys of %s', async (_, long) => {
+  ])('does not wait for %s to finish', async (_, long) => {
     const { cluster, cache, timed, run } = await start()
     const running = timed(long(cache, { host: cluster.clientHost('warmer') }))
     for (const key of [KEYS[0] as string, LAST]) {
@@ -76,7 +76,7 @@ describe('calls on the last key of a long multi-key call', () => {
     expect(whole.ms).toBeGreaterThan(5 * ROUND_TRIP_MS)
   })
 
-  it.each(['behind', 'through'])('do not wait for the remaining keys of an mset in a write-%s region', async (write) => {
+  it.each(['behind', 'through'])('does not wait for an mset in a write-%s region to finish', async (write) => {
     const { cache, timed, run } = await start([{ name: 'rows', write }])
     const store = memoryStore()
     const rows = cache.region('rows', { store })
@@ -88,7 +88,7 @@ describe('calls on the last key of a long multi-key call', () => {
     expect(read.ms).toBeLessThan(whole.ms / 2)
   })
 
-  it("see the long mset's new value, even if an earlier read has put the old value in the near cache", async () => {
+  it('reads the value that the long call writes, and not the old value from the near cache', async () => {
     const { cluster, cache } = await timedCluster({}, { nearCache: true })
     await cluster.run(cache.set(LAST, 'old').then(() => cache.get('other')))
     await cluster.time.advance(500)
@@ -99,7 +99,7 @@ describe('calls on the last key of a long multi-key call', () => {
     await cluster.run(writing)
   })
 
-  it("do not change the order of the long call's results", async () => {
+  it("does not change the order of the long call's results", async () => {
     const { cache, run } = await start()
     const [outcomes] = await run(Promise.all([mset(cache, 1), cache.has(LAST)]))
     expect([...outcomes.keys()]).toEqual(KEYS)
@@ -107,7 +107,7 @@ describe('calls on the last key of a long multi-key call', () => {
     expect((await run(Promise.all([cache.mdelete(KEYS), cache.has(LAST)])))[0]).toBe(KEYS.length)
   })
 
-  it('do not make the client send part of a long call that contains an invalid key', async () => {
+  it('does not cause an invalid long call to be partly executed', async () => {
     const { cache, run, timed } = await start()
     await run(cache.set(LAST, 'old'))
     const [{ error }, found] = await run(Promise.all([timed(cache.mdelete([...KEYS, ''])), cache.get(LAST)]))
@@ -130,7 +130,7 @@ describe('an invalidation that matches no entry of a long mset', () => {
     expect(await run(other.mget(['cart:ada', LAST]))).toEqual(['new', 1])
   })
 
-  it("still hides the mset's entries from reads that pass the invalidated tag in their options", async () => {
+  it('still makes a read of those entries miss if the read names the invalidated tag', async () => {
     const { cache, other, run } = await start()
     await run(other.invalidateTags('older'))
     const writing = mset(cache, 1)
