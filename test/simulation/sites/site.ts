@@ -55,8 +55,8 @@ export class Site {
   /** The nodes that have not been decommissioned. */
   #nodes: TestNode[]
   /**
-   * Writes reference entries to regions that are not linked to other sites, and later checks all data of the site. The
-   * field is undefined once the site has been rebuilt.
+   * Writes reference entries to the regions that are not replicated to other sites, and later checks all data of the
+   * site. This checker is discarded when the site is rebuilt.
    */
   #data: WholeData | undefined
 
@@ -233,7 +233,9 @@ export class Site {
     })
   }
 
-  /** The nodes' reports of each time that they have emptied partitions of the linked region since they started. */
+  /**
+   * The occasions on which the running nodes have emptied partitions of the region that is replicated between sites.
+   */
   get emptyings(): SiteEmptying[] {
     return this.#nodes.flatMap(({ core }) => core?.dataPlane?.replicator.sites.emptyings() ?? [])
   }

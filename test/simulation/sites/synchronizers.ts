@@ -21,8 +21,8 @@ import { REGION_TTL_MS, type World } from './world.ts'
  */
 const QUEUE_SLACK_BYTES = 256 * 1024
 /**
- * The choices for a small `queueBytes`. The smallest still fits the heartbeats of all streams and the few changes that
- * rest.ts makes.
+ * The values of `queueBytes` for runs with a small send queue. Even the smallest value has room for all heartbeats and
+ * for the few changes that the final checks (rest.ts) make.
  */
 const SHORT_QUEUES = [2200, 4096]
 
@@ -95,8 +95,8 @@ export class Synchronizers {
   }
 
   /**
-   * Pauses the sending process. After a long pause, the lock that made it the sender has expired, but the process
-   * resumes unaware of that.
+   * Pauses the process that sends the site's changes. If the pause is long, the process loses its sender lock, but
+   * still believes that it is the sender when it resumes.
    */
   async pause(): Promise<void> {
     const { host, sync } = this.#sender()
@@ -170,8 +170,8 @@ export class Synchronizers {
     const values = versions.map(({ value }) => value)
     world.count('conflicts', `${site.name} ${key}: ${values.map(({ id }) => id).join(' beats ')}`)
     this.conflicts.push(key)
-    // Check the conflict only while this site is linked, because the other sites forget which changes they had received
-    // from a removed site.
+    // Verify that the conflict is real, unless this site has been removed. The other sites forget which changes they
+    // received from a removed site, which can cause false conflicts.
     if (site.isMember) witness.conflict(key, values)
     if (!this.resolves) return
     await sleep(host, world.between(0, 200))
@@ -220,7 +220,10 @@ export class Synchronizers {
   }
 }
 
-/** Formats a message for the trace, listing the stream, log range and changes of each section. */
+/**
+ * Formats a message between sites for the trace. For each replication stream in the message, the text lists the log
+ * positions and the changes.
+ */
 function textOf(message: Uint8Array): string {
   const { part, parts, bytes } = decode(SITE_MESSAGE, message)
   if (parts > 1) return `part ${part + 1} of ${parts}`

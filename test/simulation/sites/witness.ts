@@ -33,8 +33,9 @@ export interface Write {
   readonly ttlMs: number
   readonly begunMs: number
   /**
-   * The time at which the value was determined: when its loader or resolver was called, or else `storedMs`. A removal
-   * that begins later outdates the value.
+   * The time at which the value was determined. For a loaded or merged value, this is when the loader or conflict
+   * resolver was called. For a set, it equals `storedMs`. A removal that begins after this time makes the value
+   * outdated.
    */
   decidedMs: number
   /** The time at which the write was acknowledged or its value was first read. */
@@ -62,7 +63,7 @@ interface Act {
 interface Change extends Act {
   readonly ackedMs: number
   outdates: (write: Write) => boolean
-  /** The time at which the change arrived in each site and partition, keyed by the result of `placeOf`. */
+  /** The time at which the change arrived, for each combination of site and partition. `placeOf` builds the keys. */
   readonly arrivedMs: Map<string, number>
 }
 
@@ -74,7 +75,7 @@ interface Expiry {
 
 interface WitnessPorts {
   readonly mode: Mode
-  /** The most by which two wall clocks differ. */
+  /** The maximum difference between any two wall clocks. */
   readonly skewMs: number
   nowMs(): number
   violation(what: string): void
@@ -185,8 +186,8 @@ export class SiteWitness {
         fail(`though ${what} of ${origin} (at ${ackedMs.toFixed(1)}) had arrived by ${knownMs.toFixed(1)}`)
     }
     const hadTrouble = (one: string): boolean => (this.#troubledMs.get(one) ?? -1) >= write.begunMs
-    // After node faults, count the time to live from the acknowledgement, because a site that loses its memory may
-    // execute a call again.
+    // If the writing site had node faults, count the time to live from the write's acknowledgement. A site that lost
+    // its memory may have executed the write a second time, which restarts the time to live.
     let endMs = ((hadTrouble(write.site) && write.ackedMs) || write.storedMs) + write.ttlMs
     for (const expiry of this.#expiries)
       if (expiry.key === key && expiry.ackedMs >= write.begunMs)
@@ -224,8 +225,8 @@ export class SiteWitness {
   }
 
   /**
-   * Records that a site was promoted. The site keeps its entries, so changes that have not reached it no longer outdate
-   * any value.
+   * Records that a passive site was promoted to be the source. The site keeps its entries, so the checker ignores from
+   * now on the changes that never reached this site.
    */
   promoted(site: string): void {
     for (const change of this.#changes) {

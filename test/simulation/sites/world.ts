@@ -72,12 +72,12 @@ export class World {
   readonly hasFaults: boolean
   readonly upheaval: Upheaval
   readonly partitionCount: number
-  /** The most by which two wall clocks differ. */
+  /** The maximum difference between any two wall clocks. */
   readonly skewMs: number
   readonly keys: readonly string[]
   readonly log: RunLog
   readonly witness: SiteWitness
-  /** Counts the events of the run, and the errors that applications got by error code. */
+  /** Counts the events of the run by name, and the applications' errors by code. */
   readonly counts: Map<string, number> = new Map()
   readonly nowMs: () => number
   /** The time until which calls may be slow because clients are still learning of a change to the list of sites. */
@@ -108,8 +108,9 @@ export class World {
   }
 
   /**
-   * Whether a restarted site with followers was stopped again before replication between the sites had caught up. The
-   * followers lack the log that was restored from the snapshot, so other sites may then miss changes (X15).
+   * Whether other sites are allowed to miss changes because a site with followers was restarted twice in quick
+   * succession. The first restart restores the log from a snapshot, but the followers do not get that log. Changes that
+   * are still unsent at the second stop may therefore be lost (X15).
    */
   isResumptionCut = false
 

@@ -1,9 +1,9 @@
 /**
  * Describes the bottlenecks: cases in which throughput is inherently limited because calls have to run one at a time.
  *
- * A normal run admits such calls at half of the bottleneck's capacity, in small bursts, and they must meet their
- * latency bound. An overloaded run admits every call. A call may then be slow or fail, but its error must name the busy
- * key.
+ * A normal simulation run limits such calls to half of the bottleneck's capacity, with small bursts, and requires each
+ * call to meet its latency bound. An overload run sets no limit. A call may then be slow or fail, but its error must
+ * name the busy key.
  */
 
 import { busyKeys, type Call, roundTripMs, type Workload } from './workload.ts'
@@ -30,9 +30,9 @@ const RETURNED_VALUE_BYTES_MAX = 64 * 1024
 /** The number of calls that may arrive at a bottleneck at the same time. */
 const BURST = 3
 const UTILIZATION = 0.5
-/** The longest pause of a writer that has found another process writing its row. */
+/** The longest backoff of a client that finds another process writing the same database row. */
 const WRITE_THROUGH_BACKOFF_MS = 50
-/** The longest pause of a proxy after a conflict. */
+/** The longest backoff of a Redis proxy before it retries a command that conflicted with another write. */
 const CONFLICT_BACKOFF_MS = 8
 
 const BOTTLENECKS: readonly Bottleneck[] = [
@@ -64,7 +64,8 @@ const BOTTLENECKS: readonly Bottleneck[] = [
   },
   {
     name: 'optimistic retries',
-    // Every write counts, because any write by another proxy forces an optimistic command to retry.
+    // Count every write towards this bottleneck, because any write by another proxy forces an optimistic
+    // read-modify-write command to retry.
     takesTurn: ({ effect }, { calls, clients }) =>
       effect !== 'none' && clients > 1 && calls.some(({ call }) => call.isOptimistic),
     turnMs: (workload) => 2 * roundTripMs(workload) + CONFLICT_BACKOFF_MS,
@@ -103,8 +104,8 @@ export class Admission {
   admits(call: Call, nowMs: number): boolean {
     const needed = [...this.#fullAtMs].filter(([{ takesTurn }]) => takesTurn(call, this.#workload))
     const intervalMs = ({ turnMs }: Bottleneck): number => turnMs(this.#workload, call) / UTILIZATION
-    // Use the same burst limit for all calls, because calls that occupy the bottleneck for long would otherwise starve
-    // the other calls.
+    // Base the burst limit on the slowest kind of call, and use it for all calls. With a separate limit per kind, slow
+    // calls would starve fast calls.
     const burstMs = (one: Bottleneck): number =>
       ((BURST - 1) * longestTurnMs(one, this.#workload)) / UTILIZATION
     if (needed.some(([one, fullAtMs]) => fullAtMs - nowMs > burstMs(one))) return false

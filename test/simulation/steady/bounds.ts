@@ -57,7 +57,7 @@ const FLUSH_PASS_ROUND_TRIPS = 8
  * batch and then for its own batch.
  */
 const PROXY_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
-/** The minimum number of keys that a call with many keys sends at a time. */
+/** The minimum batch size, in keys, into which the client splits a call with many keys. */
 const PORTION_KEYS = 1024
 /**
  * The round trips allowed for each `PORTION_KEYS` keys of a multi-key call in a region without a store: one for the
@@ -72,9 +72,11 @@ const ROUND_TRIPS_PER_PORTION = 2
  */
 const PAUSE_TIMERS_MS = 250
 /**
- * The round trips of a planned change of primaries. The old primary finishes its writes and announces the change (2).
- * The change may wait for another commit (3) and is then committed (3). The new primary collects the log (2), and the
- * client connects and retries its call (2).
+ * The number of round trips allowed for a planned change of primaries:
+ * - 2 for the old primary to finish its writes and announce the change
+ * - 3 for an earlier topology change to commit, and 3 for this change
+ * - 2 for the new primary to collect the log
+ * - 2 for the client to connect and retry its call
  */
 const PAUSE_ROUND_TRIPS = 12
 /**
@@ -119,8 +121,8 @@ function stepsMs(steps: Call['steps'], workload: Workload): number {
     case 'sweep':
       return SWEEP_ROUND_TRIPS * tripMs
     case 'flush':
-      // A `flush` call may wait for two rounds of flushing in its own process, because a round that is already running
-      // may miss the latest writes. Each round may first wait for one round of every other process.
+      // Allow two flush rounds of the caller's process, because a round that is already running may miss the latest
+      // writes. Before each of these rounds, every other process may run one round of its own.
       return 2 * workload.clients * (FLUSH_PASS_ROUND_TRIPS * tripMs + 2 * workload.loadMs)
     case 'proxy':
       return PROXY_ROUND_TRIPS * tripMs

@@ -17,13 +17,13 @@ import {
 } from './workload.ts'
 
 /**
- * The length of a run, as a multiple of its largest latency bound. A run of this length detects a queue that is served
- * 5 % too slowly, because the wait grows beyond the bound.
+ * The length of a run, as a multiple of its largest latency bound. This is long enough that a queue which drains 5 %
+ * too slowly makes calls exceed their bound.
  */
 const BOUNDS_PER_RUN = 24
 /** The length of an overloaded run. It exceeds the longest timeout of any call, which is the 10 s of a lock. */
 const OVERLOAD_MS = 16_000
-/** The work budget that limits the CPU time of a run. A small call on one key counts as 1. */
+/** The maximum amount of work in a run, which limits its CPU time. The unit is one small call on a single key. */
 const WORK_MAX = 12_000
 /**
  * The traffic rate in runs with planned operations, in small single-key calls per millisecond. The rate is low to save
@@ -68,7 +68,7 @@ export function drawWorkload(seed: number): Workload {
         ? undefined
         : drawStore(random)
   const hasNearCache = !hasProxy && chance(random, 0.25)
-  // Overloaded runs get a long round trip, so that few calls are enough to reach a timeout.
+  // Give overload runs a long round-trip time, so that even a short queue of calls causes timeouts.
   const clientPingMs = logUniform(random, overload === undefined ? 0.2 : 30, 40)
   const network = {
     clientPingMs,
@@ -127,7 +127,8 @@ export function drawPlannedWorkload(seed: number): Workload {
     plan: {
       operations: [pick(random, OPERATIONS), pick(random, OPERATIONS)],
       nodes: pick(random, [3, 3, 3, 4, 5]),
-      // Write-behind refuses writes unless two copies are in sync, so it needs a third while a node is down.
+      // Use three copies with write-behind, which needs two in-sync copies to accept writes even while one node is
+      // down.
       copies: pick(random, steady.store === 'write-behind' ? [3] : [2, 3]),
       slowWriteMs: pick(random, [100, 400, 1000]),
       voterWriteMs: pick(random, [1, 4, 20]),
@@ -136,8 +137,8 @@ export function drawPlannedWorkload(seed: number): Workload {
 }
 
 /**
- * Returns a workload in which one client calls each of `methods` without special options, so rarely that calls hardly
- * ever wait for each other.
+ * Returns a workload in which one client calls each of `methods` without special options. The call rate is so low that
+ * calls hardly ever wait for each other.
  */
 export function quietWorkload(methods: readonly (keyof typeof CLIENT_CALLS)[]): Workload {
   return {

@@ -43,7 +43,7 @@ import {
 const WRONG_CALLS_MAX = 200
 /** How long to wait for pending calls at the end of a run. It is longer than any call's timeout. */
 const DRAIN_MS_MAX = 60_000
-/** The fraction of the run's duration after which the workload's one call with thousands of keys begins. */
+/** When the workload's single very large call (thousands of keys) starts, as a fraction of the run's duration. */
 const LONG_CALL_START = 0.2
 /** Calls arrive for this long before and after each planned operation. */
 const OPERATION_GAP_MS = 300
@@ -233,8 +233,8 @@ class SteadyRun {
   }
 
   #surplusLoads(): string[] {
-    // Skip the check if the run has write-throughs. No loaded value can be stored while a row is being written, so one
-    // write can cause any number of loads.
+    // Do not check the number of loads if the run uses write-through. Loaded values are not cached while their row is
+    // being written, so a single write can cause any number of loads.
     const { store, longCall } = this.#workload
     if (bottlenecksOf(this.#workload).some(({ name }) => name === 'write-through')) return []
     if (store === 'write-through' && longCall !== undefined && longCall.method !== 'mget') return []

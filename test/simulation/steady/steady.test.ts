@@ -30,7 +30,7 @@ describe('a healthy cluster under steady traffic', () => {
   )
 
   it.each(['getAndDelete', 'getAndTouch'] as const)(
-    'names the busy key in the error when %s of a large value times out in any of its steps',
+    'a timeout error names the overloaded key when %s is called on a large value',
     async (method) => {
       const { violations, errors } = await runWorkload(1, {
         ...quietWorkload(['set', method]),
@@ -124,7 +124,7 @@ describe('the checker of the steady simulation', () => {
     ['the key "busy" has too many writes', 0],
     ['the node did not answer in time', 1],
     ['the key "busy" was not written: check the cluster', 1],
-  ])('accepts an overload error only if it blames just the busy key: "%s"', (message, violationCount) => {
+  ])('requires an overload error to name the busy key and not to blame the cluster: "%s"', (message, violationCount) => {
     const record = new CallRecord({ name: 'set', boundMs: 1, roundTripMs: 1, overloadedKeys: ['busy'] })
     record.begin()
     record.fail('busy', 2000, new CacheError('TIMEOUT', message))
