@@ -10,8 +10,8 @@ export type StoreMode = 'read-through' | 'write-behind' | 'write-through'
 export type NearCacheMode = 'invalidate' | 'update' | 'hot'
 
 /**
- * The category that selects a call's latency bound (bounds.ts). A `read` counts as a `load` in a region with a store. A
- * `request` touches no entry, and has the same bound as a call on a key.
+ * The category that selects a call's latency bound (bounds.ts). In a region with a store, a `read` gets the bound of a
+ * `load`. A `request` is a call that touches no entry, and gets the same bound as `key`.
  */
 export type BoundCategory =
   | 'key'
@@ -42,7 +42,7 @@ export interface CallContext {
   readonly value: Uint8Array
   /** Reads the values of keys from the database, which takes the time of one load. */
   load(keys: readonly string[]): Promise<Uint8Array[]>
-  /** Takes the time of one load, and returns nothing. */
+  /** Simulates work by waiting for as long as one database load takes. */
   work(): Promise<undefined>
 }
 
@@ -73,7 +73,7 @@ interface Traits {
   readonly isOptimistic?: true
 }
 
-/** A method with one choice of options. */
+/** One way to call a client method, with a specific set of options. */
 export interface ClientCall extends Traits {
   run(context: CallContext): Promise<unknown>
 }
@@ -115,7 +115,10 @@ export const OPERATIONS = [
 ] as const
 export type OperationName = (typeof OPERATIONS)[number]
 
-/** The operations that run one after the other while the calls arrive, and the cluster on which they run. */
+/**
+ * The maintenance operations to run one after the other under traffic, and the properties of the cluster on which they
+ * run.
+ */
 export interface Plan {
   readonly operations: readonly OperationName[]
   readonly nodes: number
@@ -132,7 +135,10 @@ export interface Workload {
   readonly longCall: LongCall | undefined
   /** The number of busy keys for each key type that the calls use. */
   readonly keysPerType: number
-  /** How many calls arrive for each busy key of one type during one round trip, summed over all clients. */
+  /**
+   * The call rate of all clients together, in calls per round trip. Multiply it by `keysPerType` to get the rate over
+   * all keys.
+   */
   readonly callsPerRoundTrip: number
   /** Whether calls arrive at equal intervals instead of random intervals. */
   readonly isEven: boolean
@@ -150,7 +156,7 @@ export interface Workload {
   readonly nearCache: NearCacheMode | undefined
   readonly isCoherent: boolean
   readonly store: StoreMode | undefined
-  /** Whether calls that run one at a time arrive faster than they can be served (bottlenecks.ts). */
+  /** Whether the workload deliberately exceeds the capacity for calls that must run one at a time (bottlenecks.ts). */
   readonly isOverloaded: boolean
 }
 
@@ -177,7 +183,10 @@ export function uses({ calls }: Workload, method: string): boolean {
   return calls.some((drawn) => drawn.method === method)
 }
 
-/** The busy keys of a type. Each has a hash tag, so that an atomic group can name a second key in its partition. */
+/**
+ * Returns the heavily used keys of the given type. Each key has a hash tag, so that an atomic group can include a
+ * second key from the same partition.
+ */
 export function busyKeys(workload: Workload, type: KeyType | 'any'): string[] {
   const needed = workload.calls.flatMap(({ call }) => (call.keyType === 'any' ? [] : [call.keyType]))
   const types = type === 'any' ? [...new Set(needed.length === 0 ? ['value'] : needed)] : [type]

@@ -47,7 +47,7 @@ it('invalidated entries stay invalidated when every node restarts from its snaps
   expect(await cluster.run(cache.get('k7'))).toBe('old')
 })
 
-it('a read that names an invalidated tag still misses after a restart, even if no entry has that tag', async () => {
+it('a restart preserves the invalidation of a tag that is passed to reads but stored on no entry', async () => {
   const cache = await open(12)
   for (const key of KEYS) await cluster.run(cache.set(key, 'old'))
   await snapshots()
@@ -73,7 +73,7 @@ it('a tag invalidation hides restored entries even if the wall clocks were set b
   expect(await cluster.run(cache.get('k1', { tags: 'page' }))).toBeUndefined()
 })
 
-it('a client that is still connecting invalidates tags', async () => {
+it('invalidateTags works on a client that is still connecting', async () => {
   const cache = await open(14)
   await cluster.run(cache.set('k', 'old', { tags: 't' }))
   const host = cluster.clientHost('lazy')

@@ -2,8 +2,8 @@ import { FolderProcess } from '../../../src/adapters/backup/folder-process.ts'
 import { PATIENT } from '../runner/patience.ts'
 
 /**
- * Gives every step of a `DirectoryStore` a long timeout until the returned function is called. A store has a single
- * timeout for all its steps, so this lets a test apply a short timeout only to the step that must exceed it.
+ * Overrides the timeout of all `DirectoryStore` file operations with a long timeout, until the returned function is
+ * called. A test can thus set up a store that has a short timeout, and let only the operation under test time out.
  */
 export function useLongStepTimeouts(): () => void {
   const { prototype } = FolderProcess

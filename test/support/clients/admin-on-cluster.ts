@@ -14,8 +14,8 @@ import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts
 import type { AdminApi } from '../../../src/wire/admin.ts'
 
 /**
- * @param asksOthers whether checks include the reports of other nodes. If so, virtual time must advance for a call to
- * complete.
+ * @param asksOthers whether cluster checks also request reports from the other nodes. If so, the test must advance
+ * virtual time for a check to complete.
  */
 export function apiOf(
   { admin: control, conditions, options, ports }: NodeCore,
@@ -32,7 +32,7 @@ export function apiOf(
   return router.api
 }
 
-/** @param asked the nodes to ask, of which the first running node answers */
+/** @param asked the candidate nodes for admin calls. Each call goes to the first of them that is running. */
 export function adminOf(
   cluster: TestCluster,
   asked: readonly TestNode[] = cluster.nodes,

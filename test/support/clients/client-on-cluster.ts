@@ -21,7 +21,7 @@ export interface ClientOnCluster {
   readonly time: VirtualTime
   /** The client under test, which runs on the host `app`. */
   readonly cache: Cache
-  /** One entry for each delivered request frame of `cache`: the id of the node that received the frame. */
+  /** The id of the receiving node for each request frame that `cache` has sent and the network has delivered. */
   readonly requests: string[]
   /** Runs virtual time until the promise settles. */
   run<T>(promise: Promise<T>): Promise<T>

@@ -1,4 +1,4 @@
-/** A client and a node in one process, as `connect({ embedded: true })` makes them, on virtual time. */
+/** Runs a client and an embedded node in one process on virtual time, like `connect({ embedded: true })`. */
 
 import { type CacheClient, openClient } from '../../../src/client/cache-client.ts'
 import { decompress } from '../../../src/client/codecs/compression.ts'

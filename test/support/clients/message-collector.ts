@@ -1,6 +1,6 @@
 import { MessageReader } from '../../../src/adapters/grpc/message-reader.ts'
 
-/** Parses gRPC messages from chunks of bytes, and keeps a `slice` of each message. */
+/** Parses gRPC messages from chunks of bytes, and collects a copy of each message. */
 export class MessageCollector extends MessageReader {
   readonly messages: Uint8Array[] = []
   /** The number of collected messages at which reading pauses. */

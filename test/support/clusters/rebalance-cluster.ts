@@ -21,9 +21,9 @@ export class RebalanceCluster {
   topology: Topology
   nowMs = 0
   driver: RebalanceDriver
-  /** The number of learners promoted so far. */
+  /** The number of new replicas that have finished copying and joined an in-sync set. */
   copies = 0
-  /** Whether copying is stalled, so that no learner is promoted. */
+  /** Whether copying is stalled, so that no new replica joins an in-sync set. */
   stalled = false
   readonly #options: Partial<RebalanceOptions>
   #starts = 1

@@ -37,7 +37,10 @@ export class Customers {
     await until(() => this.carts.length >= wanted, 20)
   }
 
-  /** Returns the given carts that the shop now shows as empty. By default, all carts so far are checked. */
+  /**
+   * Returns the lost carts, which the shop acknowledged but now shows as empty. By default, all carts so far are
+   * checked.
+   */
   async lost(carts: readonly Cart[] = [...this.carts]): Promise<Cart[]> {
     const lost: Cart[] = []
     const waiting = [...carts]

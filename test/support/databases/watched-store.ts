@@ -48,8 +48,8 @@ export class WatchedStore<V = unknown> implements DataStore<V> {
   }
 
   /**
-   * A view of this store without the `generation` method. The client treats it as a store that cannot order the writes
-   * of a row by their version numbers (stamps).
+   * A view of this store without the `generation` method. The client then assumes that the store cannot use version
+   * numbers to order the writes of a row.
    */
   get withoutStamps(): DataStore<V> {
     return { load: (keys, signal) => this.load(keys, signal), write: (rows) => this.write(rows) }
@@ -68,7 +68,10 @@ export class WatchedStore<V = unknown> implements DataStore<V> {
     return release
   }
 
-  /** Returns the rows as they are to be stored. This method runs atomically with the write. */
+  /**
+   * A hook with which a subclass can transform the rows before they are stored. The hook runs atomically with the
+   * write.
+   */
   protected toStored(rows: readonly StoreRow<V>[]): readonly StoreRow<V>[] {
     return rows
   }

@@ -7,7 +7,7 @@ import { integerBetween, type Random } from '../../../src/kernel/random.ts'
 
 const EXTREMES = [0x00, 0x01, 0x7f, 0x80, 0xfe, 0xff]
 
-/** A changed copy of `valid` whose first `keep` bytes are left alone. */
+/** Returns a randomly corrupted copy of `valid`. The first `keep` bytes are unchanged. */
 export function mutated(random: Random, valid: Uint8Array, keep = 0): Uint8Array {
   let bytes = valid.slice()
   for (let changes = integerBetween(random, 1, 4); changes > 0; changes--) {

@@ -8,7 +8,7 @@ export interface Mistake {
   /** The index of the wrong argument. */
   readonly position: number
   readonly wrong: unknown
-  /** The correct argument lists that a caller who made this mistake may have intended. */
+  /** The valid argument lists that a caller who passed the wrong `args` may have intended. */
   readonly meanings: readonly (readonly unknown[])[]
 }
 
@@ -44,7 +44,10 @@ export function* wrongArguments(args: readonly unknown[]): Generator<Mistake> {
       }
 }
 
-/** Yields one call for each wrong form of each option. The option is added to the last argument. */
+/**
+ * Yields argument lists in which one option has a wrong form, for every option and every wrong form. The option is
+ * added to the last argument.
+ */
 export function* wrongOptions(args: readonly unknown[], options: object): Generator<Mistake> {
   for (const [option, right] of Object.entries(options)) {
     const argsWith = (value: unknown): unknown[] => args.with(-1, { ...Object(args.at(-1)), [option]: value })
