@@ -35,8 +35,8 @@ export class Podman {
   readonly #folder = mkdtempSync(join(tmpdir(), 'ringcache-podman-'))
   readonly #env = writeSettings(this.#folder)
   /**
-   * Sets the parent cgroup of the containers. The name is relative, which puts the cgroup below this process's cgroup,
-   * or beside it with cgroup v2.
+   * The Podman flag that sets the parent cgroup of the containers. The cgroup's name is relative, so it becomes a child
+   * of this process's cgroup (cgroup v1) or a sibling (cgroup v2).
    */
   readonly #cgroupFlag = `--cgroup-parent=${basename(this.#folder)}`
   readonly #namespaces = new Recorded('unshare', [

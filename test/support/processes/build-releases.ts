@@ -1,7 +1,9 @@
 /**
- * `tsx test/support/processes/build-releases.ts` builds the earlier releases that tests run, unless they are already built. Otherwise
- * a test would build its release itself, and compete with the running clusters of other tests. Building a release whose
- * dependencies differ from this checkout needs access to the npm registry.
+ * Builds the earlier releases that tests need, unless they are already built. Run it with `tsx
+ * test/support/processes/build-releases.ts`.
+ *
+ * Building in advance keeps the builds from competing with running tests for CPU time. Access to the npm registry is
+ * needed if a release has other dependencies than this checkout.
  */
 
 import { buildRelease, hasCommit, isBuilt, RELEASES } from './earlier-release.ts'

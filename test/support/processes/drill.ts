@@ -20,7 +20,10 @@ const ROOT = resolve(import.meta.dirname, '../../..')
 
 /** Options of cluster.yaml. Each given section replaces that section of the example shop's cluster.yaml. */
 export interface DrillConfig {
-  /** How many nodes the file lists: `node1` and so on, with their data in `data/node1`. */
+  /**
+   * The number of nodes in cluster.yaml. The nodes are named `node1`, `node2` and so on, and keep their data in
+   * `data/<name>`.
+   */
   readonly nodes: number
   /** Regions to create in addition to the shop's own regions. */
   readonly moreRegions?: object
@@ -84,8 +87,9 @@ export class Drill implements AsyncDisposable {
   }
 
   /**
-   * Runs each line of an `sh` block of the guide, such as `operation: Restarting nodes 1`, and returns what they
-   * printed. `ringcache start` runs in the background, as if on another machine.
+   * Runs the commands of a shell example in the user guide, and returns their output. `block` is the name of the
+   * example, such as `operation: Restarting nodes 1`. `ringcache start` runs in the background, as if on another
+   * machine.
    * @throws Error if a command fails
    */
   async follow(block: string): Promise<string> {

@@ -10,8 +10,8 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 /**
- * The commits of the releases in docs/reference/compatibility.md. Every listed release has to be built, so the list
- * contains only releases that differ in some feature.
+ * The commits of the earlier releases that tests run (see docs/reference/compatibility.md). To save build time, a
+ * release is listed only if it differs from the others in some feature.
  */
 export const RELEASES = {
   /** A release with neither feature levels nor TLS. */

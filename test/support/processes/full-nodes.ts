@@ -18,7 +18,7 @@ const ROUND_BYTES = 512 * 1024
  */
 const READ_EVERY = 7
 
-/** Writes entries until a third of them has been evicted. The client must not compress them. */
+/** Writes entries until a third of them have been evicted. `cache` must have compression disabled. */
 export async function fillNodes(cache: FillableCache, valueBytes: number): Promise<void> {
   const value = new Uint8Array(valueBytes)
   const perRound = Math.ceil(ROUND_BYTES / valueBytes)

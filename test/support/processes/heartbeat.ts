@@ -2,7 +2,8 @@ import { MESSAGE_FORMAT, SECTION, SITE_MESSAGE } from '../../../src/wire/site-ch
 import { encode } from '../../../src/wire/site-requests.ts'
 
 /**
- * Builds the heartbeat message of an idle site with 1,024 partitions, in which each stream has its own log position.
+ * Builds the heartbeat message that an idle site with 1,024 partitions sends to other sites. The message reports a
+ * separate log position for each partition.
  */
 export function heartbeat(asOfMs: number, firstSequence = 0): Uint8Array {
   const sections = Array.from({ length: 1025 }, (_, stream) => {

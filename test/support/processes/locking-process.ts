@@ -9,7 +9,7 @@ import { PATIENT } from '../runner/patience.ts'
 const [name = '', url = '', ...nodes] = process.argv.slice(2)
 const cache = await connect({ nodes, connectTimeout: PATIENT.connectTimeout, timeout: 10_000 })
 
-/** @returns the counter's value; undefined once it is time to stop */
+/** @returns the counter's value, or undefined if this process should stop */
 async function ask(path: string): Promise<number | undefined> {
   const answer = await fetch(`${url}/${name}/${path}`)
   const text = await answer.text()

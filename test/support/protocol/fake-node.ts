@@ -135,7 +135,7 @@ export class FakeNode {
   readonly hellos: Hello[] = []
   readonly received: Received[] = []
   readonly cancelled: number[] = []
-  /** The number of values uploaded on the newest bulk stream that no write has referred to yet. */
+  /** The number of large values that were uploaded on the newest bulk stream and still wait for their write request. */
   uploadsHeld = 0
   /** The number of operations in each request frame that has arrived. */
   readonly frames: number[] = []

@@ -46,8 +46,8 @@ export class RawClient {
   ended = false
   readonly #waiting = new Map<number, (result: RawResult) => void>()
   /**
-   * The opcode of each pending request. It is needed to find the end of a result, because delayed results of several
-   * operations may share a frame.
+   * The opcode of each pending request. One frame can hold several results, and the parser needs the opcode to know
+   * where each result ends.
    */
   readonly #opcodes = new Map<number, number>()
   readonly #opened: ((ok: boolean) => void)[] = []

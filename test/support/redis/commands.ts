@@ -140,8 +140,8 @@ const transaction = fc
   .map(([commands, end]) => [['MULTI'], ...commands, [end]])
 
 /**
- * Generates a transaction with WATCH. The watched key is set first, because the proxy does not notice if an absent key
- * is created and deleted again.
+ * Generates a transaction with WATCH. The watched key is set first, to avoid a known difference from Redis: the proxy's
+ * WATCH does not notice if an absent key is created and deleted again.
  */
 const watched = fc
   .tuple(fc.array(dataCommand(tagged), { maxLength: 2 }), transaction)

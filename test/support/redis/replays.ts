@@ -32,8 +32,8 @@ const CLEAR_NAMESPACE = `
   for at = 1, #found do redis.call('DEL', found[at]) end`
 
 /**
- * Returns a script that deletes the keys matching `pattern`. As in WordPress, the cursor is a number, and KEYS holds
- * the names of the groups to keep instead of keys.
+ * Returns a script that deletes the keys matching `pattern`. The script imitates two habits of WordPress: it passes the
+ * SCAN cursor as a number, and uses KEYS for the names of the cache groups to keep.
  */
 const flush = (pattern: string): string => `
   local function isKept(key)
@@ -50,8 +50,8 @@ const flush = (pattern: string): string => `
   return deleted`
 
 /**
- * A token bucket script. Its token count does not depend on the time, because Redis and the proxy may receive the
- * commands in different seconds.
+ * A token bucket script whose token count deliberately ignores the time. Redis and the proxy thus reply identically
+ * even if they run the script in different seconds.
  */
 const TAKE_TOKENS = `
   redis.replicate_commands()

@@ -1,7 +1,7 @@
 /**
- * A simplified control plane: a random node that can reach the shared topology proposes the changes that keep the
- * cluster fully replicated. It imitates failure detection, rejoining and rebalancing, including their delays and
- * mistakes.
+ * A simplified control plane. A random node that can reach the shared topology proposes the changes that keep the
+ * cluster fully replicated. This imitates failure detection, rejoining and rebalancing, including late and wrong
+ * decisions.
  */
 
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -110,8 +110,8 @@ export class Driver {
     }
     const since = this.#lostSince.get(partition) ?? time.monotonicMs()
     this.#lostSince.set(partition, since)
-    // Wait longer if the primary is up, because a serving primary fixes the problem itself by shrinking its in-sync
-    // set. If that has not happened by then, the primary is stuck in a takeover that needs an absent replica.
+    // If the primary is up, wait longer before forcing a recovery, so that the primary can shrink its in-sync set
+    // itself. A primary that has not done so after the extra time is stuck in a takeover that needs an absent replica.
     const waitMs = this.#options.recoverAfterMs + (isUp(topology.nodes[record.primary]?.state) ? 2500 : 0)
     if (time.monotonicMs() - since < waitMs) return undefined
     const up = topology.nodes.flatMap((node, i) => (isUp(node.state) ? [i] : []))

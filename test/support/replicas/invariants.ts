@@ -55,7 +55,10 @@ export class ReplicaInvariants {
     if (++this.#events % LOOK_EVERY === 0) this.#checkStoredEntries()
   }
 
-  /** Checks that all replicas, including learners, hold the same content for the same version of an entry. */
+  /**
+   * Checks that all replicas, including those still being copied, hold the same content for the same version of an
+   * entry.
+   */
   #checkStoredEntries(): void {
     for (const node of this.#cluster.nodes) {
       const { replicator, engine } = node?.plane ?? {}
@@ -112,7 +115,7 @@ export class ReplicaInvariants {
     const { state, partition } = replica
     if (replica.commitSequence > replica.lastSequence)
       this.#add(`${node.nodeId}: commit ${replica.commitSequence} of ${replica.lastSequence}`)
-    // Skip a learner that has not caught up, because its data may still differ.
+    // Skip a new replica that has not caught up yet, because its data may still differ from the primary's.
     if (state.kind === 'learner' && !state.learner.isCaughtUp) return
     const position = `${partition}/${replica.lastEpoch}/${replica.lastSequence}`
     const name = `${node.incarnation}/${partition}`
@@ -133,8 +136,8 @@ export class ReplicaInvariants {
     if (server !== undefined) this.#add(`two nodes serve ${epoch}`)
     this.#servers.set(epoch, node.incarnation)
     const acknowledged = this.#acknowledged.get(replica.partition)
-    // Skip a primary of an outdated epoch. A paused node may finish its takeover after it has been replaced. It can
-    // then acknowledge nothing, and need not hold the writes acknowledged meanwhile.
+    // Skip a primary that has already been replaced, such as a paused node that finishes its takeover late. Such a
+    // primary cannot acknowledge writes, so it is harmless if it lacks its successor's writes.
     const record = this.#cluster.register.topology.partitions[replica.partition]
     if (record !== undefined && record.partitionEpoch > replica.partitionEpoch) return
     if (

@@ -38,7 +38,7 @@ export interface ReplicaNodePorts {
   readonly log: Log | undefined
   propose(transform: TopologyChange): void
   isProvenDead(nodeId: string, incarnation: string): boolean
-  /** Returns the newest topology that this node would have accepted if it were a voter. */
+  /** Returns the newest committed topology. It stands in for the topology that a real node has accepted as a voter. */
   newestRecord(): Topology
 }
 

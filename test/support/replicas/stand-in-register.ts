@@ -68,7 +68,8 @@ export class StandInRegister {
   }
 
   /**
-   * Submits a node's proposal, which arrives after a random delay. The proposal is committed if it still applies then.
+   * Submits a node's proposal, which arrives after a random delay. The proposal is committed if it is still valid for
+   * the topology at that time.
    */
   propose(host: SimulatedHost, transforms: readonly TopologyChange[]): void {
     if (this.refuses !== undefined && transforms.some(this.refuses)) return
