@@ -1,6 +1,6 @@
 /**
  * Adds the longest event-loop delay to the message of each test failure. In a test on real time, a delay of seconds
- * shows that the machine stalled. A test on virtual time computes without yielding, so its delay is meaningless.
+ * shows that the machine stalled. Ignore the delay for tests on virtual time, which block the event loop by design.
  */
 
 import { monitorEventLoopDelay } from 'node:perf_hooks'

@@ -8,15 +8,15 @@ import { setTimeout as sleep } from 'node:timers/promises'
 /** The longest time that a test waits for a condition, including with `expect.poll`. */
 export const WAIT_MS_MAX = 120_000
 
-/** Options of a client whose timeouts are not the subject of the test. */
+/** Generous client timeouts, for tests that do not test timeouts. */
 export const PATIENT = { timeout: 30_000, connectTimeout: 60_000 } as const
 
-/** Arguments of a `ringcache` command whose timeout is not the subject of the test. */
+/** The arguments that give a `ringcache` command a generous timeout, for tests that do not test timeouts. */
 export const PATIENT_COMMAND = ['--timeout', '30s'] as const
 
 /**
- * The `replication` options of a cluster whose failure detection is not the subject of the test. They let a node be
- * unresponsive for 3 s.
+ * The `replication` options that tolerate a node being unresponsive for 3 s, for tests that do not test failure
+ * detection.
  */
 export const PATIENT_REPLICATION = { network: 'wan' } as const
 

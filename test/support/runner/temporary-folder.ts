@@ -14,8 +14,8 @@ export function folderForTest(): string {
 }
 
 /**
- * Creates a temporary folder. Call this at the top level of a file or in a `describe`. The folder is removed after the
- * `afterAll` hooks that are registered after this call.
+ * Creates a temporary folder. Call this at the top level of a file or in a `describe`. The folder is removed at the end
+ * of the suite. `afterAll` hooks that are registered after this call can still use the folder.
  */
 export function folderForSuite(): string {
   return temporaryFolder(afterAll)

@@ -1,6 +1,6 @@
 /**
- * Shared helpers for the tests of both buses that carry changes between sites (linked clusters). The sites run as real
- * processes.
+ * Helpers for testing replication between sites (linked clusters) that run as real processes. The tests of both
+ * transports between sites share these helpers.
  */
 
 import { expect } from 'vitest'

@@ -72,7 +72,10 @@ export class SnapshotWorld {
   readonly disk: SimulatedDisk
   readonly engine: Engine = newEngine()
   readonly options: WorldOptions
-  /** The content of each partition at the last time that a snapshot asked for the partition's log position. */
+  /**
+   * The content that a snapshot is expected to hold for each partition. It is captured whenever the snapshot writer
+   * asks for the partition's log position.
+   */
   readonly sealed: Map<number, Content> = new Map()
   /** The partitions for which `source.position` reports no log position. */
   readonly notWhole: Set<number> = new Set()

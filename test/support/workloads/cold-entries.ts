@@ -66,11 +66,11 @@ export class ColdEntries {
   }
 
   /**
-   * Changes a few entries, so that a replica which misses these changes is outdated. No value is replaced twice. This
+   * Changes a few entries, so that a replica that misses the changes can be detected. No value is replaced twice. This
    * method tolerates faults.
    *
-   * The method also changes the expiry of recently replaced entries. That exposes a faulty replica which applies the
-   * new expiry and version to the old value.
+   * The method also changes the expiry of recently replaced entries. A faulty replica that missed the replacement would
+   * then hold the old value under the new version.
    */
   async change(client: Cache): Promise<void> {
     const cache = client.region(COLD)

@@ -35,9 +35,9 @@ export class OverlappingCalls {
   answers = 0
   readonly #ports: OverlappingCallsPorts
   /**
-   * Two models of the possible values of each key. The `exact` model narrows the possible values by the results of
-   * calls, and the `loose` model does not. Reads from the primary are checked against the `loose` model, because they
-   * may show a write that a failover later undoes.
+   * Two models of the possible values of each key. The `exact` model rules out values that contradict the results of
+   * calls, and the `loose` model does not. A read from the primary may show a write that a failover later undoes, so
+   * such reads are checked against the `loose` model.
    */
   readonly #models = new Map<string, { readonly exact: OrderModel; readonly loose: OrderModel }>()
   /** Bytes that do not compress. */
@@ -84,8 +84,8 @@ export class OverlappingCalls {
       // Treat the invalidation as possibly applied before each call, because it is sent at once and may overtake
       // earlier calls.
       if (removal?.key === made.key) this.#fits(removal, { outcome: 'unknown' })
-      // Accept a miss of a linearizable read. Reads do not wait for each other, so a retried read may see the
-      // invalidation although a later read has not.
+      // Allow a linearizable read to miss if its key is being invalidated. Reads do not wait for each other, so a
+      // retried read can run after the invalidation even though a later read ran before it.
       const isOvertaken =
         removal?.key === made.key && made.kind === 'linearizable' && ends[i]?.result === undefined
       if (isOvertaken || this.#fits(made, ends[i] ?? {})) continue
@@ -93,7 +93,8 @@ export class OverlappingCalls {
       this.#generation++
       return
     }
-    // Switch to new keys after a failed invalidation, because it may still remove later values.
+    // Switch to new keys after a failed invalidation, because that invalidation may still take effect and remove later
+    // writes.
     if ((await removal?.end)?.outcome !== undefined || this.#chance(0.05)) this.#generation++
   }
 

@@ -1,7 +1,7 @@
 /**
- * Checks that all copies of an entry with the same key and version have the same value and expiry, at any time and on
- * any replica. The digests that compare replicas rely on this, because they are computed from versions. A replica that
- * resynchronizes relies on it too, because it decides by version which entries to keep.
+ * Checks that an entry's key and version determine its value and expiry, at any time and on any replica. Two mechanisms
+ * rely on this. Replicas are compared by digests of their versions, and a resynchronizing replica decides by version
+ * which entries to keep.
  */
 
 import type { Engine, EntryIndex } from '../../../src/engine/engine.ts'

@@ -22,7 +22,7 @@ describe('certificate files', () => {
     for (const file of Object.values(folder.sources)) utimesSync(file, 1, 1)
   }
 
-  it('are reloaded after a change once the certificate and the key match', async () => {
+  it('are reloaded only when the new certificate and the new key match', async () => {
     const files = await CertificateFiles.open(folder.sources)
     expect(await files.refresh()).toBe(false)
     const next = await authority.client('bob')
@@ -56,7 +56,7 @@ describe('certificate files', () => {
     expect(files.problem).toBeUndefined()
   })
 
-  it('are refused with a message that never quotes a key', async () => {
+  it('the error for an invalid key never quotes the key', async () => {
     const secret = own.key.split('\n')[1] as string
     for (const key of [own.key.slice(0, 100), own.key.replace('PRIVATE', 'ENCRYPTED PRIVATE'), secret]) {
       for (const isPath of [true, false]) {
@@ -81,7 +81,7 @@ describe('certificate files', () => {
     expect((await opening).current.own?.subject).toBe('CN=bob')
   })
 
-  it("must name the node's host and be valid for servers if a node uses them", async () => {
+  it("a node's certificate must name the node's host and be valid for server authentication", async () => {
     const open = (host: string): Promise<CertificateFiles> => {
       backdateFiles()
       return CertificateFiles.open({ ...folder.sources, host })

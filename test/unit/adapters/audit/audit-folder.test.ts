@@ -24,7 +24,7 @@ import {
 
 const isPosix = process.platform !== 'win32'
 
-describe('the folder of an audit log', () => {
+describe('AuditFolder', () => {
   let path: string
   let folder: AuditFolder
 
@@ -68,7 +68,7 @@ describe('the folder of an audit log', () => {
     expect(statSync(join(path, files()[0] ?? '')).mode & 0o777).toBe(0o600)
   })
 
-  it('continues after the last entry of the previous process', async () => {
+  it('continues the audit log after the last entry that the previous process wrote', async () => {
     const end = await append((await open().open()).end)
     await folder.close()
     const opened = await open().open()

@@ -45,7 +45,7 @@ async function streamToPeer() {
   return { stream, answer }
 }
 
-it('a stream expects data from when it sends a frame until it receives a frame', async () => {
+it('expectsData becomes true when a stream sends a frame, and false when it receives a frame', async () => {
   const { stream, answer } = await streamToPeer()
   expect(stream.expectsData).toBe(false)
   stream.send(Uint8Array.of(1))
@@ -55,7 +55,7 @@ it('a stream expects data from when it sends a frame until it receives a frame',
   expect(stream.expectsData).toBe(false)
 })
 
-it('a stream that has unsent frames still expects data after it has received a frame', async () => {
+it('expectsData stays true after a received frame if the stream still has unsent frames', async () => {
   const { stream, answer } = await streamToPeer()
   expect(stream.send(new Uint8Array(1024 * 1024))).toBe(false)
   await answer()

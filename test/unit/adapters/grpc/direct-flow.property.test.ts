@@ -20,8 +20,8 @@ import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame } from '../../../../
 import { sized } from '../../../support/runner/test-size.ts'
 
 /**
- * A fake socket. Like a real socket, it reads a written buffer only at the time of sending, and overwrites the memory
- * of each read after delivering it.
+ * A fake socket that exposes unsafe reuse of buffers. Like a real socket, it does not copy a written buffer until the
+ * bytes are sent, and it overwrites each read buffer after delivering it.
  */
 class Wire extends Duplex {
   readonly #writes: { bytes: Buffer; done?: () => void }[] = []
@@ -139,7 +139,7 @@ it.each([
   ['the node', 1, frames.INITIAL_WINDOW_BYTES],
   ['the dialler', 0, WINDOW_BYTES],
 ] as const)(
-  '%s receives only its flow-control window while it is paused, and still answers pings',
+  'while %s is paused, it receives at most one flow-control window of data and still answers pings',
   async (_, side, window) => {
     const { ends, dialled, accepted, settle } = connectedPair()
     const sender = ends[side === 0 ? 1 : 0]

@@ -132,7 +132,7 @@ describe('a token', () => {
     }
   })
 
-  it('is never accepted without a signature, or with a public key as the secret', async () => {
+  it('is refused if it is unsigned, or if it uses the public key as an HMAC secret', async () => {
     const text = pem(rsa.publicKey)
     const [head, none] = [{ alg: 'HS256' }, { alg: 'none' }].map((one) =>
       Buffer.from(JSON.stringify(one)).toString('base64url'),
@@ -189,8 +189,8 @@ describe('a token', () => {
   })
 })
 
-describe('a set of keys', () => {
-  it('is reloaded when a token names an unknown key, and removed keys then stop being accepted', async () => {
+describe('JSON Web Key Sets', () => {
+  it('the verifier replaces its keys with a reloaded set when a token names an unknown key', async () => {
     let keys = keySet(jwk(rsa.publicKey, 'one'))
     let reads = 0
     const url = await serve((_, response) => {
@@ -228,7 +228,7 @@ describe('a set of keys', () => {
         more()
       },
     ],
-  ])('stays in use while its server %s', async (_, fault) => {
+  ])('the verifier keeps using its loaded keys while the key server %s', async (_, fault) => {
     let answer: RequestListener = (_request, response) => response.end(keySet(jwk(rsa.publicKey, 'one')))
     const url = await serve((request, response) => answer(request, response))
     const verifier = await open({ type: 'jwksUrl', url })
@@ -247,7 +247,7 @@ describe('a set of keys', () => {
     expect((await verifier.verify(token)).name).toBe('shop')
   })
 
-  it('is loaded once its server comes up, and tokens fail with UNAVAILABLE until then', async () => {
+  it('verification fails with UNAVAILABLE until the key server comes up', async () => {
     let isUp = false
     const url = await serve((request, response) =>
       isUp ? response.end(keySet(jwk(rsa.publicKey))) : request.socket.destroy(),
@@ -260,7 +260,7 @@ describe('a set of keys', () => {
     expect((await verifier.verify(token)).name).toBe('shop')
   })
 
-  it('is loaded from a server that takes 5 s, because the timeout grows with each attempt', async () => {
+  it('the verifier increases its timeout until it can load the keys from a server that takes 5 s', async () => {
     const url = await serve((_, response) => response.end(keySet(jwk(rsa.publicKey))))
     const spy = vi
       .spyOn(AbortSignal, 'timeout')
@@ -278,7 +278,7 @@ describe('a set of keys', () => {
     expect((await verifier.verify(token)).name).toBe('shop')
   })
 
-  it('may contain shared secrets only if it comes from a file, not from a URL', async () => {
+  it('the verifier accepts shared secrets from a file, but not from a URL', async () => {
     const keys = keySet(
       { kty: 'oct', k: Buffer.from(SECRET).toString('base64url'), kid: 's' },
       jwk(rsa.publicKey),
@@ -310,10 +310,10 @@ it.each<[string, TokenKeys]>([
   })
 })
 
-describe('a withdrawn key', () => {
+describe('a withdrawn signing key', () => {
   const claims = { exp: NOW_S + 7200 }
 
-  it('from a URL stops being valid after 10 minutes, also for callers that are already connected', async () => {
+  it('becomes invalid 10 minutes after its removal from the key server, even for connected callers', async () => {
     let keys = keySet(jwk(rsa.publicKey, 'one'))
     const verifier = await open({ type: 'jwksUrl', url: await serve((_, response) => response.end(keys)) })
     const token = await sign(rsa.privateKey, 'RS256', claims, 'one')
@@ -337,7 +337,7 @@ describe('a withdrawn key', () => {
       'RS512',
     ],
   ] as const)(
-    'stops being valid 10 seconds after it is removed from a %s',
+    'becomes invalid 10 seconds after its removal from the key file (%s)',
     async (type, before, after, key, alg) => {
       const verifier = await open({ type, path: file(type, before) })
       const token = await sign(key, alg, claims)

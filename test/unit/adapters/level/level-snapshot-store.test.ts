@@ -26,7 +26,7 @@ describe('LevelSnapshotStore', () => {
     await store.close()
   })
 
-  it.runIf(isFull)('does not write a timed-out batch later, after its key range has been cleared', async () => {
+  it.runIf(isFull)('a batch that timed out is not written after its key range has been cleared', async () => {
     const hanging = vi.spyOn(Level.prototype, 'compactRange')
     let goOn = (): void => {}
     hanging.mockImplementationOnce(() => new Promise((resolve) => (goOn = resolve)))

@@ -43,7 +43,7 @@ describe('a LevelDB log with a hole (missing bytes in the middle)', () => {
     return copy
   }
 
-  it('is recovered with the last value of each key, wherever the hole is', async () => {
+  it('recovery restores the last value of each key, wherever the hole is', async () => {
     for (let i = 1; i <= 8; i++) {
       const copy = withHole(`hole-${i}`, Math.floor((log.length * i) / 10) + i, 100 + 211 * i)
       const alone = `${copy}-alone`
@@ -61,7 +61,7 @@ describe('a LevelDB log with a hole (missing bytes in the middle)', () => {
     }
   })
 
-  it('is recovered by the next process if a process dies during the recovery', async () => {
+  it('the next process completes a recovery that a crash interrupted', async () => {
     const copy = withHole('interrupted', Math.floor(log.length / 2), 500)
     // Simulates an interrupted recovery. The log was saved as a `.holed` file and LevelDB has opened the database, but
     // the records that LevelDB dropped have not been written again.
@@ -74,7 +74,7 @@ describe('a LevelDB log with a hole (missing bytes in the middle)', () => {
     await store.close()
   })
 
-  it('is distinguished from an intact log and from a log that is only truncated', () => {
+  it('changesBehindHole finds no hole in an intact or merely truncated log', () => {
     expect(changesBehindHole(log)).toBeUndefined()
     for (const cut of [1, 5, 900, 40_000, 100_001])
       expect(changesBehindHole(log.subarray(0, -cut))).toBeUndefined()
