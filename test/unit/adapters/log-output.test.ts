@@ -71,7 +71,7 @@ describe('a log that writes to a file', () => {
     expect(dropped).toBe(0)
   })
 
-  it('drops lines while the disk is full, and logs their number once there is space', () => {
+  it('drops lines while the disk is full, and logs how many it dropped once there is space', () => {
     disk.roomBytes = 0
     for (let i = 0; i < 5; i++) {
       output.write(`lost ${i}\n`)
@@ -95,7 +95,8 @@ describe('a log that writes to a file', () => {
     disk.run()
     expect(disk.text).toBe('whole\ncut ')
     expect(dropped).toBe(2)
-    // The disk has room only for the line feed, so the dropped lines are not reported yet.
+    // Leave room only for the line feed that ends the cut-off line. The notice about the dropped lines does not fit
+    // yet.
     disk.roomBytes = 1
     output.write('lost, too\n')
     disk.run()
@@ -106,7 +107,7 @@ describe('a log that writes to a file', () => {
     expect(disk.text).toBe('whole\ncut \n(3 missing)\nback\n')
   })
 
-  it('buffers a limited number of bytes while a write hangs, and writes them afterwards', () => {
+  it('buffers a limited number of bytes until a hung write completes', () => {
     const line = `${'x'.repeat(999)}\n`
     const fits = Math.floor(WAITING_BYTES_MAX / line.length)
     for (let i = 0; i < fits + 7; i++) output.write(line)
@@ -120,7 +121,7 @@ describe('a log that writes to a file', () => {
 })
 
 // Skip these tests on Windows, which has no named pipes (FIFOs).
-describe.skipIf(process.platform === 'win32')('a log whose writes really block', () => {
+describe.skipIf(process.platform === 'win32')('a log that writes to a blocked pipe', () => {
   let folder: string
   beforeEach(() => {
     folder = folderForTest()

@@ -1,6 +1,6 @@
 /**
- * Tests certificates and keys in the various formats that users supply, and secrets that are given by mistake in place
- * of a path.
+ * Tests reading certificates and keys in the various formats that users supply. Also tests that errors do not reveal a
+ * secret that a user has passed instead of a file path.
  */
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
@@ -32,8 +32,8 @@ afterEach(() => folder.remove())
 const base64 = (text: string): string => Buffer.from(text).toString('base64')
 
 /**
- * Creates a certificate for the node's key as other issuers do, without a subject and with the given extended key
- * usages.
+ * Creates a certificate for the node's key that imitates a third-party issuer: it has no subject, and has the given
+ * extended key usages.
  */
 async function thirdPartyCertificate(usages: readonly string[]): Promise<string> {
   const x509 = await import('@peculiar/x509')
@@ -60,7 +60,7 @@ it.each<[string, (text: string) => string]>([
   ['without line ends', (text) => text.replaceAll('\n', '')],
   ['with CRLF and indented', (text) => text.replaceAll('\n', '\r\n\t')],
   ['in base64', base64],
-])('PEM text %s is read like normal PEM, from a string and from a UTF-16 file', async (_, change) => {
+])('reformatted PEM text (%s) is accepted from a string and from a UTF-16 file', async (_, change) => {
   const plain = { ca: authority.ca + other.ca, ...node }
   const texts = { ca: change(plain.ca), cert: change(node.cert), key: change(node.key) }
   const { texts: expected } = (await CertificateFiles.open(plain)).current
@@ -96,7 +96,7 @@ it.each<[string, () => Promise<Partial<KeyPair> & { ca?: string }>]>([
   ['not chain to a root authority', () => other.node()],
   ['not chain to a root authority', async () => ({ ca: other.ca })],
   ['is incomplete', async () => ({ ca: other.ca + authority.ca.slice(0, 200) })],
-])('new certificate files that would lock a node out are not used: %s', async (said, next) => {
+])('a node rejects new certificate files that would lock it out: %s', async (said, next) => {
   folder.write({ ca: authority.ca, ...node })
   const files = await CertificateFiles.open({ ...folder.sources, host: 'localhost', provesToPeers: 'later' })
   let changes = 0

@@ -29,8 +29,8 @@ function run(body: string) {
   return JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }))
 }
 
-describe.runIf(process.platform === 'linux')('the memory of a process on Linux', () => {
-  it('falls as soon as scattered buffers are freed, and reused buffers are empty', () => {
+describe.runIf(process.platform === 'linux')('measured process memory on Linux', () => {
+  it('decreases as soon as scattered buffers are freed', () => {
     const { freedMib, isEmpty } = run(`
       const buffers = Array.from({ length: 100 }, () => memory.allocator.allocate(MIB).fill(1))
       const before = sample()
@@ -40,7 +40,7 @@ describe.runIf(process.platform === 'linux')('the memory of a process on Linux',
     expect(isEmpty).toBe(true)
   })
 
-  it('falls after a node is closed and replaced, including the memory of small freed buffers', () => {
+  it('decreases after a node is closed and replaced, even for small buffers', () => {
     const freedMib = run(`
       globalThis.mapped = Array.from({ length: 50 }, () => memory.allocator.allocate(MIB).fill(1))
       globalThis.small = Array.from({ length: 1000 }, () => Buffer.alloc(MIB / 16, 1))
@@ -53,7 +53,7 @@ describe.runIf(process.platform === 'linux')('the memory of a process on Linux',
     expect(freedMib).toBeGreaterThan(90)
   })
 
-  it('includes a child process until it exits', () => {
+  it('includes the memory of a child process until the child exits', () => {
     const childMib = run(`
       const child = spawn(process.execPath, ['-e', 'kept = Buffer.alloc(2 ** 26, 1); console.log(); process.stdin.resume()'])
       countChild(child)

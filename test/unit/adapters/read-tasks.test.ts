@@ -39,7 +39,7 @@ it('ReadTasks refuses a task that is added outside a socket read or by another t
   expect(answers).toEqual([false, false])
 })
 
-it('ReadTasks refuses tasks during a burst of socket reads, and accepts them again afterwards', async () => {
+it('ReadTasks refuses tasks until a burst of socket reads has ended', async () => {
   const { acceptedIn } = await afterQuietTurns()
   expect(await acceptedIn(1, 1000)).toBeLessThan(20)
   await acceptedIn(100, 1)

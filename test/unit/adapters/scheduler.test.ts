@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { SystemScheduler, systemScheduler } from '../../../src/adapters/system/scheduler.ts'
 
 describe('systemScheduler', () => {
-  it('runs `endOfTurn` callbacks after microtasks and nextTicks, and before timers and the next event-loop turn', async () => {
+  it('runs `endOfTurn` callbacks after microtasks but before timers', async () => {
     const log: string[] = []
     await new Promise<void>((resolve) => {
       setTimeout(() => {

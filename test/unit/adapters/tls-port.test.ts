@@ -129,7 +129,7 @@ describe('a port with TLS', () => {
 })
 
 describe('failed connections', () => {
-  it('are all counted, but written to the audit log only once in ten seconds per host', async () => {
+  it('are all counted, but each host gets at most one audit log entry every ten seconds', async () => {
     const time = new VirtualTime()
     const entries: AuditEntry[] = []
     let counted = 0

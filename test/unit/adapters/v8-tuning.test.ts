@@ -16,7 +16,7 @@ it('this Node.js release accepts every V8 flag that `optimizeSooner` sets, witho
   expect([stdout.trim(), stderr]).toEqual([String(/^v2[024]\./.test(process.version)), ''])
 })
 
-it("a cluster node returns to V8's default optimization thresholds for a while after a topology change", () => {
+it("a topology change makes a node temporarily restore V8's default optimization thresholds", () => {
   const program = `
     import { mock } from 'node:test'
     import { cachedDataVersionTag } from 'node:v8'
@@ -48,7 +48,7 @@ it("a cluster node returns to V8's default optimization thresholds for a while a
   expect(lowered).toEqual([false, isTuned, false, isTuned, false])
 })
 
-it('V8 optimizes no function while a node stops, and resumes optimizing afterwards', () => {
+it("V8's optimizer is disabled until a stopping node has finished stopping", () => {
   const program = `
     import { mock } from 'node:test'
     import { setFlagsFromString } from 'node:v8'

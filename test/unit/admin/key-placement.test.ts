@@ -12,7 +12,7 @@ const topology: Topology = {
   regions: [{ ...DEFAULT_REGION, group: 'default', regionId: 0 as RegionId }],
 }
 
-describe('the placement of a key', () => {
+describe('placementOf', () => {
   it("lists the key's replicas, with the primary first", () => {
     const { partition, partitionCount, copies, isBlocked } = placementOf(topology, 'default', 'user:1')
     const { primary, inSync } = topology.partitions[partition] ?? {}
@@ -28,7 +28,7 @@ describe('the placement of a key', () => {
     })
   })
 
-  it('depends only on the part of the key in braces, if there is such a part', () => {
+  it('hashes only the part of the key in braces, if there is such a part', () => {
     const of = (key: string): object => {
       const { partition, hashed } = placementOf(topology, 'default', key)
       return { partition, hashed }
@@ -39,7 +39,7 @@ describe('the placement of a key', () => {
     expect(of('}{a}')).toMatchObject({ hashed: 'a' })
   })
 
-  it('is refused for an unknown region or an empty key', () => {
+  it('throws for an unknown region or an empty key', () => {
     expect(() => placementOf(topology, 'nope', 'a')).toThrow(
       expect.objectContaining({ code: 'UNKNOWN_REGION' }),
     )

@@ -1,6 +1,7 @@
 /**
- * Calls every method of the admin client with generated mistakes. Each call must be refused with INVALID_ARGUMENT
- * before it changes anything, or send the same requests as the call that was meant.
+ * Calls every method of the admin client with generated wrong arguments. Each call must either fail with
+ * INVALID_ARGUMENT before changing anything, or send the same requests as the correct call that the user probably
+ * intended.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -131,7 +132,7 @@ async function attempt(path: string, args: readonly unknown[]) {
   }
 }
 
-it('the lists of this test cover every method of the admin client', () => {
+it('every method of the admin client is either tested here or listed as internal', () => {
   const { admin } = openAdmin()
   const paths = Object.entries(admin).flatMap(([name, part]) =>
     methodsOf(part).map((method) => `${name}.${method}`),
@@ -141,7 +142,7 @@ it('the lists of this test cover every method of the admin client', () => {
   )
 })
 
-it('every method of the admin client refuses a wrong argument, or does what its caller meant', async () => {
+it('every admin method either refuses a wrong argument or treats it like the intended argument', async () => {
   const warn = vi.spyOn(IgnoredArguments.prototype, 'warn').mockImplementation(() => {})
   onTestFinished(() => warn.mockRestore())
   const faults: string[] = []
@@ -152,7 +153,8 @@ it('every method of the admin client refuses a wrong argument, or does what its 
       ...wrongArguments(args),
       ...wrongOptions(args, isRecord(last) ? last : {}),
     ]) {
-      // Skips numbers that were accepted, because a number is a valid name and a valid way to enable a flag.
+      // Skip the case if the method accepted a number as the wrong argument. This is not a bug, because a number may
+      // serve as a name or enable a flag.
       if (
         (typeof wrong === 'number' || typeof wrong === 'bigint') &&
         (await attempt(path, wrongArgs)).error === undefined

@@ -32,7 +32,7 @@ describe('the backups in a location', () => {
     expect(await names(world)).toEqual(['day-2', 'day-1', 'day-0'])
   })
 
-  it('are pruned when no retention rule keeps them, except for the newest backup', async () => {
+  it('pruning removes the backups that no retention rule keeps, but never the newest backup', async () => {
     const world = await createDailyBackups(6)
     const { host } = world.snapshots
     const prune = (retention: object): Promise<string[]> =>
@@ -46,7 +46,7 @@ describe('the backups in a location', () => {
     expect(await world.time.until(pruneBackups(world.store, 'another', { keep: 0 }, host))).toEqual([])
   })
 
-  it('are deleted starting with the manifest, and unrelated files are left in place', async () => {
+  it('deleting a backup removes its manifest first, and leaves unrelated files in place', async () => {
     const world = await createDailyBackups(2)
     const order: string[] = []
     world.store.failing = (what, name) => {
@@ -67,7 +67,7 @@ describe('the backups in a location', () => {
   })
 })
 
-describe('a backup location', () => {
+describe('parsePlace', () => {
   it.each<[string, Place]>([
     ['/var/backups', { kind: 'directory', path: '/var/backups' }],
     ['s3://bucket', { kind: 's3', bucket: 'bucket', prefix: '', region: undefined, endpoint: undefined }],
@@ -75,7 +75,7 @@ describe('a backup location', () => {
       's3://bucket/a/b/?endpoint=http://127.0.0.1:9000&region=eu-1',
       { kind: 's3', bucket: 'bucket', prefix: 'a/b/', region: 'eu-1', endpoint: 'http://127.0.0.1:9000' },
     ],
-  ])('is parsed from %s', (text, place) => {
+  ])('parses the backup location %s', (text, place) => {
     expect(parsePlace(text)).toEqual(place)
   })
 
@@ -89,7 +89,7 @@ describe('a backup location', () => {
     's3://bucket?endpoint=http://user:secret@host',
     's3://bucket?endpoint=file:///etc',
     '/a\0b',
-  ])('is refused if it is %j', (text) => {
+  ])('refuses the invalid backup location %j', (text) => {
     expect(() => parsePlace(text)).toThrow(/not a valid backup location/)
   })
 })

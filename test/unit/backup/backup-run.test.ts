@@ -27,7 +27,7 @@ function keepChanging(world: BackupWorld, changes = 300): void {
 
 describe('a backup of a cluster', () => {
   it.each(SEEDS)(
-    "contains each partition's state at the end of that partition's scan, despite concurrent writes (seed %i)",
+    'saves a consistent state of each partition despite concurrent writes (seed %i)',
     async (seed) => {
       const world = new BackupWorld(seed)
       keepChanging(world)
@@ -64,7 +64,7 @@ describe('a backup of a cluster', () => {
     expect((await world.verify()).isGood).toBe(true)
   })
 
-  it('fails if a partition loses its data before being saved, and does not replace an earlier backup', async () => {
+  it('fails with DATA_LOSS if a partition loses its data before being saved', async () => {
     const world = new BackupWorld(11)
     const { clusterId } = await world.create({ name: 'earlier' })
     const run = world.begin({ bytesPerSecond: 100_000 })
@@ -108,7 +108,7 @@ describe('a backup of a cluster', () => {
     expect((await world.verify()).isGood).toBe(true)
   })
 
-  it('is not started by an isolated node, which may not know the current primaries', async () => {
+  it('an isolated node refuses to start a backup, because it may not know the current primaries', async () => {
     const world = new BackupWorld(15)
     world.isCutOff = true
     await expect(world.create()).rejects.toMatchObject({ code: 'UNAVAILABLE' })

@@ -27,7 +27,7 @@ async function restore(
   return { ...(await restoreSecurity(BACKUP, target, { dryRun, nowMs: 10 })), given }
 }
 
-it('a restore applies access rules and revocations to a cluster without rules, unless it is a dry run or auth is off', async () => {
+it("a restore applies the backup's access rules and revocations to a cluster that has no rules", async () => {
   expect(await restore([])).toMatchObject({ given: { rules: [WEB], revoked: [MALLORY] }, differences: [] })
   expect(await restore([], { dryRun: true })).toMatchObject({ given: undefined, applied: { length: 2 } })
   const open = await restore([], { obstacle: 'it is open' })
@@ -35,7 +35,7 @@ it('a restore applies access rules and revocations to a cluster without rules, u
   expect(open.differences[0]).toBe('not applied, because it is open: access rules: 1')
 })
 
-it('a restore applies saved revocations to a new cluster with the same rules, but not to the original cluster', async () => {
+it("a restore applies the backup's revocations to a new cluster, but not to the original cluster", async () => {
   expect((await restore([WEB])).given).toEqual({ rules: [], revoked: [MALLORY] })
   expect(await restore([WEB], { clusterId: 'old' })).toMatchObject({
     given: undefined,

@@ -83,7 +83,7 @@ describe('a chaos run', () => {
     expect(failures(change)).toHaveLength(1)
   })
 
-  it('fails on any client error, but only in strict mode', () => {
+  it('fails on a client error only in strict mode', () => {
     const clients = [{ ...client, codes: { CLOSED: 1 } }]
     expect(failures({ clients })).toEqual([])
     expect(failures({ clients, strict: true })).toEqual(['clients saw 1 errors'])

@@ -32,14 +32,14 @@ async function read(file: string, ...ids: readonly string[]): Promise<string> {
 }
 
 describe('export encryption', () => {
-  it('leaves no plaintext in the file, and can be decrypted even after a key rotation', async () => {
+  it('an encrypted export contains no plaintext, and stays readable after a key rotation', async () => {
     const file = await encrypted()
     expect(file).not.toContain('known')
     expect(await read(file, 'k2', 'k1')).toBe(TEXTS.join(''))
     await expect(read(file, 'k2')).rejects.toThrow(/a.jsonl is encrypted with the key k1/)
   })
 
-  it('detects a line that was changed, left out or moved', async () => {
+  it('decryption detects a line that was changed, left out or moved', async () => {
     const [head = '', first = '', second = '', ...rest] = (await encrypted()).split('\n')
     const changed = `${first.slice(0, 20)}${first[20] === 'A' ? 'B' : 'A'}${first.slice(21)}`
     const wrong = [
@@ -53,12 +53,12 @@ describe('export encryption', () => {
       })
   })
 
-  it('passes an unencrypted export through on import, however short its lines are', async () => {
+  it('the reader returns an unencrypted export unchanged, however short its lines are', async () => {
     for (const text of ['', 'x', '{}\n', '{"key":"a","value":1}\n', '{"ringcache"', TEXTS.join('')])
       expect(await read(text)).toBe(text)
   })
 
-  it('passes each line of an unencrypted export on as soon as the line arrives', async () => {
+  it('the reader yields each line of an unencrypted export as soon as the line arrives', async () => {
     let taken = 0
     async function* typed(): AsyncGenerator<Uint8Array> {
       for (const line of ['{"key":1}\n', '{"key":2}\n']) {

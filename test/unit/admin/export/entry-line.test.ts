@@ -92,8 +92,9 @@ describe('the export line of an entry', () => {
   it('preserves the raw bytes of values that this client would never write', () => {
     const bytes = (...all: number[]): Uint8Array => new Uint8Array(all)
     const odd: readonly RawValue[] = [
-      // The first two values are 1.0 encoded as a float and a string encoded as MessagePack. Other clients may
-      // distinguish them from the integer 1 and from plain text.
+      // The first two values use encodings that this client never writes: 1.0 as a float, and a string as MessagePack.
+      // The export must preserve these encodings, because other clients may distinguish them from the integer 1 and
+      // from plain text.
       new RawValue(Codec.msgpack, bytes(0xcb, 0x3f, 0xf0, 0, 0, 0, 0, 0, 0)),
       new RawValue(Codec.msgpack, bytes(0xa1, 0x61)),
       new RawValue(Codec.json, Buffer.from('{ "a": 12345678901234567890 }')),
@@ -168,7 +169,7 @@ describe('the export line of an entry', () => {
     expect(write(noise).length).toBeLessThan(32 * 1024 * 1024)
   })
 
-  it('is compressed again on import if the value was compressed', () => {
+  it('a value that was stored compressed is compressed again on import', () => {
     const raw = stored('x'.repeat(5000))
     expect(raw.codec & Codec.lz4).not.toBe(0)
     const { codec, bytes } = read(write(raw)).value
@@ -212,7 +213,7 @@ describe('a hand-written import line', () => {
     ['{"ringcache":"export","format":2}', 'has format 2, but this release reads formats up to 1'],
   ]
   for (const [text, message] of wrong) {
-    it(`${text} is refused`, () => {
+    it(`the invalid line ${text} is refused`, () => {
       expect(() => lines.read(text, 0)).toThrow(message)
     })
   }

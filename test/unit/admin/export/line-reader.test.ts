@@ -91,7 +91,7 @@ describe('the encoding of an import file', () => {
     ['UTF-8 with a mark', Buffer.from(`\ufeff${text}`)],
   ]
   for (const [name, bytes] of files) {
-    it(`may be ${name}, with the same lines for every chunk size`, async () => {
+    it(`a file in ${name} gives the same lines for every chunk size`, async () => {
       for (const size of [1, 3, 1000]) {
         const chunks: Uint8Array[] = []
         for (let at = 0; at < bytes.length; at += size) chunks.push(bytes.subarray(at, at + size))
@@ -107,7 +107,7 @@ describe('the encoding of an import file', () => {
     ['dump.jsonl begins in UTF-16 but continues in another', Buffer.concat([little, Buffer.from('{}\n')])],
   ]
   for (const [message, bytes] of refused) {
-    it(`is refused with an error that names the cause: ${message}`, async () => {
+    it(`a file in an unsupported encoding is refused with the error: ${message}`, async () => {
       await expect(linesOf([bytes])).rejects.toThrow(message)
     })
   }

@@ -114,7 +114,7 @@ describe('JSON with type tags', () => {
     })
   }
 
-  it('refuses deeper nesting than any export contains', () => {
+  it('refuses input that is nested more deeply than an export can be', () => {
     expect(() => fromTaggedJson(JSON.parse(`${'['.repeat(5000)}${']'.repeat(5000)}`))).toThrow('deeper than')
   })
 })

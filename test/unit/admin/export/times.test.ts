@@ -4,8 +4,8 @@ import { parseExpiryMs, parseTimeMs, parseTtl } from '../../../../src/admin/expo
 
 const NOW_MS = Date.UTC(2026, 11, 19)
 
-describe('a time', () => {
-  it('is parsed from the `toISOString` output of any date', () => {
+describe('parseTimeMs', () => {
+  it('parses the `toISOString` output of any date', () => {
     fc.assert(
       fc.property(fc.date({ noInvalidDate: true }), (date) => {
         expect(parseTimeMs(date.toISOString(), 'it')).toBe(date.getTime())
@@ -22,12 +22,12 @@ describe('a time', () => {
     '2027-01-31t04:30:00,000 -07:30',
   ]
   for (const text of same) {
-    it(`written as ${text} is parsed as noon UTC`, () => {
+    it(`parses ${text} as noon UTC`, () => {
       expect(parseTimeMs(text, 'it')).toBe(noon)
     })
   }
 
-  it('is midnight UTC if only the date is given', () => {
+  it('returns midnight UTC if only the date is given', () => {
     expect(parseTimeMs('2027-01-31', 'it')).toBe(Date.UTC(2027, 0, 31))
   })
 
@@ -42,14 +42,14 @@ describe('a time', () => {
     ['2027-01-31T25:00Z', 'a time that does not exist'],
   ]
   for (const [text, message] of refused) {
-    it(`${JSON.stringify(text)} is refused`, () => {
+    it(`refuses ${JSON.stringify(text)}`, () => {
       expect(() => parseTimeMs(text, 'it')).toThrow(message)
     })
   }
 })
 
-describe('an expiry', () => {
-  it('is an ISO 8601 time or a number of milliseconds since 1970', () => {
+describe('parseExpiryMs', () => {
+  it('accepts an ISO 8601 time or a number of milliseconds since 1970', () => {
     expect(parseExpiryMs('2027-01-31T12:00:00Z')).toBe(Date.UTC(2027, 0, 31, 12))
     expect(parseExpiryMs(1_700_000_000_000)).toBe(1_700_000_000_000)
   })
@@ -62,20 +62,20 @@ describe('an expiry', () => {
     [-1, 'omit it for an entry that does not expire'],
   ]
   for (const [value, message] of refused) {
-    it(`of ${value} is refused with a hint at what was probably meant`, () => {
+    it(`refuses ${value}, and suggests what the user probably meant`, () => {
       expect(() => parseExpiryMs(value)).toThrow(message)
     })
   }
 })
 
-describe('a time to live', () => {
-  it('has a unit, or is in milliseconds', () => {
+describe('parseTtl', () => {
+  it('accepts a duration with a unit, or a number of milliseconds', () => {
     expect(parseTtl('1h', NOW_MS)).toEqual({ ms: 3_600_000, warning: undefined })
     expect(parseTtl(3_600_000, NOW_MS)).toEqual({ ms: 3_600_000, warning: undefined })
     expect(parseTtl('never', NOW_MS)).toEqual({ ms: undefined, warning: undefined })
   })
 
-  it('causes a warning or an error if the number seems to be in seconds', () => {
+  it('warns or fails if a number seems to be in seconds', () => {
     expect(parseTtl(3600, NOW_MS)).toEqual({
       ms: 3600,
       warning: expect.stringContaining('which is 3.6 s: a number is milliseconds. For seconds write "3600s"'),
