@@ -108,7 +108,7 @@ describe('ringcache cert', () => {
       await expect(run('issue', name)).rejects.toThrow(/must consist of|authority/)
   })
 
-  it('rotates the certificate authority in steps, during which the old and the new authority are trusted', async () => {
+  it('rotates the certificate authority in steps, and trusts both authorities during the rotation', async () => {
     await run('init')
     const former = certificate('ca')
     await run('rotate')

@@ -22,7 +22,7 @@ describe.each(commands.map((command) => [command.fullName, command] as const))(
         expect(description).not.toBe('')
     })
 
-    it('ends with examples that parse', async () => {
+    it('ends with examples that are valid command lines', async () => {
       const [, shown = ''] = helpOf(command, undefined).join('\n').split('\nExamples:\n')
       const examples = shown.trim().split(/\n */)
       for (const example of examples)
@@ -38,7 +38,7 @@ it.each([
   ['ringcache region create a --ttl soon', 'is invalid'],
   ['ringcache start', 'required option'],
   ['ringcache key list user:*', 'needs quotes'],
-])('the test helper that validates help examples rejects %s', async (example, reason) => {
+])('the check of help examples rejects the invalid example %s', async (example, reason) => {
   await expect(commandRunBy(example)).rejects.toThrow(reason)
 })
 

@@ -21,7 +21,7 @@ class SteppedNode implements RunningNode {
   }
 }
 
-describe('NodeRun, which keeps a node running,', () => {
+describe('NodeRun', () => {
   let time: VirtualTime
   let exits: number[]
   let nodes: SteppedNode[]

@@ -12,7 +12,7 @@ describe('a duration', () => {
     ['1.5h', 5_400_000],
     ['7d', 604_800_000],
     ['5000', 5000],
-  ])('%s is %i ms', (text, ms) => {
+  ])('%s is parsed as %i ms', (text, ms) => {
     expect(duration(text)).toBe(ms)
     expect(timeToLive(text)).toBe(ms)
   })
@@ -21,11 +21,11 @@ describe('a duration', () => {
     expect(() => duration(text)).toThrow(InvalidArgumentError)
   })
 
-  it('is refused if it is a small number without a unit, and the error suggests units', () => {
+  it('needs a unit if the number is small, and the error suggests units', () => {
     expect(() => timeToLive('60')).toThrow('write 60s or 60ms')
   })
 
-  it.each(['0', 'none', 'never'])('%s means that there is no time to live', (text) => {
+  it.each(['0', 'none', 'never'])('%s means "no expiry" when given as a time to live', (text) => {
     expect(timeToLive(text)).toBe(0)
   })
 
@@ -49,7 +49,7 @@ describe('a size', () => {
     ['1.5kb', 1536],
     ['0', 0],
     ['100', 100],
-  ])('%s is %i bytes', (text, bytes) => {
+  ])('%s is parsed as %i bytes', (text, bytes) => {
     expect(size(text)).toBe(bytes)
   })
 

@@ -1,5 +1,5 @@
 /**
- * Tests that user-supplied text is escaped for the terminal, so that it can neither control the terminal nor hide
+ * Tests that user-supplied text is escaped before printing, so that the text can neither control the terminal nor hide
  * characters.
  */
 
@@ -53,7 +53,7 @@ it('displayed JSON parses to the same value, and has no control characters excep
   )
 })
 
-it('escaping keeps the line breaks of a multi-line message, but not of a single-line message', () => {
+it('`escapeExceptNewlines` keeps line breaks, whereas `escapeControlCharacters` escapes them', () => {
   expect(escapeExceptNewlines('no key a\u001b[0m\u0007\nask b')).toBe('no key a\\u001b[0m\\u0007\nask b')
   expect(escapeControlCharacters('a\nb\tc')).toBe('a\\nb\\tc')
 })

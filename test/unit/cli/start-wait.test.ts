@@ -28,7 +28,7 @@ async function waitFor(
   return ended
 }
 
-it('a quick start prints no progress messages', async () => {
+it('the CLI prints no progress messages if a node starts quickly', async () => {
   expect(await waitFor((seconds) => (seconds < 2 ? 'starting' : 'serving'))).toMatchObject({
     end: 'serving',
     said: [],
@@ -54,7 +54,7 @@ it('during a slow node start, the CLI prints each phase and waits until all part
   })
 })
 
-it('a node that answers slowly gets more time for each probe', async () => {
+it('the CLI raises the timeout of its status probes if a starting node answers slowly', async () => {
   expect((await waitFor((_, probeMs) => (probeMs > 5000 ? 'serving' : 'starting'))).end).toBe('serving')
 })
 
@@ -62,7 +62,7 @@ it.each([
   ['waiting', 2],
   ['joining', 15],
 ] as const)(
-  'the CLI gives up on a node that makes no progress in the state %s for %i minutes',
+  'the CLI stops waiting for a node that is stuck in the state %s for %i minutes',
   async (state, minutes) => {
     expect(await waitFor(() => state)).toMatchObject({
       end: expect.stringMatching(/^Gave up waiting for node1 to .*\nnode1: node1.log$/),

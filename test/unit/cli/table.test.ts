@@ -19,7 +19,7 @@ describe('a table', () => {
     ])
   })
 
-  it('omits columns that hold only default values, last column first, if the terminal is too narrow', () => {
+  it('omits columns that hold only default values if the terminal is too narrow', () => {
     const head = ['NAME', { title: 'KIND', usual: 'lru' }, { title: 'FAILED', usual: 0 }, 'END']
     const usual = [['a', 'lru', 0, 'z']]
     expect(lines(table(head, usual, 80))[0]).toBe('NAME  KIND  FAILED  END')
@@ -30,7 +30,7 @@ describe('a table', () => {
     for (const part of ['NAME', 'KIND', 'FAILED', 'END', 'fifo', '1']) expect(all).toContain(part)
   })
 
-  it('wraps its widest columns between words if omitting columns does not make it fit', () => {
+  it('wraps the text of its widest columns if omitting columns does not save enough space', () => {
     const result = 'node1 has nothing to do and node2 has nothing to do'
     const text = table(['TIME', 'RESULT'], [['2026-12-22T21:29:39Z', result]], 50)
     expect(lines(text)).toEqual([

@@ -28,7 +28,7 @@ describe('batching', () => {
     expect(node.frames).toEqual([1, 6])
   })
 
-  it('is skipped for a read only if the application has just made many sequential calls', async () => {
+  it('the client sends a read without waiting for a batch only after many sequential calls', async () => {
     const { cache, run, cluster } = await openBench({}, { nodes: 1 })
     const { frames } = cluster.node(0)
     const framesOfBurstAfter = async (singleCalls: number) => {
@@ -42,7 +42,7 @@ describe('batching', () => {
     expect(await framesOfBurstAfter(10)).toEqual([3])
   })
 
-  it('never sends a write that is aborted in the event-loop turn of its call, even after many sequential calls', async () => {
+  it('the client never sends a write that is made and aborted in the same event-loop turn', async () => {
     const { cache, run, failure } = await openBench({}, { nodes: 1 })
     for (let i = 0; i < 20; i++) await run(cache.set('key', 'kept'))
     const controller = new AbortController()
@@ -52,7 +52,7 @@ describe('batching', () => {
     expect(await run(cache.get('key'))).toBe('kept')
   })
 
-  it('is not held up by a write that waits for its quorum', async () => {
+  it('a write that waits for its quorum does not delay reads of other keys', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
     const node = cluster.node(0)
     node.behave = (op) => (op.opcode === Opcode.set ? 'hold' : undefined)

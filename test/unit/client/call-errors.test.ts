@@ -4,7 +4,7 @@ import { CacheError } from '../../../src/kernel/errors.ts'
 import { openBench } from '../../support/clients/client-on-loopback.ts'
 
 /**
- * Maps each method name to a function that calls the method. In stack traces, that function represents the application.
+ * Maps each method name to a function that calls the method. The tests look for this calling function in stack traces.
  */
 type Calls = Readonly<Record<string, (cache: CacheClient) => Promise<unknown>>>
 
@@ -43,9 +43,9 @@ function leadsToCaller(error: unknown, name: string): boolean {
   return frames.some((frame) => frame.includes('call-errors.test.ts') && frame.includes(name))
 }
 
-describe('an error names its method, and its stack includes the awaiting caller', () => {
+describe('the method name and stack trace of an error', () => {
   for (const [name, call] of Object.entries({ ...singleKeyCalls, ...multiKeyCalls })) {
-    it(`when ${name} is refused, times out, or is called on a closed client`, async () => {
+    it(`identify the call when ${name} is refused, times out, or is called on a closed client`, async () => {
       const { cache, failure, cluster } = await openBench()
       const expected = { operation: name, key: Object.hasOwn(singleKeyCalls, name) ? 'k' : undefined }
       for (const behaviour of ['PERMISSION_DENIED', 'hold'] as const) {
@@ -62,7 +62,7 @@ describe('an error names its method, and its stack includes the awaiting caller'
     })
   }
 
-  it('when an argument is invalid', async () => {
+  it('identify the call when an argument is invalid', async () => {
     const { cache, failure } = await openBench()
     const wrong: Calls = {
       get: async () => await cache.get('k', { timeout: -1 }),
@@ -83,7 +83,7 @@ describe('an error names its method, and its stack includes the awaiting caller'
     }
   })
 
-  it('when the error is one of the results of `mset` or a batch', async () => {
+  it('identify the call when `mset` or a batch returns the error as a result', async () => {
     const { cache, run, cluster } = await openBench()
     for (const node of cluster.nodes) node.behave = () => 'VALUE_TOO_LARGE'
     const calls = {
@@ -114,7 +114,7 @@ describe('an error', () => {
     expect([a, b]).toMatchObject([{ key: 'a' }, { key: 'b' }])
   })
 
-  it('contains the key without `keyPrefix`, truncated if the key is too long to be valid', async () => {
+  it('reports the key without `keyPrefix`, and truncates an overlong key', async () => {
     const { cache, failure } = await openBench({ keyPrefix: 'p:' })
     const error = (await failure(cache.get('x'.repeat(1e6)))) as CacheError
     expect(error.key).toBe(`${'x'.repeat(1024)}…`)

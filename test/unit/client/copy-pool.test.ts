@@ -4,8 +4,8 @@ import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 const MIB = 1024 * 1024
 
-describe('copies of large values', () => {
-  it('have their own buffer, which is reused once the last reference is released', () => {
+describe('the buffer pool for copies of large values', () => {
+  it('reuses the buffer of a copy once the last reference to the copy is released', () => {
     const pool = new CopyPool(new VirtualTime())
     const value = new Uint8Array(100_000).fill(7)
     const copy = pool.copy(value)
@@ -21,7 +21,7 @@ describe('copies of large values', () => {
     expect(pool.copy(value.subarray(1)).bytes.buffer).toBe(copy.bytes.buffer)
   })
 
-  it('leave at most 64 MiB of free buffers in the pool', () => {
+  it('keeps at most 64 MiB of free buffers', () => {
     const pool = new CopyPool(new VirtualTime())
     const value = new Uint8Array(16 * MIB)
     const copies = Array.from({ length: 5 }, () => pool.copy(value))
@@ -29,7 +29,7 @@ describe('copies of large values', () => {
     expect(pool.freeBytes).toBe(64 * MIB)
   })
 
-  it('leave no buffers in the pool once the pool has been idle for a while or is closed', async () => {
+  it('drops its free buffers after an idle period, and on close', async () => {
     const time = new VirtualTime()
     const pool = new CopyPool(time)
     const touch = (): void => pool.copy(new Uint8Array(MIB)).release()

@@ -52,7 +52,7 @@ describe('a token function', () => {
     expect(credentials.current).not.toBe(first)
   })
 
-  it('is called again in time if it returns a half-expired token or a token with an explicit `expiresAt`', async () => {
+  it('the client renews a token in time if the token arrives half expired or has an explicit `expiresAt`', async () => {
     const cached = bench((_, at) => jwt({ iat: seconds(at, -150), exp: seconds(at, 150) }))
     void cached.credentials.current
     await cached.time.advance(74_000)
@@ -65,7 +65,7 @@ describe('a token function', () => {
     expect(opaque.credentials.current).toBe('t2')
   })
 
-  it('is retried with backoff if it fails, while the client uses the last token until that token expires', async () => {
+  it('the client retries a failing token function, and meanwhile uses the last token until it expires', async () => {
     const { time, credentials, calls, failures } = bench((call, at) => {
       if (call > 1) throw new Error('the issuer is down')
       return jwt({ exp: seconds(at, 100) })
@@ -90,7 +90,7 @@ describe('a token function', () => {
     expect(calls.length - before).toBeGreaterThanOrEqual(19)
   })
 
-  it('that hangs or returns an invalid token counts as failed', async () => {
+  it('counts as failed if it hangs or returns an invalid token', async () => {
     for (const given of [
       '',
       'two words',
@@ -113,7 +113,7 @@ describe('a token function', () => {
 })
 
 describe('a token that a node refuses', () => {
-  it('is replaced at once, but the client does not retry if the replacement is also refused', async () => {
+  it('the client retries at once with a new token, but not a second time', async () => {
     const { time, credentials, calls } = bench((call) => `t${Math.min(call, 2)}`)
     void credentials.current
     await time.advance(1)

@@ -4,7 +4,7 @@ import { compress, decompress } from '../../../../src/client/codecs/compression.
 import { ByteReader } from '../../../../src/kernel/bytes.ts'
 import { integerBetween, SeededRandom } from '../../../../src/kernel/random.ts'
 
-it('compresses every value that the LZ4 library can shrink, wherever the repeated bytes are', () => {
+it("the client compresses every value that LZ4 can shrink, wherever the value's repeated bytes are", () => {
   const random = new SeededRandom(1)
   const between = (from: number, to: number): number => integerBetween(random, from, to)
   let compressed = 0

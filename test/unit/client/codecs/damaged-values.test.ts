@@ -16,7 +16,7 @@ function claiming(rawBytes: number, block: Uint8Array): Uint8Array {
   return w.toBytes()
 }
 
-describe('a damaged value', () => {
+describe('decoding damaged values', () => {
   it.each([
     ['that claims gigabytes', claiming(2 ** 32, Uint8Array.of(0x10, 0x61))],
     ['that claims more than its bytes can hold', claiming(2000, Uint8Array.of(0x10, 0x61))],
@@ -24,7 +24,7 @@ describe('a damaged value', () => {
     ['that is shorter than it claims', claiming(200, Uint8Array.of(0x10, 0x61))],
     ['without its length', new Uint8Array(0)],
     ['whose length does not end', new Uint8Array(9).fill(0xff)],
-  ])('%s is refused without a large allocation', (_, bytes) => {
+  ])('a compressed value %s is refused without a large allocation', (_, bytes) => {
     const before = process.memoryUsage().arrayBuffers
     expect(() => read(Codec.text | Codec.lz4, bytes)).toThrow(
       expect.objectContaining({ code: 'SERIALIZATION' }),
@@ -32,7 +32,7 @@ describe('a damaged value', () => {
     expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(1_000_000)
   })
 
-  it('with deeply nested arrays is decoded or refused, and never crashes the process', () => {
+  it('deeply nested arrays never crash the process', () => {
     for (const depth of [10, 1000, 1_000_000]) {
       const bytes = new Uint8Array(depth + 1).fill(0x91)
       bytes[depth] = 0xc0
@@ -44,14 +44,14 @@ describe('a damaged value', () => {
     }
   })
 
-  it('that claims billions of elements is refused without allocating them', () => {
+  it('a value that claims billions of elements is refused before they are allocated', () => {
     for (const start of [0xdd, 0xdf]) {
       const bytes = Uint8Array.of(start, 0x7f, 0xff, 0xff, 0xff, 0xc0)
       expect(() => read(Codec.msgpack, bytes)).toThrow(expect.objectContaining({ code: 'SERIALIZATION' }))
     }
   })
 
-  it('shares no mutable object with another decoded value', () => {
+  it('two decoded values never share a mutable object', () => {
     const unused = Uint8Array.of(0xc1)
     const first = read(Codec.msgpack, unused) as Record<string, unknown>
     expect(() => Object.assign(first, { secret: 1 })).toThrow(TypeError)

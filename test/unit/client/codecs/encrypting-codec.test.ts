@@ -72,7 +72,7 @@ describe('encrypted values', () => {
   })
 
   it.each([64 * 1024 - 1, 64 * 1024, 16 * 1024, 16 * 1024 + 1, 5_000_000])(
-    'of %d bytes are decrypted into a buffer of their own',
+    'decryption gives a value of %d bytes its own buffer',
     async (length) => {
       const codec = await codecWith(['k1'])
       const bytes = new Uint8Array(randomBytes(length))
@@ -83,7 +83,7 @@ describe('encrypted values', () => {
   )
 
   it.each([1, 1000])(
-    'of %i words round-trip even if the key provider re-enters the codec during encryption',
+    'a text of %i words round-trips even if the key provider calls the codec during encryption',
     async (words) => {
       let codec: ValueCodec | undefined
       const keys = await ringOf(() => {
@@ -129,7 +129,7 @@ describe('encrypted values', () => {
     expect(decrypt(codec, { codec: kind, bytes })).toEqual({ name: 'Ada' })
   })
 
-  it('cannot be decrypted under another cache key, in another region, or as a message', async () => {
+  it('cannot be decrypted under another cache key, in another region, or as a published message', async () => {
     const codec = await codecWith(['k1'])
     const stored = encrypt(codec, 'balance: 5', 'account:1')
     expect(decrypt(codec, stored, 'account:1')).toBe('balance: 5')
@@ -139,11 +139,12 @@ describe('encrypted values', () => {
     expect(() => decrypt(codec, stored, 'account:1', new RegionHandle('default', 'ap:'))).toThrow(moved)
     const { codec: kind, bytes } = stored
     expect(() => codec.decodeMessage(kind, bytes, 0, bytes.length, REGION, 'account:1')).toThrow(moved)
-    // The prefix is part of the stored key, whether it comes from the region handle or is included in the key.
+    // Decryption depends on the full stored key, so it also succeeds if the caller puts the prefix in the key instead
+    // of using a region handle with a prefix.
     expect(decrypt(codec, stored, 'app:account:1', REGION.unprefixed)).toBe('balance: 5')
   })
 
-  it('cause an error that names the encryption key if the client does not have that key', async () => {
+  it('a client that lacks the encryption key names that key in its error', async () => {
     const stored = encrypt(await codecWith(['k1']), 'secret')
     const other = thrownBy(() => decrypt(new ValueCodec(FORM), stored))
     expect(other.message).toMatch(/encrypted with the key k1: connect with `encryption`/)
@@ -178,7 +179,7 @@ describe('nonces', () => {
     expect(seen.size).toBe(count)
   })
 
-  it('belong to a new data key once the rotation interval has passed', async () => {
+  it('the codec switches to a new data key once the rotation interval has passed', async () => {
     let nowMs = 0
     const codec = await codecWith(['k1'], { rotationMs: 1000, nowMs: () => nowMs })
     const dataKeyOf = ({ bytes }: Stored): string => nonceOf(bytes).slice(0, -4)
@@ -210,8 +211,8 @@ describe('a client that is migrating to encryption', () => {
   })
 })
 
-describe('a value whose encryption key is not known yet', () => {
-  it('is decrypted after the client fetches the key from the key provider', async () => {
+describe('an unknown encryption key', () => {
+  it('the client fetches the key from the key provider, and then decrypts the value', async () => {
     let ids = ['k1']
     const codec = await codecWith([], { keys: await ringOf(() => ids.map(keyNamed)) })
     const stored = encrypt(await codecWith(['k2']), { n: 2 })
@@ -222,7 +223,7 @@ describe('a value whose encryption key is not known yet', () => {
     expect(decrypt(codec, stored)).toEqual({ n: 2 })
   })
 
-  it('fails to decrypt, without another key fetch, once the key provider turns out not to have the key', async () => {
+  it('decryption fails without a second fetch if the key provider also lacks the key', async () => {
     const codec = await codecWith(['k1'])
     const stored = encrypt(await codecWith(['k2']), { n: 2 })
     const late = thrownBy(() => decrypt(codec, stored)) as KeyFetchNeeded

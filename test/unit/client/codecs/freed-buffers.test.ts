@@ -12,7 +12,7 @@ import { Codec } from '../../../../src/wire/operations.ts'
 
 const CAN_FREE = 'transfer' in ArrayBuffer.prototype
 
-describe.each([2000, 70_000])('the codec, for a compressed value of about %i bytes,', (length) => {
+describe.each([2000, 70_000])('a compressed value of about %i bytes', (length) => {
   const text = 'ab€'.repeat(length / 5)
   const arrays = {
     buffer: Buffer.alloc(length, 7),
@@ -35,7 +35,7 @@ describe.each([2000, 70_000])('the codec, for a compressed value of about %i byt
     ],
     ['a Buffer', 'msgpack', arrays.buffer, false],
     ['the views of a custom serializer', { encode: serialize, decode: deserialize }, arrays, false],
-  ])('keeps %s intact, and frees the unused buffers', async (_name, serializer, value, freesRaw) => {
+  ])('the codec frees its unused buffers without damaging %s', async (_name, serializer, value, freesRaw) => {
     const uncompress = vi.spyOn(lz4(), 'uncompressSync')
     onTestFinished(() => uncompress.mockRestore())
     const codec = new ValueCodec({ serializer, compressFromBytes: 1024, rawBytesMax: 2 ** 20 })

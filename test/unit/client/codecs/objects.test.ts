@@ -185,15 +185,15 @@ describe('encoding an object', () => {
   })
 })
 
-describe('named properties', () => {
-  it('of a regular expression match are stored', () => {
+describe('extra properties on built-in objects', () => {
+  it('the codec stores the named properties of a regular expression match', () => {
     const match = 'ab'.match(/(?<first>a)/) as RegExpMatchArray
     const read = roundTrip({ match }) as { match: RegExpMatchArray }
     expect([...read.match]).toEqual(['a', 'a'])
     expect(read.match).toMatchObject({ index: 0, input: 'ab', groups: { first: 'a' } })
   })
 
-  it('of subclasses of Array, Map and Set are stored, unless the property is a function', () => {
+  it('the codec stores the non-function properties of Array, Map and Set subclasses', () => {
     class Rows extends Array<number> {
       readonly columns = ['id']
       readonly release = (): void => {}
@@ -208,7 +208,7 @@ describe('named properties', () => {
     expect([index instanceof Map, index.get(1), index.of]).toEqual([true, 2, 'id'])
   })
 
-  it('of errors stay enumerable or non-enumerable', () => {
+  it('the codec preserves whether each property of an error is enumerable', () => {
     const invalid = Object.assign(new Error('invalid'), { errors: { name: 'missing' }, code: 5 })
     const read = roundTrip(invalid) as typeof invalid
     expect(Object.entries(read)).toEqual([
@@ -246,7 +246,7 @@ describe('values from another realm (VM context)', () => {
     deepStrictEqual(roundTrip({ a: [value] }), { a: [expected] })
   })
 
-  it('keep their class, cause and properties if they are errors', () => {
+  it('an error keeps its class, cause and properties', () => {
     const code = 'Object.assign(new RangeError("far", { cause: new Error("why") }), { limit: 5 })'
     const read = roundTrip(runInContext(code, realm)) as RangeError & { limit: number }
     expect(read).toBeInstanceOf(RangeError)
@@ -257,12 +257,12 @@ describe('values from another realm (VM context)', () => {
     expect(many.errors[0]).toBeInstanceOf(Error)
   })
 
-  it('round-trip correctly if they are invalid dates', () => {
+  it('an invalid date round-trips', () => {
     const read = roundTrip(runInContext('new Date(NaN)', realm)) as Date
     expect([read instanceof Date, read.getTime()]).toEqual([true, Number.NaN])
   })
 
-  it('are refused if they have no storable content, such as promises, weak maps and iterators', () => {
+  it('objects without storable content, such as promises and iterators, are refused', () => {
     for (const code of ['Promise.resolve()', 'new WeakMap()', '[1].values()', 'new Intl.Collator()']) {
       expect(() => roundTrip({ a: runInContext(code, realm) })).toThrowError(/^the value\.a is an? /)
     }

@@ -49,7 +49,7 @@ const anyValue = fc.letrec<{ value: unknown }>((tie) => ({
 })).value
 
 describe('PlainReader', () => {
-  it('decodes the output of msgpackr to the same values as msgpackr', () => {
+  it('decodes valid MessagePack to the same values as msgpackr does', () => {
     const reader = new PlainReader(readElement)
     fc.assert(
       fc.property(anyValue, (value) => {
@@ -60,7 +60,7 @@ describe('PlainReader', () => {
     )
   })
 
-  it('decodes damaged bytes like msgpackr, or returns `NOT_PLAIN`', () => {
+  it('either decodes damaged bytes as msgpackr does, or declines them with `NOT_PLAIN`', () => {
     const reader = new PlainReader(readElement)
     const damage = fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), {
       minLength: 1,
@@ -124,7 +124,7 @@ describe('PlainReader', () => {
     expect(roundTrip({ id: 1, name: 'n' }, reader)).toStrictEqual({ id: 1, name: 'n' })
   })
 
-  it('reads an array of differently shaped objects that spans several internal text-decoding chunks', () => {
+  it('reads a long array of objects that have differing properties and non-ASCII text', () => {
     const rows = Array.from({ length: 4000 }, (_, id) => ({
       id,
       name: `${id % 7 === 0 ? 'Größe' : 'product'} number ${id}`,

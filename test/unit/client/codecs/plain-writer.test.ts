@@ -56,7 +56,8 @@ const notPlain = fc.constantFrom(
   Symbol.iterator,
 )
 /**
- * Property names often come from a short list, so that objects share their first properties and differ in later ones.
+ * Generates property names, often from a short list. Many objects then share their first properties and differ only in
+ * later properties.
  */
 const name = fc.oneof(fc.constantFrom('id', 'name', 'names', '', '7', 'é', 'constructor'), fc.string(), text)
 const anyValue = fc.letrec<{ value: unknown }>((tie) => ({

@@ -9,8 +9,8 @@ function add(shapes: Shapes, parent: Shape, key: string): Shape | undefined {
 }
 
 /**
- * Returns the shape (cached list of property names) for `keys`. Builds enough objects with that shape to make `shapes`
- * generate a builder function for it.
+ * Returns the shape (cached list of property names) for `keys`, with a generated builder function. `shapes` generates
+ * builders only for frequently used shapes, so this helper first builds many objects.
  */
 function shapeWithBuilder(shapes: Shapes, keys: readonly string[], from: Shape = shapes.empty): Shape {
   const shape = keys.reduce((parent, key) => add(shapes, parent, key) as Shape, from)
@@ -20,7 +20,7 @@ function shapeWithBuilder(shapes: Shapes, keys: readonly string[], from: Shape =
 
 afterEach(() => vi.unstubAllGlobals())
 
-describe('Shapes', () => {
+describe('the cache of object shapes (lists of property names)', () => {
   it('generates a builder function that creates the correct object for any property names', () => {
     const hostile = fc.constantFrom(
       ...['"', '\\', '":v[0]};throw 1;({"', '\u2028', '\n', '*/', '`', '\\u005f_proto__', '__proto__ '],
@@ -48,7 +48,7 @@ describe('Shapes', () => {
     expect(add(shapes, shapes.empty, 'x'.repeat(65))).toBeUndefined()
   })
 
-  it('still builds objects if code generation is disallowed, and attempts code generation only once', () => {
+  it('still builds objects if the runtime forbids code generation', () => {
     let attempts = 0
     vi.stubGlobal(
       'Function',
@@ -69,7 +69,7 @@ describe('Shapes', () => {
     expect(attempts).toBe(1)
   })
 
-  it('limits its generated functions and cached shapes, and resets a full cache after 65,536 more names', () => {
+  it('has a limited size, and resets itself after 65,536 property names did not fit', () => {
     const shapes = new Shapes()
     const { empty } = shapes
     const all = [empty]
