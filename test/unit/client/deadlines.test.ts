@@ -122,7 +122,7 @@ describe('the timeout handling of the client', () => {
   })
 })
 
-describe('every call', () => {
+describe('the methods of the client', () => {
   type Make = (cache: Bench['cache'], options: CallOptions) => Promise<unknown>
   const reads: Record<string, Make> = {
     get: (cache, options) => cache.get('k', options),
@@ -198,7 +198,7 @@ describe('every call', () => {
 })
 
 describe('abort signals', () => {
-  it('reject a call at once if they are already aborted', async () => {
+  it('a call fails at once if its signal is already aborted', async () => {
     const { cache, failure, node } = await oneNode()
     const error = await failure(cache.set('k', 1, { signal: AbortSignal.abort('why') }))
     expect(error).toMatchObject({ code: 'ABORTED', cause: 'why' })
@@ -221,7 +221,7 @@ describe('abort signals', () => {
     expect(node.received.some((op) => op.key === 'gone')).toBe(false)
   })
 
-  it('fail a sent read with ABORTED and a sent write with OUTCOME_UNKNOWN, and cancel both on the node', async () => {
+  it('aborting fails a sent read with ABORTED, and a sent write with OUTCOME_UNKNOWN', async () => {
     const { cache, node, time } = await oneNode()
     node.behave = () => 'hold'
     const controller = new AbortController()
@@ -251,7 +251,7 @@ describe('abort signals', () => {
     expect(node.received).toHaveLength(sent)
   })
 
-  it('fail only the unfinished writes of an `mset`, while finished writes keep their results', async () => {
+  it('aborting an `mset` fails only its unfinished writes', async () => {
     const { cache, run, node, time } = await oneNode()
     node.behave = (op) => (op.key === 'held' ? 'hold' : undefined)
     const controller = new AbortController()

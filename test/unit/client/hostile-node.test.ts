@@ -9,7 +9,7 @@ const CODES =
   /^(PROTOCOL_ERROR|SERIALIZATION|OUTCOME_UNKNOWN|UNAVAILABLE|TIMEOUT|WRONG_CLUSTER|INTERNAL|[A-Z_]+)$/
 
 describe('a node that sends malformed responses', () => {
-  it('is disconnected: pending calls fail, and the next call succeeds on a new connection', async () => {
+  it('the client fails its pending calls, and opens a new connection for the next call', async () => {
     const { cache, run, failure, cluster, time } = await openBench({}, { nodes: 1 })
     const node = cluster.node(0)
     await run(cache.set('k', 1))
@@ -20,8 +20,8 @@ describe('a node that sends malformed responses', () => {
         return message
       }
     }
-    // The changes produce a wrong request id, a status that does not fit the operation, and a length beyond the end of
-    // the frame.
+    // Each function corrupts a response in one way: a wrong request id, a status that does not fit the operation, or a
+    // length beyond the end of the frame.
     const changes: ((body: Uint8Array) => void)[] = [
       (body) => body.fill(0xee, 5, 9),
       (body) => body.fill(2, 9, 10),

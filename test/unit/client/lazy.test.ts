@@ -60,7 +60,7 @@ const CALLS: readonly [string, (cache: Cache) => Promise<unknown>, unknown][] = 
 ]
 
 describe('a client that connects in the background', () => {
-  it.each(CALLS)('completes %s as soon as the cluster runs', async (_what, call, expected) => {
+  it.each(CALLS)('completes %s as soon as the cluster is up', async (_what, call, expected) => {
     const { cache, time, run, startCluster } = openLazyBench()
     expect(cache.status).toBe('connecting')
     const answer = call(cache)
@@ -72,7 +72,7 @@ describe('a client that connects in the background', () => {
   })
 
   it.each(CALLS)(
-    "fails %s at the call's timeout if no node is reachable, and fails later calls at once",
+    'lets %s time out if no node is reachable, and then fails further calls at once',
     async (_what, call) => {
       const { cache, cluster, time, failure, startCluster, run } = openLazyBench()
       const error = await failure(call(cache))

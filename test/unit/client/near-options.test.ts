@@ -14,13 +14,13 @@ describe('the options of near caches', () => {
     [{ maxStaleness: 1 }, /give '10ms' to '24h'/],
     [{ mode: 'push' }, /give 'invalidate' or 'update'/],
     [{ values: 'clone' }, /give 'copy', 'frozen' or 'shared'/],
-  ])('are refused if they are %j', (given, message) => {
+  ])('the invalid value %j is refused', (given, message) => {
     expect(() => resolveNearCache(given as never)).toThrow(message)
   })
 })
 
 describe('peek without a near cache', () => {
-  it('warns once, because it never finds anything', () => {
+  it('emits one warning, because `peek` cannot find a value without a near cache', () => {
     const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
     warnWithoutNearCache()
     warnWithoutNearCache()

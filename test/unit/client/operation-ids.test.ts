@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { OperationIds } from '../../../src/client/calls/operation-ids.ts'
 
 describe('operation ids', () => {
-  it('keep `firstIncomplete` at the id of the oldest unfinished write, in whatever order writes finish', () => {
+  it('`firstIncomplete` is always the id of the oldest unfinished write', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(99), { maxLength: 400 }), (choices) => {
         const ids = new OperationIds('0123456789abcdef')
@@ -25,7 +25,7 @@ describe('operation ids', () => {
     )
   })
 
-  it('can be issued only up to a limit while the oldest write stays unfinished', () => {
+  it('the client issues only a limited number of ids beyond its oldest unfinished write', () => {
     const ids = new OperationIds('0123456789abcdef')
     const first = ids.next()
     for (let i = 0; i < 10_000; i++) ids.finish(ids.next())

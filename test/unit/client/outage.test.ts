@@ -19,7 +19,7 @@ async function timed(bench: Bench, make: () => Promise<unknown>): Promise<{ ms: 
 
 const KEYS = Array.from({ length: 30 }, (_, i) => `k${i}`)
 
-describe('once no node has answered for a whole timeout', () => {
+describe('a cluster that has been unreachable for longer than the call timeout', () => {
   const ways: readonly [string, (bench: Bench) => void, (bench: Bench) => void][] = [
     [
       'because the nodes were killed',
@@ -49,8 +49,8 @@ describe('once no node has answered for a whole timeout', () => {
         expect(first.ended).toMatchObject({ code: expect.stringMatching(/^(TIMEOUT|UNAVAILABLE)$/) })
         expect(first.ms).toBeGreaterThan(1_850)
         expect(first.ms).toBeLessThan(2_050)
-        // The first call contacted only the key's primary. A second call gives the client time to probe the other
-        // nodes.
+        // Makes a second call, which gives the client time to notice that all nodes are down. The first call contacted
+        // only the key's primary.
         await timed(bench, () => cache.get('k'))
         expect(time.monotonicMs()).toBeLessThan(3_000)
         for (const make of [
@@ -100,14 +100,14 @@ describe('once no node has answered for a whole timeout', () => {
     expect(refused).toBeLessThanOrEqual(51)
   })
 
-  it('calls fail at once even when the clock shows fractions of a millisecond', async () => {
+  it('calls fail at once despite rounding errors in fractional clock readings', async () => {
     const bench = await openBench({}, { nodes: 1 })
     const { cache, cluster, time } = bench
     cluster.kill(0)
     await time.advance(4_000.1)
     expect(cache.status).toBe('disconnected')
-    // During this loop the clock passes several powers of two. Sums of fractional times can be rounded at those points,
-    // and the calls must still fail at once.
+    // The calls must fail at once despite floating-point rounding. This loop therefore takes the clock past several
+    // powers of two, where sums of fractional times can be rounded.
     while (time.monotonicMs() < 17_000) {
       const { ms, ended } = await timed(bench, () => cache.get('k'))
       expect({ ms, ended }).toMatchObject({ ms: 0, ended: { code: 'UNAVAILABLE' } })
@@ -115,7 +115,7 @@ describe('once no node has answered for a whole timeout', () => {
     }
   })
 
-  it('calls with a longer timeout of their own wait for the cluster', async () => {
+  it('a call with a longer custom timeout waits for the cluster to return', async () => {
     const bench = await openBench({}, { nodes: 2 })
     const { cache, cluster, time } = bench
     for (const i of [0, 1]) cluster.kill(i)
@@ -130,7 +130,7 @@ describe('once no node has answered for a whole timeout', () => {
     expect(await bench.run(early)).toMatchObject({ sequence: expect.any(Number) })
   })
 
-  it('the client stays disconnected from a restarted cluster until the topology lists the new node processes', async () => {
+  it('the client reports "connected" only once the topology lists the restarted nodes', async () => {
     const bench = await openBench({}, { nodes: 2 })
     const { cache, cluster, time } = bench
     for (const i of [0, 1]) cluster.kill(i)
@@ -210,7 +210,7 @@ describe('once no node has answered for a whole timeout', () => {
 })
 
 describe('a client that can still reach at least one node', () => {
-  it('has the status "degraded" if one node is dead, and lets calls for that node\'s keys wait for a failover', async () => {
+  it('reports "degraded" if one node is dead, while calls to that node wait for a failover', async () => {
     const bench = await openBench()
     const { cache, cluster, time } = bench
     await bench.run(cache.mset(KEYS.map((key) => [key, key] as const)))
@@ -224,7 +224,7 @@ describe('a client that can still reach at least one node', () => {
     expect(await timed(bench, () => cache.get(other))).toEqual({ ms: 0, ended: 'ok' })
   })
 
-  it("fails a call at once if the key's primary has been down for 10 s, and recovers when that node is back", async () => {
+  it("fails a call at once if the key's primary has been down for 10 s", async () => {
     const bench = await openBench({}, { nodes: 2 })
     const { cache, cluster, time } = bench
     await bench.run(cache.mset(KEYS.map((key) => [key, key] as const)))
@@ -298,7 +298,7 @@ describe('a client that can still reach at least one node', () => {
     expect(ms).toBe(0)
   })
 
-  it('does not report "disconnected" if all its calls go to one node and that node hangs', async () => {
+  it('does not report "disconnected" if the only node that it uses hangs', async () => {
     const bench = await openBench()
     const { cache, cluster } = bench
     const node = cluster.primaryOf('k')

@@ -18,8 +18,8 @@ class CountedHold implements ProcessHold {
   }
 }
 
-describe('a client without sockets keeps the process alive', () => {
-  it('while a call is pending, and at no other time', async () => {
+describe('a client without open sockets', () => {
+  it('keeps the process alive only while a call is pending', async () => {
     const { time, network, cluster, run, failure } = makeBench({ nodes: 1 })
     const processHold = new CountedHold()
     const ports = { clock: time, scheduler: time, random: new SeededRandom(1), dialer: network.dialer() }
@@ -39,7 +39,7 @@ describe('a client without sockets keeps the process alive', () => {
     expect(processHold.held).toBe(0)
   })
 
-  it('between the requests of a region-wide call such as `clear`', async () => {
+  it('keeps the process alive between the requests of a region-wide call such as `clear`', async () => {
     const { time, network, cluster, run } = makeBench({ nodes: 1, partitions: 64 })
     const processHold = new CountedHold()
     const ports = { clock: time, scheduler: time, random: new SeededRandom(1), dialer: network.dialer() }
@@ -47,7 +47,7 @@ describe('a client without sockets keeps the process alive', () => {
       openClient({ ...ports, processHold }, resolveSettings({ nodes: cluster.addresses })),
     )
     const node = cluster.node(0)
-    // Every partition refuses its first request, so that each step needs a retry and takes time.
+    // The node refuses the first request for each partition, so that `clear` spends time waiting for retries.
     let requests = 0
     node.behave = () => (requests++ % 32 < 16 ? 'NOT_READY' : undefined)
     let isOver = false
@@ -66,7 +66,7 @@ describe('a client without sockets keeps the process alive', () => {
     expect(processHold.held).toBe(0)
   })
 
-  it('while a call waits for a retry, including a write of a large value', async () => {
+  it('keeps the process alive while a call waits for a retry', async () => {
     const { time, network, cluster, run } = makeBench({ nodes: 1 })
     const processHold = new CountedHold()
     const ports = { clock: time, scheduler: time, random: new SeededRandom(1), dialer: network.dialer() }

@@ -41,7 +41,7 @@ describe('the retry logic of the client', () => {
     'NOT_ENOUGH_REPLICAS',
     'CLOSED',
   ] as const) {
-    it(`retries a write that was refused with ${code}, with the same operation id`, async () => {
+    it(`reuses the operation id when it retries a write after ${code}`, async () => {
       const { cache, run, cluster } = await openBench({}, { nodes: 1 })
       const node = singleNodeOf(cluster.nodes)
       let refusals = 2
@@ -170,7 +170,7 @@ describe('the retry logic of the client', () => {
     expect(second.received).toHaveLength(1)
   })
 
-  it('keeps the original session id and counter of a write that is retried on another node', async () => {
+  it('keeps the session id and operation id of a write when retrying on another node', async () => {
     const { cache, run, cluster } = await openBench({}, { nodes: 2, partitions: 1 })
     const [first, second] = cluster.nodes
     if (first === undefined || second === undefined) throw new Error('two nodes')
@@ -249,7 +249,7 @@ describe('a restarted node', () => {
     return { ...bench, node, own, other }
   }
 
-  it('gets no requests, so calls for the keys that it was primary of fail with NO_ROLE at their timeout', async () => {
+  it("calls for the node's former keys are not sent, and fail with NO_ROLE at their timeout", async () => {
     const { cache, run, failure, node, own, other, time } = await restarted()
     const before = time.monotonicMs()
     const calls = [cache.get(own), cache.set(own, 1), cache.increment(own), cache.mget(keys), cache.keys()]
@@ -287,7 +287,7 @@ describe('a restarted node', () => {
     expect(node.received).toHaveLength(1)
   })
 
-  it('is reconnected to without backoff once a newer topology lists its new incarnation', async () => {
+  it("the client reconnects without backoff once the topology lists the node's new incarnation", async () => {
     const { cache, run, cluster, time } = await openBench()
     const node = cluster.node(0)
     const own = keys.find((key) => cluster.primaryOf(key) === node) as string
@@ -311,7 +311,7 @@ describe('a restarted node', () => {
     expect(time.monotonicMs() - before).toBeLessThan(50)
   })
 
-  it('gets no further retries of calls that it refused before the client noticed the restart', async () => {
+  it('the client stops resending refused calls to the node once it notices the restart', async () => {
     const { cache, cluster, failure, run, time } = await openBench()
     await run(cache.mset(keys.map((key) => [key, key] as const)))
     const node = cluster.node(0)
@@ -334,7 +334,7 @@ describe('a restarted node', () => {
     expect(node.received.filter((op) => op.opcode === Opcode.set && op.key === own[1])).toHaveLength(2)
   })
 
-  it('makes calls wait until it has learned the topology', async () => {
+  it('calls wait until the node has learned the topology', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
     const node = singleNodeOf(cluster.nodes)
     node.notReady = true
@@ -358,7 +358,7 @@ describe('a restarted node', () => {
 })
 
 describe('replica reads', () => {
-  it('are answered by another replica if the chosen replica dies while they are queued', async () => {
+  it('a queued read goes to another replica if the chosen replica dies', async () => {
     const { cache, cluster, run, time } = await openBench()
     await run(cache.set('k', 'v'))
     const primary = cluster.primaryOf('k')
@@ -428,7 +428,7 @@ describe('connecting', () => {
   })
 
   for (const epoch of [1, 2]) {
-    it(`refuses a recreated cluster whose id arrives only after the handshake, in a topology of epoch ${epoch}`, async () => {
+    it(`refuses a recreated cluster that sends its id only after the handshake (topology epoch ${epoch})`, async () => {
       const { cache, run, failure, cluster, time } = await openBench({ newCluster: 'refuse' }, { nodes: 1 })
       const node = singleNodeOf(cluster.nodes)
       await run(cache.set('k', 1))

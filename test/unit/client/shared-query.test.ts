@@ -16,7 +16,7 @@ function databaseThatTakes(queryMs: number) {
       counts.running--
     },
   })
-  /** Resolves to how long the request has waited for the start of its query. */
+  /** Requests `key`, and resolves to the time that the request waited for its database query to start. */
   const request = async (key: string): Promise<number> => {
     const startMs = time.monotonicMs()
     await query.add(key, undefined)

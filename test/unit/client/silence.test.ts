@@ -85,7 +85,7 @@ function run(loop: Loop, step: Step): void {
 }
 
 describe('SilenceMeter', () => {
-  it('reports a node as silent only if a request is unanswered for a whole timeout, not counting event-loop stalls', () => {
+  it('reports a node as silent only after a whole timeout without an answer, excluding event-loop stalls', () => {
     let silences = 0
     fc.assert(
       fc.property(steps, (all: Step[]) => {
@@ -133,7 +133,7 @@ describe('SilenceMeter', () => {
     }
   })
 
-  it('restarts the timeout of a silent node when another node answers again after a full outage', () => {
+  it('gives the remaining silent nodes a new timeout when the first node returns from a full outage', () => {
     const loop = new Loop(2)
     const [first, second] = loop.nodes as [Node, Node]
     first.unansweredSinceMs = 0

@@ -1,4 +1,4 @@
-/** Tests the calls that are still unanswered by a primary when another node replaces that primary. */
+/** Tests what happens to unanswered calls when another node replaces their primary. */
 
 import { describe, expect, it } from 'vitest'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
@@ -59,7 +59,7 @@ async function hungPrimary(
 }
 
 describe('a call that a hung primary has not answered', () => {
-  it('is resent to the new primary at once, with the same operation id if it is a write', async () => {
+  it('is resent to the new primary at once, and a write keeps its operation id', async () => {
     const { cache, run, first, second, succeed, time } = await hungPrimary()
     const calls = [cache.set('k', 1), cache.get('k'), cache.mset({ a: 1, b: 2 }), cache.clear()]
     await time.advance(500)
@@ -100,8 +100,8 @@ describe('a call that a hung primary has not answered', () => {
     const settled = await Promise.race([sum, read, values, outcomes, group, time.advance(10)])
     expect(settled).toBeUndefined()
     second.behave = undefined
-    // The second node never answers the calls that it holds, so its streams are closed to make the client resend all
-    // calls.
+    // Closes the second node's streams to make the client resend all calls. The fake node would otherwise never answer
+    // the calls that it is holding back.
     for (const stream of second.streams) stream.close(true)
     // The fake node does not deduplicate by operation id, so it applies all three attempts.
     expect(await run(sum)).toBe(15)

@@ -4,8 +4,8 @@ import { resolveTls, type TlsOptions } from '../../../src/client/options/tls-opt
 const VARIABLES = { RINGCACHE_CA: 'ca.crt', RINGCACHE_CERT: 'own.crt', RINGCACHE_KEY: 'own.key' }
 const FILES = { ca: 'ca.crt', cert: 'own.crt', key: 'own.key' }
 
-describe('the option tls', () => {
-  it('is enabled if it is given or one of its environment variables is set', () => {
+describe('the `tls` option', () => {
+  it('the client uses TLS if the option or a TLS environment variable is set', () => {
     expect(resolveTls(undefined, {})).toBeUndefined()
     expect(resolveTls(undefined, { RINGCACHE_CA: '' })).toBeUndefined()
     expect(resolveTls(undefined, { RINGCACHE_CA: 'ca.crt' })).toEqual({ ca: 'ca.crt' })

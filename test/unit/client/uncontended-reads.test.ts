@@ -8,7 +8,7 @@ interface Read {
   ticket?: UncontendedRead<Read>
 }
 
-test('`UncontendedReads.take` delivers all pending reads with the given `keySlot` exactly once and in order', () => {
+test('`UncontendedReads.take` delivers each pending read of a hash bucket exactly once and in order', () => {
   const step = fc.record({
     action: fc.constantFrom('add', 'pass', 'answer', 'take'),
     count: fc.oneof(fc.nat(5), fc.nat(900)),

@@ -13,7 +13,7 @@ const REFUSALS: readonly ErrorCode[] = [
 ]
 
 it.each(REFUSALS)(
-  'a sent write fails with OUTCOME_UNKNOWN even if the next stream to its node is refused with %s',
+  'a sent write fails with OUTCOME_UNKNOWN even if the reconnection is refused with %s',
   async (code) => {
     const { cache, cluster, network, failure, time } = await openBench({}, { nodes: 1 })
     const node = cluster.node(0)

@@ -7,7 +7,7 @@ access: [{ pattern: 'a*', permissions: [read], roles: [web] }]
 `
 const SURROUNDINGS = { variables: {}, home: '/people/me', memoryBytes: 2 ** 40 }
 
-it('access rules are refused unless callers can authenticate', () => {
+it('a configuration with access rules is refused if callers have no way to authenticate', () => {
   expect(() => parseClusterConfig(RULES, 'c.yaml', SURROUNDINGS)).toThrow('would deny all callers')
   const config = parseClusterConfig(`${RULES}tls: {}\n`, 'c.yaml', SURROUNDINGS)
   expect(config.access).toHaveLength(1)

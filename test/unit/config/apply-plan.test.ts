@@ -16,7 +16,7 @@ function clusterOf({ access, regions, groups }: Applied): LiveSettings {
   }
 }
 
-describe('the plan that applies the access rules of cluster.yaml to a running cluster', () => {
+describe('applying the access rules of cluster.yaml to a running cluster', () => {
   const rule: fc.Arbitrary<AccessRule> = fc.record({
     pattern: fc.constantFrom('*', 'user:*'),
     regions: fc.shuffledSubarray(['a', 'b']),
@@ -31,7 +31,7 @@ describe('the plan that applies the access rules of cluster.yaml to a running cl
     )
   const applied = (access: readonly AccessRule[]): Applied => ({ access, regions: [], groups: [] })
 
-  it('changes only the grants that were edited in the file, and no step adds or removes any other grant', () => {
+  it('changes only the permissions that were edited in the file, even in intermediate steps', () => {
     fc.assert(
       fc.property(rules, rules, fc.option(rules, { nil: undefined }), (wanted, used, earlier) => {
         const [now, had, before] = [grantsOf(wanted), grantsOf(used), grantsOf(earlier ?? used)]
@@ -60,7 +60,7 @@ describe('the plan that applies the access rules of cluster.yaml to a running cl
   })
 })
 
-describe('the plan that applies the regions of cluster.yaml to a running cluster', () => {
+describe('applying the regions of cluster.yaml to a running cluster', () => {
   const earlier = fileWith({ regions: { pages: { ttl: '1s' }, old: {} } })
 
   it('creates a placement group before the region that uses it, and drops no region', () => {
@@ -74,7 +74,7 @@ describe('the plan that applies the regions of cluster.yaml to a running cluster
     ])
   })
 
-  it('keeps changes made by CLI commands if the previous file is given, and reverts them otherwise', () => {
+  it('keeps changes made through the CLI only if the previous cluster.yaml is given for comparison', () => {
     const used = clusterOf(fileWith({ regions: { pages: { ttl: '1s', policy: 'fifo' } } }))
     const wanted = fileWith({ regions: { pages: {}, old: {} } })
     const altered = { kind: 'alter region', name: 'pages', group: 'default' }

@@ -53,7 +53,7 @@ describe('a file saved by a text editor', () => {
     ['lines of Windows', Buffer.from(text.replaceAll('\n', '\r\n'))],
     ['lines of old Macs', Buffer.from(text.replaceAll('\n', '\r'))],
     ['Windows-1252 in a comment', Buffer.from(text.replace('€', ''), 'latin1')],
-  ])('gives the same configuration in this format: %s', async (_, bytes) => {
+  ])('gives the same configuration regardless of its encoding: %s', async (_, bytes) => {
     expect(await load(bytes)).toEqual(await load(Buffer.from(text)))
   })
 
@@ -64,7 +64,7 @@ describe('a file saved by a text editor', () => {
       Buffer.concat([Buffer.from(`${NODES}name: Gr`), Buffer.from([0x94, 0xe1]), Buffer.from('e')]),
       'code page 850 or 437 (DOS)',
     ],
-  ])('is refused if a value is not valid UTF-8, and the error names the likely encoding: %s', async (_, bytes, encoding) => {
+  ])('invalid UTF-8 causes an error that names the likely encoding: %s', async (_, bytes, encoding) => {
     await expect(load(bytes)).rejects.toThrow(
       `c.yaml:4:9: this character is not valid UTF-8. The file is probably in ${encoding}: save it as UTF-8`,
     )
@@ -160,21 +160,21 @@ describe('a common YAML pitfall', () => {
   })
 })
 
-describe('a valid value that is probably a mistake', () => {
-  it('causes a warning if it is more memory than the machine or container has', () => {
+describe('suspicious configuration values', () => {
+  it('a memory limit above the memory of the machine or container causes a warning', () => {
     expect(parse(`${NODES}memory: { limit: 2gb }`).warnings).toEqual([])
     expect(parse(`${NODES}memory: { limit: 3gb }`).warnings).toEqual([
       'c.yaml:4:18: memory.limit is 3072mb, but this machine or container has 2048mb: the system may kill the process before the limit is reached. Write 1536mb or less',
     ])
   })
 
-  it('causes a warning if it looks like a time to live in seconds without a unit', () => {
+  it('a small time to live without a unit causes a warning, because seconds were probably meant', () => {
     expect(parse(`${NODES}regions: { a: { ttl: 60 }, b: { ttl: 60s }, c: { ttl: none } }`).warnings).toEqual([
       'c.yaml:4:22: regions.a.ttl is 60 milliseconds. Write 60s if you mean seconds',
     ])
   })
 
-  it.each(['0.0.0.0', '[::]'])('causes a warning if it is the wildcard address %s in a single-node cluster', (host) => {
+  it.each(['0.0.0.0', '[::]'])('the wildcard address %s causes a warning in a single-node cluster', (host) => {
     expect(parse(`insecure: true\nnodes: [{ id: a, address: '${host}:7401' }]`).warnings).toEqual([
       expect.stringContaining('insecure is true, and nodes listen on non-loopback addresses'),
       expect.stringContaining(
@@ -184,7 +184,7 @@ describe('a valid value that is probably a mistake', () => {
   })
 
   it.each(['0.0.0.0', '[::]'])(
-    'is refused if it is the wildcard address %s in a cluster with several nodes',
+    'the wildcard address %s is refused in a cluster with several nodes',
     (host) => {
       const text = `insecure: true\n${NODES.replace('127.0.0.1:7401', `${host}:7401`)}`
       expect(() => parse(text)).toThrow(

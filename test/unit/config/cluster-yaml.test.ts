@@ -31,7 +31,7 @@ describe('a valid cluster.yaml', () => {
     ['memory: { limit: 4gb }', 16_384],
     ['memory: { limit: 64gb }', 50_000],
     ['memory: { limit: 4gb }\nlimits: { streams: 10 }', 10],
-  ])('with %j allows %i streams', (text, streams) => {
+  ])('the setting %j results in a limit of %i streams', (text, streams) => {
     expect(accepted(text).limits.streamsMax).toBe(streams)
   })
 
@@ -105,7 +105,7 @@ describe('a valid cluster.yaml', () => {
     })
   })
 
-  it('turns its maintenance tasks into jobs', () => {
+  it('the parser turns maintenance tasks into scheduled jobs', () => {
     const { jobs } = accepted(`
 regions: { sessions: {} }
 maintenance:
@@ -130,7 +130,7 @@ maintenance:
     ])
   })
 
-  it('is included in the repository root as an example', () => {
+  it('the example file in the repository root is valid', () => {
     const root = resolve(import.meta.dirname, '../../..')
     const config = parseClusterConfig(readFileSync(join(root, 'cluster.yaml'), 'utf8'), 'cluster.yaml')
     expect(config.nodes.map(({ address }) => address)).toEqual([
@@ -180,7 +180,7 @@ regions:
     ])
   })
 
-  it('yields a region list that starts with the default region, whatever the order in the file', () => {
+  it('the parser lists the default region first, whatever the order in the file', () => {
     const config = accepted('regions: { z: {}, default: { ttl: 1m }, a: {} }')
     expect(config.regions.map(({ name, ttlMs }) => [name, ttlMs])).toEqual([
       ['default', 60_000],
@@ -228,7 +228,7 @@ regions:
   })
 })
 
-describe('a mistake in the cluster configuration', () => {
+describe('the error message for an invalid cluster configuration', () => {
   // Each case has a description, the YAML to append after the nodes, the expected line and column, and a part of the
   // expected message.
   const cases: readonly (readonly [string, string, string, string])[] = [
@@ -417,14 +417,14 @@ describe('a mistake in the cluster configuration', () => {
     ],
   ]
 
-  it.each(cases)('is reported with its line and column: %s', (_, text, where, said) => {
+  it.each(cases)('gives the line and column of the problem: %s', (_, text, where, said) => {
     const lines = errorLinesOf(NODES + text)
     expect(lines).toHaveLength(1)
     expect(lines[0]).toContain(said)
     expect(lines[0]).toMatch(new RegExp(`^c\\.yaml:${where}: `))
   })
 
-  it("is reported with the node's index if it is in the list of nodes", () => {
+  it('gives the list index of an invalid node', () => {
     expect(
       errorLinesOf('nodes:\n  - id: a\n    address: 127.0.0.1\n  - id: a b\n    address: 127.0.0.1:0'),
     ).toEqual([
@@ -434,7 +434,7 @@ describe('a mistake in the cluster configuration', () => {
     ])
   })
 
-  it('is reported at the enclosing map if it is a missing option', () => {
+  it('points to the enclosing YAML map if an option is missing', () => {
     expect(errorLinesOf('nodes:\n  - id: a')).toEqual([
       expect.stringMatching(/^c\.yaml:2:5: nodes\[0\]\.address is missing; allowed: host:port/),
     ])
@@ -443,7 +443,7 @@ describe('a mistake in the cluster configuration', () => {
     ])
   })
 
-  it('is reported with the conflicting node if it is a duplicate id or address', () => {
+  it('names the conflicting node if an id or address is used twice', () => {
     const text = NODES.replace('id: c', 'id: a').replace(':7403', ':7402')
     expect(errorLinesOf(text)).toEqual([
       expect.stringMatching(/^c\.yaml:4:11: nodes\[2\]\.id is "a", but nodes\[0\] already has this id/),
@@ -468,11 +468,11 @@ describe('a mistake in the cluster configuration', () => {
     ['two documents', 'name: a\n---\nname: b\n', 'c.yaml:2:'],
     ['an unknown tag', 'name: !!js/function a\n', 'c.yaml:1:7: Unresolved tag'],
     ['an unknown anchor', 'name: *nothing\n', 'c.yaml:1:7: '],
-  ])('is reported if it concerns the syntax or structure of the YAML: %s', (_, text, said) => {
+  ])('describes invalid YAML syntax or structure: %s', (_, text, said) => {
     expect(errorLinesOf(text).join('\n')).toContain(said)
   })
 
-  it('is reported if YAML aliases expand exponentially', () => {
+  it('reports YAML aliases that expand exponentially', () => {
     const bomb = ['a: &a [x, x, x, x, x, x, x, x, x, x]']
     for (const [previous, next] of ['ab', 'bc', 'cd', 'de', 'ef'].map((pair) => [pair[0], pair[1]])) {
       bomb.push(`${next}: &${next} [${Array(10).fill(`*${previous}`).join(', ')}]`)
@@ -480,7 +480,7 @@ describe('a mistake in the cluster configuration', () => {
     expect(errorLinesOf(bomb.join('\n'))[0]).toMatch(/alias/i)
   })
 
-  it('is reported together with all other mistakes, up to 20', () => {
+  it('lists up to 20 problems at once', () => {
     expect(errorLinesOf(`${NODES}name: 1\nlog: { level: x }\nlimits: { key: 2kb }`)).toHaveLength(3)
     const many = Array.from({ length: 30 }, (_, i) => `  r${i}: { size: x }`).join('\n')
     const lines = errorLinesOf(`${NODES}regions:\n${many}`)
@@ -488,15 +488,15 @@ describe('a mistake in the cluster configuration', () => {
     expect(lines[20]).toBe('… and 10 more')
   })
 
-  it('is reported without a line number if the configuration is given as an object', () => {
+  it('has no line number if the configuration is given as an object', () => {
     expect(() => resolveClusterConfig({ nodes: [] }, 'options')).toThrow(
       /^options: nodes is an empty list; allowed/,
     )
   })
 })
 
-describe('a file on disk', () => {
-  it('resolves relative data folders against its own folder', async () => {
+describe('loading a configuration file', () => {
+  it('resolves relative data folders against the folder of the file', async () => {
     const folder = folderForTest()
     const file = join(folder, 'my.yaml')
     await writeFile(
@@ -507,7 +507,7 @@ describe('a file on disk', () => {
     expect(config.nodes.map(({ dataDir }) => dataDir)).toEqual([join(folder, 'data/a'), '/var/b'])
   })
 
-  it('is reported with its absolute path when it cannot be read', async () => {
+  it('reports the absolute path of a file that cannot be read', async () => {
     await expect(loadClusterConfig('no-such-folder/c.yaml')).rejects.toThrow(
       new RegExp(`^the configuration ${resolve('no-such-folder/c.yaml')} cannot be read`),
     )
@@ -528,7 +528,7 @@ describe('the address that a node listens on', () => {
   const file = (...nodes: string[]) =>
     `nodes:\n${nodes.map((node, i) => `  - { id: n${i}, ${node} }\n`).join('')}`
 
-  it('may be the same for containers that are mapped to different ports of one machine', () => {
+  it('containers may listen on the same address if they are mapped to different host ports', () => {
     const nodes = [7401, 7402].map(
       (port) => `address: '10.0.0.1:${port}', listen: '0.0.0.0:7401', http: '0.0.0.0:7501'`,
     )
@@ -538,7 +538,7 @@ describe('the address that a node listens on', () => {
     ])
   })
 
-  it('needs TLS or `insecure: true` if it is not loopback, whatever address the node advertises', () => {
+  it('a non-loopback address needs TLS or `insecure: true`, even if the advertised address is loopback', () => {
     const open = file("address: '127.0.0.1:7401', listen: '0.0.0.0:7401'")
     expect(errorLinesOf(open).join()).toMatch(/listen.*not a loopback address/)
     expect(parseClusterConfig(`insecure: true\n${open}`, 'c.yaml').warnings.join()).toContain('non-loopback')
