@@ -12,7 +12,7 @@ function read(text: string, memoryMib: number, nodeCount?: number) {
   )
 }
 
-describe('the default of memory.limit', () => {
+describe('the default `memory.limit`', () => {
   it.each([
     [1024, 8192, 1],
     [1024, 1152, 1],
@@ -22,7 +22,7 @@ describe('the default of memory.limit', () => {
     [1024, 3200, 3],
     [640, 2048, 3],
   ])(
-    'is %i MB if %i MB are available for %i nodes, and acts like an explicit limit',
+    'is %i MB on a machine with %i MB and %i nodes',
     (limitMib, memoryMib, nodeCount) => {
       const { memoryChoice, ...config } = read('', memoryMib, nodeCount)
       expect(config).toEqual(read(`memory: { limit: ${limitMib}mb }`, 8192))
@@ -33,7 +33,7 @@ describe('the default of memory.limit', () => {
   it.each([
     [100, 1, 256],
     [400, 3, 512],
-  ])('is 128 MB with a warning if %i MB are too little for %i nodes', (memoryMib, nodeCount, neededMib) => {
+  ])('falls back to 128 MB with a warning if a machine with %i MB is too small for %i nodes', (memoryMib, nodeCount, neededMib) => {
     expect(read('', memoryMib, nodeCount)).toMatchObject({
       memory: { limitBytes: 128 * MIB },
       memoryChoice: { level: 'warn', message: expect.stringContaining(`provide at least ${neededMib}mb`) },
@@ -51,7 +51,7 @@ describe('the default of memory.limit', () => {
     expect(warnings).toEqual([expect.stringContaining('is 1024mb, but this machine or container has 512mb')])
   })
 
-  it('reduces a configured `replication.backlog` only if the backlog would take more than half of the limit', () => {
+  it('a configured `replication.backlog` is capped at half of the default limit', () => {
     expect(read('replication: { backlog: 150mb }', 512, 1).replication.backlogBytes).toBe(150 * MIB)
     expect(read('replication: { backlog: 512mb }', 512, 1)).toMatchObject({
       replication: { backlogBytes: 192 * MIB },
@@ -60,13 +60,13 @@ describe('the default of memory.limit', () => {
   })
 
   it.each(['', 'replication: { backlog: 512mb }'])(
-    'keeps the backlog large enough for the largest value, with the setting "%s"',
+    'the replication backlog can still hold the largest allowed value (extra setting: "%s")',
     (text) => {
       expect(read(`limits: { value: 64mb }\n${text}`, 100, 1).replication.backlogBytes).toBe(64 * MIB)
     },
   )
 
-  it.each([512, 8192])('does not affect the validation of `replication.backlog` on a machine with %i MB', (memoryMib) => {
+  it.each([512, 8192])("an oversized `replication.backlog` is refused regardless of the machine's memory (%i MB)", (memoryMib) => {
     expect(() => read('replication: { backlog: 513mb }', memoryMib, 1)).toThrow('more than half')
   })
 })

@@ -28,7 +28,7 @@ function createdWith(more: object = {}): Topology {
 }
 
 describe('placement groups', () => {
-  it('cap their default replication factor, and the `minInSync` of write-behind regions, at their node count', () => {
+  it("a group's node count caps its default replication factor and the `minInSync` of its write-behind regions", () => {
     const { groups, regions } = configOf({
       groups: { lone: { nodes: ['n1'] }, wide: { partitions: 7 }, default: { nodes: ['n0', 'n2'] } },
       regions: { carts: { group: 'lone', write: 'behind' } },
@@ -49,17 +49,17 @@ describe('placement groups', () => {
     [{ groups: { a: { partitions: 65_536 } } }, 'in all are allowed'],
     [{ regions: { r: { group: 'a' } } }, 'there is no such group'],
     [{ groups: { a: { factor: 1 } }, regions: { r: { group: 'a', minInSync: 2 } } }, 'always be rejected'],
-  ])('are refused if they are configured as %j', (more, reason) => {
+  ])('the invalid configuration %j is refused', (more, reason) => {
     expect(() => configOf(more)).toThrow(reason)
   })
 })
 
-describe('the reported differences between cluster.yaml and a running cluster', () => {
+describe('comparing cluster.yaml with a running cluster', () => {
   const tls = { clients: 'certificate-or-token' }
   const maintenance = { tasks: [{ type: 'compact' }] }
   const access = [{ pattern: '*', permissions: ['read'], roles: ['web'] }]
 
-  it('are empty if the cluster was created from the file', () => {
+  it('finds no differences if the cluster was created from the file', () => {
     const regions = { r: { group: 'a', write: 'behind', size: '1mb' } }
     const more = { tls, access, maintenance, groups: { a: { nodes: ['n1', 'n0'] } }, regions }
     expect(differences(configOf(more), createdWith(more))).toEqual([])
@@ -103,13 +103,13 @@ describe('the reported differences between cluster.yaml and a running cluster', 
     ],
     [{}, { maintenance }, 'info', 'ringcache jobs apply'],
     [{}, { tls, access }, 'info', 'ringcache access allow'],
-  ])('include advice for the file %j and a cluster created with %j', (file, cluster, severity, advice) => {
+  ])('gives advice if the file has %j but the cluster was created with %j', (file, cluster, severity, advice) => {
     expect(differences(configOf(file), createdWith(cluster))).toEqual([
       { severity, text: expect.stringContaining(advice) },
     ])
   })
 
-  it('name the edited sections that need a node restart, without showing their values', () => {
+  it('names the edited YAML sections that need a node restart, without showing their values', () => {
     const edited = configOf({ memory: { limit: '2gb' }, replication: { factor: 2, onMajorityLoss: 'block' } })
     expect(edits(edited, configOf(), 'n0')[0]?.text).toMatch(/^was edited in memory, replication since n0/)
     expect(edits(configOf({ regions: { r: {} } }), configOf(), 'n0')).toEqual([])

@@ -25,7 +25,7 @@ function mistake(text: string, variables: Variables = {}): string {
   return 'none'
 }
 
-describe('the secret of the cluster in the configuration', () => {
+describe('the configured cluster secret', () => {
   it('can be set in the file or in an environment variable', () => {
     expect(peers('')).toEqual({ secrets: [], isOptional: false })
     expect(peers(`auth: { secret: ${GOOD} }`)).toEqual({ secrets: [GOOD], isOptional: false })

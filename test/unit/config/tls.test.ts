@@ -7,7 +7,7 @@ const NON_LOOPBACK_NODES = "nodes: [{ id: a, address: '10.0.0.1:7401' }]\n"
 
 const parse = (text: string): ReturnType<typeof parseClusterConfig> => parseClusterConfig(text, 'c.yaml')
 
-describe('the section tls', () => {
+describe('the `tls` section of cluster.yaml', () => {
   it("takes each node's files from `folder`, or from explicit paths", () => {
     const inFolder = parse(`${LOCAL}tls: { folder: pki/ }`).tls as TlsConfig
     expect(certificatesOf(inFolder, 'a')).toEqual({ ca: 'pki/ca.crt', cert: 'pki/a.crt', key: 'pki/a.key' })

@@ -5,8 +5,8 @@ const low = { round: 1, proposer: 'a/1' }
 const high = { round: 1, proposer: 'b/1' }
 const value = new Uint8Array([1])
 
-describe('a voter', () => {
-  it('votes only on the slot after its known epoch, and answers "decided" or "behind" for other slots', () => {
+describe('a Paxos acceptor', () => {
+  it('votes only on the next undecided slot, and answers "decided" or "behind" for other slots', () => {
     const voter = new Acceptor('v', 4)
     expect(voter.prepare(5, low)).toMatchObject({ vote: { kind: 'promised' }, persist: true })
     expect(voter.prepare(4, low)).toMatchObject({ vote: { kind: 'decided', epoch: 4 }, persist: false })

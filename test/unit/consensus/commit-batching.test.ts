@@ -27,7 +27,7 @@ describe('the delay for batching topology changes', () => {
     }
   })
 
-  it("is short for a primary handover, and zero if the partition's takeover is unfinished", () => {
+  it('is short for a handover of the primary role, and zero during an unfinished takeover', () => {
     const settled = makeTopology({ nodes: 4, partitions: 1024 })
     expect(pauseMs(settled, HANDOVER)).toBeGreaterThan(0)
     expect(pauseMs(settled, HANDOVER)).toBeLessThan(100)

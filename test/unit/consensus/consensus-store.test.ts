@@ -45,7 +45,7 @@ describe('ConsensusStore', () => {
     ])
   })
 
-  it('retries a failed topology write when it saves the acceptor state of the next slot', async () => {
+  it('retries a failed topology write when it saves its vote for the next Paxos slot', async () => {
     const disk = new MemoryStore()
     let fails = true
     const store = await ConsensusStore.open(
@@ -81,7 +81,7 @@ describe('ConsensusStore', () => {
   })
 })
 
-describe('topology records in which only partitions changed', () => {
+describe('storing topologies that differ only in their partitions', () => {
   const LEVEL = 4
   const encode = (topology: Topology) => () => encodeTopology(topology, 'node')
 
@@ -102,7 +102,7 @@ describe('topology records in which only partitions changed', () => {
     return records
   }
 
-  it('are restored after a restart at any point, whichever writes failed', async () => {
+  it('the store restores the topology after a restart, even if some disk writes failed', async () => {
     const records = history(200)
     await fc.assert(
       fc.asyncProperty(
@@ -149,7 +149,7 @@ describe('topology records in which only partitions changed', () => {
     )
   })
 
-  it('are stored as small deltas, and outdated deltas are removed', async () => {
+  it('the store writes small deltas, and removes outdated deltas', async () => {
     const disk = new MemoryStore()
     const store = await ConsensusStore.open(disk, new SeededRandom(1))
     for (const topology of history(200)) await store.saveRecord(topology, encode(topology), { sync: false })

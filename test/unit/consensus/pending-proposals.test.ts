@@ -7,8 +7,8 @@ import { makeTopology } from '../../support/clusters/topologies.ts'
 
 const pause: TopologyChange = { kind: 'RingPaused', paused: true }
 
-describe('proposals', () => {
-  it('are sent at once, and resent to the next voter until they have a result', () => {
+describe('proposed topology changes', () => {
+  it('are sent at once, and resent to one voter after another until the outcome is known', () => {
     const proposals = new PendingProposals(new SeededRandom(1))
     proposals.add(pause, 0)
     proposals.add({ kind: 'RingPaused', paused: true }, 0)
@@ -27,7 +27,7 @@ describe('proposals', () => {
     expect([...proposals.due(710)]).toEqual([[1, [pause]]])
   })
 
-  it('end when they are committed, no longer apply, are dropped, or expire', () => {
+  it('stop being pending once they are committed, obsolete, dropped or expired', () => {
     const topology = makeTopology({ nodes: 3 })
     const next = applyAll(topology, [pause]).topology
     const ends: ProposalEnd[] = []

@@ -9,8 +9,8 @@ function hear(contact: VoterContact, answer: Contacted, epoch: number, voters: s
   contact.review(epoch, voters)
 }
 
-describe("a node's contact with the voters", () => {
-  it('is confirmed once a majority answers a round of queries, and is dated to the start of that round', () => {
+describe("a node's contact with the consensus voters", () => {
+  it('the time of last contact is the start of the query round that a majority answered', () => {
     const contact = new VoterContact()
     expect(contact.contactMs).toBe(Number.NEGATIVE_INFINITY)
     const round = contact.begin(100)
@@ -24,7 +24,7 @@ describe("a node's contact with the voters", () => {
     expect(contact.contactMs).toBe(100)
   })
 
-  it('is not confirmed by voters that have accepted a later epoch', () => {
+  it('an answer does not count if the voter has accepted a later epoch than the node knows', () => {
     const contact = new VoterContact()
     const round = contact.begin(100)
     hear(contact, { round, voter: 'a', epoch: 5, accepted: 5 }, 5, VOTERS)
@@ -41,7 +41,7 @@ describe("a node's contact with the voters", () => {
     }
   })
 
-  it('needs answers from a majority of the current voters if the voter set changes during a round', () => {
+  it('a query round needs a majority of the new voters if the voter set changes during the round', () => {
     const contact = new VoterContact()
     const round = contact.begin(100)
     for (const voter of ['a', 'b']) hear(contact, { round, voter, epoch: 5, accepted: 6 }, 5, VOTERS)
@@ -51,7 +51,7 @@ describe("a node's contact with the voters", () => {
     expect(contact.contactMs).toBe(100)
   })
 
-  it('keeps its latest confirmation time when answers to an earlier round of queries arrive late', () => {
+  it('late answers to an earlier query round do not move the time of last contact back', () => {
     const contact = new VoterContact()
     const early = contact.begin(100)
     const late = contact.begin(200)
@@ -60,7 +60,7 @@ describe("a node's contact with the voters", () => {
     expect(contact.contactMs).toBe(200)
   })
 
-  it('is confirmed on request only by a round of queries that begins after the request', () => {
+  it('a request to confirm contact needs a query round that begins after the request', () => {
     const contact = new VoterContact()
     const answer = (round: number): void => {
       for (const voter of VOTERS) hear(contact, { round, voter, epoch: 5, accepted: 5 }, 5, VOTERS)
@@ -81,7 +81,7 @@ describe("a node's contact with the voters", () => {
     expect(contact.isDue).toBe(true)
   })
 
-  it('is confirmed by the next round of queries if the requested round was not answered', () => {
+  it('the next query round confirms contact if the requested round gets no answers', () => {
     const contact = new VoterContact()
     const requested = contact.request()
     contact.begin(100)

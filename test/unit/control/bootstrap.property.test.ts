@@ -196,7 +196,7 @@ describe('bootstrapping a cluster', () => {
     expect(effect?.kind).toBe('propose')
     const { clusterId } = effect?.topology ?? { clusterId: '' }
     expect(a.accepted('b', clusterId)).toBeUndefined()
-    // A process's acceptance no longer counts once its stream is closed.
+    // Disconnects b. The proposer then no longer counts b as having accepted the proposal.
     a.onDisconnected('b')
     expect(a.accepted('c', clusterId)).toBeUndefined()
     const anew = a.onConnected('b', founder('3'))

@@ -8,7 +8,7 @@ import type { Liveness } from '../../../src/membership/liveness.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { makeTopology, withPartition } from '../../support/clusters/topologies.ts'
 
-it('a hung node gets no new replicas, even if no node suspects it yet', async () => {
+it('the coordinator assigns no new replicas to a hung node, even before that node is suspected', async () => {
   const time = new VirtualTime()
   const liveness: Liveness = { verdict: () => 'alive', isProvenDead: () => false }
   // Node 2 has left the in-sync set of the first partition, which now lacks a replica.
@@ -32,7 +32,7 @@ it('a hung node gets no new replicas, even if no node suspects it yet', async ()
   expect(await copies()).toEqual([{ kind: 'LearnerAdded', learners: [expect.objectContaining({ node: 2 })] }])
 })
 
-it('with snapshots, a lost partition is recovered only on a node that is confirmed to be running', async () => {
+it('the coordinator recovers a lost partition only on a node known to be running, if snapshots are enabled', async () => {
   const time = new VirtualTime()
   const before = withPartition(makeTopology({ nodes: 3 }), 0, { primary: 0, inSync: [0, 1, 2] })
   const nodes = before.nodes.map((node, i) => (i < 2 ? { ...node, state: 'gone' as const } : node))
@@ -54,7 +54,7 @@ it('with snapshots, a lost partition is recovered only on a node that is confirm
   expect(await startsOver()).toBe(true)
 })
 
-it('a lost partition is recovered on a node that was wrongly declared failed, rather than on an empty node', () => {
+it('the coordinator prefers a returned former primary to an empty node when recovering a lost partition', () => {
   // Node 0, the former primary, is back. Node 2 took over the partition from node 0, and has died since.
   const before = withPartition(makeTopology({ nodes: 3 }), 0, {
     primary: 2,

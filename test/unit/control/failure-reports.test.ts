@@ -23,7 +23,9 @@ const failed = (changes: readonly TopologyChange[]): string[] =>
 describe('FailureReports', () => {
   const topology = makeTopology({ nodes: 3 })
 
-  /** Returns the `FailureReports` of node n0 after it has been in contact with the voters for `contactForMs`. */
+  /**
+   * Returns the `FailureReports` of node n0, once n0 has been in contact with the consensus voters for `contactForMs`.
+   */
   function watching(contactForMs: number): { watch: FailureReports; liveness: Verdicts; nowMs: number } {
     const liveness = new Verdicts()
     const watch = new FailureReports(liveness, 500)
@@ -31,14 +33,14 @@ describe('FailureReports', () => {
     return { watch, liveness, nowMs: contactForMs }
   }
 
-  it('reports a node at once if it is proven dead or has left', () => {
+  it('reports a node as failed at once if the node is proven dead or has left', () => {
     const { watch, liveness } = watching(0)
     liveness.verdicts.set('n1', 'dead').set('n2', 'left')
     liveness.proven.add('n1')
     expect(failed(watch.reports(topology, 0, 0))).toEqual(['n1', 'n2'])
   })
 
-  it('reports a node that is only presumed dead after a short wait, in which the node can prove that it is alive', () => {
+  it('gives a presumed-dead node a short time to prove that it is alive', () => {
     const { watch, liveness, nowMs } = watching(2000)
     liveness.verdicts.set('n1', 'dead')
     expect(watch.reports(topology, 0, nowMs)).toEqual([])
@@ -85,7 +87,7 @@ describe('FailureReports', () => {
     expect(watch.approves({ kind: 'RingPaused', paused: true })).toBe(true)
   })
 
-  describe('for a failed process that was readmitted to the topology', () => {
+  describe('after a failed process has rejoined the topology', () => {
     const failedTopology = {
       ...topology,
       nodes: topology.nodes.map((node, i) => (i === 1 ? { ...node, state: 'failed' as const } : node)),
@@ -106,7 +108,7 @@ describe('FailureReports', () => {
       return { watch, liveness, nowMs: nowMs + 2700 }
     }
 
-    it('ignores the "dead" verdict from before the readmission, however long the verdict lasts', () => {
+    it('ignores a "dead" verdict that the failure detector gave before the process rejoined', () => {
       const { watch, nowMs } = afterReadmission()
       for (let ms = 0; ms <= 5000; ms += 100) {
         watch.observe(nowMs + ms, nowMs + ms)
@@ -116,7 +118,7 @@ describe('FailureReports', () => {
     })
 
     it.each<LivenessVerdict>(['alive', 'suspect'])(
-      'reports the process again if its verdict changes to %s and then back to "dead"',
+      'reports a new failure if the failure detector\'s verdict changes to %s and back to "dead"',
       (between) => {
         const { watch, liveness, nowMs } = afterReadmission()
         watch.reports(topology, 0, nowMs)

@@ -20,7 +20,7 @@ function computed({ ring, groups }: Topology, nodes: readonly RingNode[]): numbe
   return placeOnRing(nodes, groups, { nodes: ring.nodes, placement: ring.placement })
 }
 
-it('the precomputed placement equals the placement computed at the ring change, on every node', async () => {
+it('every node precomputes the same partition placement that the later hash ring change produces', async () => {
   for (const self of [0, 1, 2, 3]) {
     const time = new VirtualTime()
     const topology = joined()

@@ -57,7 +57,7 @@ async function run(
   return { moved, topology, most }
 }
 
-it('a primary hands over 8 partitions at a time, and all primaries match the hash ring within 1.5 s', async () => {
+it('a primary hands over 8 partitions at a time, and finishes within 1.5 s', async () => {
   const { moved, topology, most } = await run(LED_BY_ONE, 1500)
   expect(new Set(moved).size).toBe(40)
   expect(most).toBe(8)

@@ -61,7 +61,7 @@ describe('a call between nodes', () => {
     await expect(time.until(a.call('c', 'add', {}, limits))).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   })
 
-  it('fails when it times out or its stream is lost, and a timeout also aborts the remote handler', async () => {
+  it('fails when it times out or its stream is lost', async () => {
     const { time, a, b, cut } = pair()
     let gaveUp = 0
     b.serve('wait', (_, signal) => {

@@ -79,7 +79,7 @@ describe('nodes that join', () => {
     expect(cluster.held('n3')).toBeGreaterThan(25)
   })
 
-  it('get no more partitions while the rebalance is paused, and cancelling restores the old placement', () => {
+  it('pausing the rebalance stops the partition moves, and cancelling it restores the old placement', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 120 })
     const before = cluster.topology.partitions.map(({ inSync }) => [...inSync].sort())
     cluster.join('n3')
@@ -116,7 +116,7 @@ describe('a node that leaves', () => {
     expect(cluster.isDone).toBe(true)
   })
 
-  it('stays a member without data when it is drained, until the drain is undone', () => {
+  it('a drained node stays in the cluster without data until the drain is undone', () => {
     const cluster = new RebalanceCluster({ nodes: 4, partitions: 60 })
     const held = cluster.held('n1')
     setRing(cluster, drainedRing(cluster.topology, cluster.node('n1'), true))
@@ -165,7 +165,7 @@ describe('a node that fails', () => {
     expect(tookMs).toBeLessThan(6000)
   })
 
-  it('is given twice as long to return each time it fails again shortly after returning', () => {
+  it('the cluster doubles its wait before replacing a node that keeps failing', () => {
     const waits = { replaceAfterMs: 3000, replaceAfterMaxMs: 60_000 }
     const cluster = new RebalanceCluster({ nodes: 5, partitions: 30 }, waits)
     const replacedAfter = (): number => {
@@ -190,7 +190,7 @@ describe('a node that fails', () => {
     expect(names(cluster.topology.ring.nodes)).toContain('n1')
   })
 
-  it('starts copying again after its restart if it was receiving partitions at the time', () => {
+  it('a node that failed while receiving partitions copies them again after its restart', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 30 }, { joinSettleMs: 0 })
     cluster.stalled = true
     cluster.join('n3')

@@ -51,7 +51,7 @@ describe('CopyPositions', () => {
     expect(memories.newestHolders(topologyOf('active'), 7, [0])).toEqual([])
   })
 
-  it('waits for nodes that have not reported their log positions, and waits longer if they are connected', () => {
+  it('waits longer for the log positions of a connected node than of a disconnected node', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     const topology = topologyOf('active', 'active')
     expect(memories.waitMs(topology, away)).toBe(10_000)

@@ -27,7 +27,7 @@ function setUp() {
   return {
     time,
     rounds,
-    /** The number of each round of contact messages that was sent to the voters. */
+    /** The round numbers of the queries that were sent to the voters. */
     sent,
     tick: () => rounds.tick(topology, time.monotonicMs()),
     answer: (round: number) =>
@@ -51,7 +51,7 @@ it('a node contacts the voters every 500 ms, and at once when a voter may have c
   expect([rounds.contactMs, rounds.isOverdue(1500), rounds.isOverdue(1501)]).toEqual([500, false, true])
 })
 
-it('VoterRounds sends one contact round for all requests of an event-loop turn, and only one round at a time', async () => {
+it('VoterRounds queries the voters once for all requests of an event-loop turn, one round at a time', async () => {
   const { time, rounds, sent, answer } = setUp()
   const answered: number[] = []
   const request = () => rounds.request((round) => answered.push(round))

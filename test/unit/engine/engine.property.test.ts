@@ -422,9 +422,9 @@ function run(seed: number, operations: number, profile: Profile): Run {
 
 const ROOMY = { memoryBytes: 2 ** 31 }
 
-describe('the engine behaves like a simple reference model', () => {
+describe('the engine', () => {
   for (const seed of sized([1], [1, 2, 3])) {
-    it(`on many small entries (seed ${seed})`, () => {
+    it(`matches the reference model with many small entries (seed ${seed})`, () => {
       run(seed, sized(20_000, 300_000), {
         ...ROOMY,
         keys: 20_000,
@@ -434,7 +434,7 @@ describe('the engine behaves like a simple reference model', () => {
     })
   }
   for (const seed of sized([11], [11, 12, 13])) {
-    it(`on values of all sizes (seed ${seed})`, () => {
+    it(`matches the reference model with values of all sizes (seed ${seed})`, () => {
       run(seed, sized(8000, 100_000), {
         ...ROOMY,
         keys: 2000,
@@ -444,12 +444,12 @@ describe('the engine behaves like a simple reference model', () => {
     })
   }
   for (const seed of sized([21], [21, 22, 23])) {
-    it(`on few keys that are written again and again (seed ${seed})`, () => {
+    it(`matches the reference model when a few keys are overwritten repeatedly (seed ${seed})`, () => {
       run(seed, sized(10_000, 200_000), { ...ROOMY, keys: 120, valueBytesMax: 300, largeShare: 0 }).finish()
     })
   }
   for (const seed of sized([31], [31, 32, 33])) {
-    it(`when memory is full (seed ${seed})`, () => {
+    it(`matches the reference model when memory is full (seed ${seed})`, () => {
       const r = run(seed, sized(25_000, 100_000), {
         keys: 3000,
         valueBytesMax: 6000,

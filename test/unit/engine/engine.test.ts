@@ -117,7 +117,7 @@ describe('eviction order', () => {
     ['lru', ['own', 'b1', 'a3', 'b4', 'a2', 'later']],
     ['fifo', ['b1', 'a2', 'a3', 'b4', 'own', 'later']],
   ] as const)(
-    '%s: after a takeover of several partitions, their entries are evicted oldest first across partitions',
+    '%s: a new primary evicts the oldest entries first, across all partitions that it took over',
     (policy, order) => {
       const engine = engineWith({ policy })
       for (const partition of [1, 2]) engine.addPartition(partition)
@@ -142,7 +142,7 @@ describe('eviction order', () => {
       ['own1', 'own4', 'own6', 'a2', 'b3', 'a5', 'a7'],
     ],
   ])(
-    'LRU: if the partitions %j must shrink after a takeover, the other partitions are not emptied first',
+    'LRU: a new primary can evict from the partitions %j without first emptying its other partitions',
     (partitions, order) => {
       const engine = engineWith()
       for (const partition of [1, 2]) engine.addPartition(partition)
@@ -269,7 +269,7 @@ describe('large values', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
-  it('throw INTERNAL when they are stored incomplete or otherwise misused', () => {
+  it('misuse, such as storing an incomplete value, throws INTERNAL', () => {
     const engine = engineWith()
     const value = engine.newLargeValue(100_000)
     value.append(bytes, 0, 1000)
@@ -372,7 +372,7 @@ describe('digests', () => {
     expect(two.digest(0)).toEqual(one.digest(0))
   })
 
-  it('differ if the epoch or any part of the sequence number differs', () => {
+  it("differ if an entry's version has another epoch or sequence number", () => {
     const seen = new Set<string>()
     for (const versionEpoch of [1, 2, 2 ** 32 - 1]) {
       for (const versionSequence of [1, 2, 2 ** 32, 2 ** 32 + 1, 2 ** 47]) {

@@ -75,9 +75,9 @@ class World {
 const partitionOf = (key: number): number => key % PARTITIONS.length
 const regionOf = (key: number): number => (key % 100 === 0 ? PINNED : REGION)
 
-describe.each(EVICTION_POLICIES)('with the eviction policy %s, while the node switches between primary and follower', (policy) => {
+describe.each(EVICTION_POLICIES)('switching between primary and follower, with the eviction policy %s', (policy) => {
   it.each(sized([1], [1, 2, 3, 4]))(
-    'only entries of primary partitions are counted, expired and evicted (seed %i)',
+    'the engine counts, expires and evicts entries only where this node is the primary (seed %i)',
     (seed) => {
       const world = new World(policy)
       const { engine, held } = world
@@ -164,14 +164,14 @@ describe('a large partition', () => {
     }
   })
 
-  it('evicts an old entry rather than a newly written entry right after the node becomes its primary', () => {
+  it('a new primary evicts an old entry before a newly written entry', () => {
     const world = filled()
     world.engine.setPrimary(0, true)
     const written = world.put(3, 0, 0)
     expect(world.engine.victim(REGION)).not.toBe(written)
   })
 
-  it('has a tag filter that uses about 5 bytes per tag and rules out most absent tags, even on a follower', () => {
+  it('the tag filter rules out most absent tags with about 5 bytes per tag', () => {
     const { engine, memory } = filled()
     const before = memory.held('engine')
     while (engine.maintain(1000));
@@ -182,7 +182,7 @@ describe('a large partition', () => {
     expect((memory.held('engine') - before) / KEYS).toBeLessThan(5.1)
   })
 
-  it('can be discarded and recreated during a rebuild of its tag filter without corrupting the new filter', () => {
+  it('the tag filter stays correct if the partition is recreated during a rebuild of the filter', () => {
     const world = filled()
     const { engine } = world
     engine.maintain(1000)
