@@ -1,6 +1,6 @@
 /**
- * Compares tables of invalidation stamps (logical times at which tags were invalidated) with a plain list of all
- * invalidations.
+ * Tests the tables that store the logical time at which each tag was invalidated. The reference model is a plain list
+ * of all invalidations.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -24,11 +24,11 @@ function freshness(table: InvalidationStamps, hash: number, stamp: number, nowMs
   return table.freshness(hash, stamp, key, 0, key.length, nowMs)
 }
 
-describe('tables of tag invalidations that exchange their changes', () => {
+describe('synchronizing tables of tag invalidations', () => {
   const seeds = Array.from({ length: sized(2, 200) }, (_, i) => i + 1)
 
   it.each(seeds)(
-    'lose no invalidation, and report no false invalidation unless a bucket overflows (seed %i)',
+    'loses no invalidation, and causes false positives only if a hash bucket overflows (seed %i)',
     (seed) => {
       const random = new SeededRandom(seed)
       const pick = <T>(list: readonly T[]): T => list[integerBetween(random, 0, list.length - 1)] as T
@@ -77,7 +77,8 @@ it('a table with 140,000 invalidated tags stays within 7.2 MiB and has under 1 %
   for (const hash of hashes) table.stampTags([hash], 0, 0)
   expect(memory.totalBytes).toBe(table.bytes)
   expect(table.bytes).toBeLessThan(7.2 * 2 ** 20)
-  // The table `far` has missed more changes than `table` keeps in its change history.
+  // Brings `far` up to date. This must work although `far` has missed more changes than `table` keeps in its change
+  // history.
   copy(table, far, 0)
   for (const one of [table, far]) {
     expect(hashes.every((hash, i) => freshness(one, hash, i) === Freshness.gone)).toBe(true)
@@ -86,7 +87,7 @@ it('a table with 140,000 invalidated tags stays within 7.2 MiB and has under 1 %
   }
 })
 
-it('a tag invalidation that is limited to given keys and prefixes affects no other keys, even in a copied table', () => {
+it('a tag invalidation for specific keys and prefixes affects no other keys', () => {
   const [table, other] = [newTable(), newTable()]
   const scopes = [
     { bytes: Buffer.from('product:'), isPrefix: true },
@@ -100,7 +101,7 @@ it('a tag invalidation that is limited to given keys and prefixes affects no oth
   )
 })
 
-it('restoring a saved invalidation table subtracts the elapsed time from how long stale entries stay readable', () => {
+it('restoring saved tag invalidations shortens their stale-read period by the elapsed time', () => {
   const [table, restarted] = [newTable(), newTable()]
   table.stampTags([7], 1000, 5000)
   for (const section of table.sections(WHOLE_TABLE, () => 5100))

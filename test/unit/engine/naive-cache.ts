@@ -37,7 +37,7 @@ export interface NaiveRegion {
   order: Map<string, NaiveEntry>
   /** The ids of the entries that have not been used since this node became the primary of their partition. */
   readonly inherited: Set<string>
-  /** The ids of the entries that were last used before the first entry of `inherited` was added. */
+  /** The ids of the entries whose last use was before this node took over the entries in `inherited`. */
   earlier: Set<string>
 }
 

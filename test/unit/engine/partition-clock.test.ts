@@ -20,7 +20,7 @@ describe('the clock of a partition', () => {
   })
 
   it.each(['follow', 'observeTime', 'reach'] as const)(
-    'discards an estimate that was ahead of the real time once `%s` supplies the real time',
+    '`%s` replaces an estimated time, even if the estimate was ahead',
     (how) => {
       const clock = new PartitionClock()
       clock.guess(2 * HOUR_MS, 100)
@@ -29,7 +29,7 @@ describe('the clock of a partition', () => {
     },
   )
 
-  it('moves back towards an earlier observed time by at most the possible clock drift', () => {
+  it('observing an earlier time sets the clock back by at most the possible drift', () => {
     const clock = new PartitionClock()
     clock.follow(2 * HOUR_MS, 0)
     clock.observeTime(HOUR_MS, 10_000)

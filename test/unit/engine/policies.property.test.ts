@@ -44,8 +44,8 @@ class NumericKeyEngine {
   }
 
   /**
-   * The memory that the eviction policy uses, computed as the engine's memory minus the memory for entries. The log may
-   * also hold a spare segment, which the modulo excludes. The modulo is safe because the policy uses less than one
+   * The memory that the eviction policy uses: the engine's memory minus the memory for entries. The difference may
+   * include a spare log segment, so it is taken modulo the segment size. The policy itself always uses less than one
    * segment.
    */
   get policyBytes(): number {
@@ -102,7 +102,7 @@ function compare(keys: NumericKeyEngine, naive: NaivePolicy, next: () => number)
   expect(new Set(keys.held.values())).toEqual(new Set(naive.keys()))
 }
 
-describe.each(SEEDS)('seed %i', (seed) => {
+describe.each(SEEDS)('eviction policies with the random seed %i', (seed) => {
   it('s3-fifo has the same hits and evictions as the reference implementation', () => {
     const random = new SeededRandom(seed)
     const capacity = integerBetween(random, 20, 300)
@@ -197,7 +197,7 @@ describe('the frequency sketch', () => {
     expect(hashes.map((hash) => sketch.estimate(hash))).toEqual(halved)
   })
 
-  it("does not grow beyond the node's free memory, and neither does the ghost queue", () => {
+  it("the sketch and the ghost queue do not grow beyond the node's free memory", () => {
     const memory = new MemoryAccount(2000)
     const [sketch, ghosts] = [new FrequencySketch(memory), new GhostQueue(memory)]
     for (const entries of [10, 1000]) {
@@ -209,7 +209,7 @@ describe('the frequency sketch', () => {
     expect([sketch.estimate(7), ghosts.take(7), memory.totalBytes]).toEqual([1, true, 512 + 640])
   })
 
-  it('grows to its full size once memory becomes free, and so does the ghost queue', () => {
+  it('the sketch and the ghost queue grow to their full size once memory becomes free', () => {
     const memory = new MemoryAccount(100_000)
     const [sketch, ghosts] = [new FrequencySketch(memory), new GhostQueue(memory)]
     for (const restBytes of [100_000, -100_000]) {
@@ -230,7 +230,7 @@ describe('the frequency sketch', () => {
   })
 })
 
-describe.each(ADMITTING)('%s', (policy) => {
+describe.each(ADMITTING)('the eviction policy %s', (policy) => {
   const hot = range(0, 300)
   const warmed = (first: EvictionPolicyName): NumericKeyEngine => {
     const keys = new NumericKeyEngine(first, 200_000, 0)
@@ -248,7 +248,7 @@ describe.each(ADMITTING)('%s', (policy) => {
     expect([keys.kept(hot), lru.kept(hot)]).toEqual([300, 0])
   })
 
-  it('keeps hot entries during a scan that follows a takeover or a switch from another eviction policy', () => {
+  it('keeps hot entries during a scan, even right after a takeover or a policy change', () => {
     const [inherited, changed] = [warmed(policy), warmed('lru')]
     for (const isPrimary of [false, true]) {
       for (const partition of range(0, PARTITIONS)) inherited.engine.setPrimary(partition, isPrimary)

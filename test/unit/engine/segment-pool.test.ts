@@ -9,8 +9,8 @@ function take(pool: SegmentPool, count: number): Segment[] {
   return Array.from({ length: count }, () => pool.take() as Segment)
 }
 
-describe('segments that were returned to the pool', () => {
-  it('are reused while large values keep being replaced, and are freed after the replacements stop', () => {
+describe('the pool of memory segments', () => {
+  it('reuses segments while large values are being replaced, and frees them when the replacements stop', () => {
     const memory = new MemoryAccount(1024 * MIB)
     const pool = new SegmentPool(memory, MIB)
     const seen = new Set<Segment>()
@@ -26,19 +26,19 @@ describe('segments that were returned to the pool', () => {
     expect(memory.held('engine')).toBe(4 * MIB)
   })
 
-  it('are kept up to 64 MiB if they came from large values', () => {
+  it('keeps up to 64 MiB of the segments that large values release', () => {
     const pool = new SegmentPool(new MemoryAccount(1024 * MIB), MIB)
     for (const segment of take(pool, 200)) pool.giveTurnover(segment)
     expect(pool.idleCount).toBe(64)
   })
 
-  it('are kept up to a limit of four if they came from the log', () => {
+  it('keeps up to four of the segments that the log releases', () => {
     const pool = new SegmentPool(new MemoryAccount(1024 * MIB), MIB)
     for (const segment of take(pool, 200)) pool.give(segment)
     expect(pool.idleCount).toBe(4)
   })
 
-  it('are kept at the high watermark, and freed near the memory limit', () => {
+  it('keeps idle segments when memory usage is high, but frees them near the limit', () => {
     const memory = new MemoryAccount(200 * MIB)
     const pool = new SegmentPool(memory, MIB)
     for (const segment of take(pool, 16)) pool.giveTurnover(segment)
@@ -52,7 +52,7 @@ describe('segments that were returned to the pool', () => {
   })
 })
 
-describe('a memory account that is 1 MiB below its limit, with two idle segments', () => {
+describe('idle segments when memory is almost full', () => {
   function nearlyFull(): { memory: MemoryAccount; pool: SegmentPool; used: Segment[] } {
     const memory = new MemoryAccount(16 * MIB)
     const pool = new SegmentPool(memory, MIB)
@@ -61,25 +61,25 @@ describe('a memory account that is 1 MiB below its limit, with two idle segments
     return { memory, pool, used }
   }
 
-  it('frees an idle segment instead of becoming full when the replication backlog grows', () => {
+  it('the pool frees an idle segment to make room for the replication backlog', () => {
     const { memory, pool } = nearlyFull()
     memory.add('backlog', MIB)
     expect([memory.level, memory.totalBytes, pool.idleCount]).toEqual(['high', 15 * MIB, 1])
   })
 
-  it('frees the idle segments to make room for an allocation', () => {
+  it('the pool frees its idle segments to make room for an allocation', () => {
     const { memory, pool } = nearlyFull()
     chargeMemory(memory, 2.5 * MIB)
     expect([memory.totalBytes, pool.idleCount]).toEqual([15.5 * MIB, 0])
   })
 
-  it('keeps the idle segments if freeing them would still leave it full', () => {
+  it('the pool keeps its idle segments if memory would be full even without them', () => {
     const { memory, pool } = nearlyFull()
     memory.add('rest', 3.5 * MIB)
     expect([memory.level, pool.idleCount]).toEqual(['full', 2])
   })
 
-  it('is full only until enough segments are returned to the pool', () => {
+  it('memory stops counting as full once enough segments return to the pool', () => {
     const { memory, pool, used } = nearlyFull()
     memory.add('rest', 3.5 * MIB)
     pool.give(used[0] as Segment)

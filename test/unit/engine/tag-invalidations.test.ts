@@ -5,8 +5,8 @@ import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 const HASH = 7
 
 /**
- * Returns the serialized state for one tag that was invalidated at 1,000 ms, and whose entries may be read as stale
- * until 1,500 ms.
+ * Returns a serialized tag invalidation. The tag was invalidated at 1,000 ms, and stale reads of its entries are
+ * allowed until 1,500 ms.
  */
 function written() {
   const tags = new TagInvalidations()
@@ -16,13 +16,13 @@ function written() {
   return w.toBytes()
 }
 
-it("a deserialized tag invalidation still records how long the tag's entries may be read as stale", () => {
+it('serializing a tag invalidation preserves the end time for stale reads', () => {
   const copy = TagInvalidations.read(new ByteReader(written()))
   expect(copy.invalidatedMs(HASH, true, 1499)).toBe(0)
   expect(copy.invalidatedMs(HASH, true, 1500)).toBe(1000)
 })
 
-it('invalidated entries stay readable as stale if the serialized invalidation has no end time for stale reads', () => {
+it('a tag invalidation that was serialized without an end time allows stale reads indefinitely', () => {
   const copy = TagInvalidations.read(new ByteReader(written().subarray(0, -8)))
   expect(copy.invalidatedMs(HASH, true, 1e12)).toBe(0)
   expect(copy.invalidatedMs(HASH, false, 1001)).toBe(1000)

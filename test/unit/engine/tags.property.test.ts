@@ -60,14 +60,11 @@ class Run {
   invalidations: Invalidation[] = []
   invalidated = 0
   /**
-   * The time of the last invalidation, by partition, region and tag. `any` covers all invalidations, and `stale` covers
-   * only the invalidations that allow no stale reads.
+   * The time of the last invalidation, by partition, region and tag. `any` counts every invalidation. `stale` applies
+   * to reads that accept stale values, so it counts only the invalidations that forbid stale reads.
    */
   readonly lastMs = new Map<string, { any: number; stale: number }>()
-  /**
-   * Maps each partition to the sequence number of the last invalidation that has been cleaned up, meaning that the
-   * invalidated entries were removed.
-   */
+  /** Maps each partition to the sequence number of the last invalidation whose entries have been removed. */
   readonly settled = new Map(PARTITIONS.map((partition) => [partition, 0]))
 
   constructor(seed: number) {

@@ -27,7 +27,7 @@ describe('fuzzing the parsers', () => {
   })
 
   it.each(TARGETS.map((target) => [target.name, target] as const))(
-    'finds that every input is either parsed or cleanly refused: %s',
+    'the parser either accepts or cleanly refuses every input: %s',
     async (_, target) => {
       const fuzzer = await Fuzzer.of(target)
       for (let i = 0; i < CASES; i++) {

@@ -1,4 +1,4 @@
-/** Golden samples of the log records for a `clear` that runs in steps, which feature level 8 adds. */
+/** Golden samples of the log records that a stepwise `clear` writes. Feature level 8 adds these records. */
 
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import {

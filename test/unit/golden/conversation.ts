@@ -221,7 +221,7 @@ export class FrameRecorder {
   /** A one-time hook that runs after the client has sent a frame of this type, and before the node receives it. */
   after: { readonly type: FrameType; readonly run: () => void } | undefined
 
-  /** The highest protocol version that the node is offered. */
+  /** The highest protocol version to offer to the node in the handshake. */
   readonly #version: number
 
   constructor(dialer: Dialer, version: number) {
@@ -360,11 +360,14 @@ const EFFECTS: ReadonlyMap<number, string> = new Map(
  * session count, and the id of the first client session.
  */
 const LOG_HEAD_BYTES = 22
-/** The size of the part of a SYNC_END frame that all releases read. frames.txt covers the rest of the frame. */
+/**
+ * The number of leading bytes of a SYNC_END frame that all releases read. The samples in frames.txt cover the rest of
+ * the frame.
+ */
 const SYNC_END_BYTES = 11
 /**
- * The maximum number of log records of one kind to keep as samples. The limit covers the `set` calls of interest in the
- * first partition. The later `set` calls serve only to trigger evictions.
+ * The maximum number of log records of one kind to keep as samples. The limit is high enough for the relevant `set`
+ * calls in the first partition, and leaves out the later `set` calls that only trigger evictions.
  */
 const SETS_MAX = 6
 
@@ -400,8 +403,8 @@ function peerSamples(received: readonly Uint8Array[]): Sample[] {
       const count = (counts.get(kind) ?? 0) + 1
       counts.set(kind, count)
       const record = body.slice(start, r.at)
-      // The node decides by itself when to evict and expire entries, so the sequence numbers of these records are set
-      // to zero.
+      // Sets the sequence numbers of eviction and expiry records to zero, because the test does not control when the
+      // node writes these records.
       const isOwn = effect[0] === EffectKind.evicted || effect[0] === EffectKind.expired
       if (isOwn) record.fill(0, 2, 8)
       if (count <= (isOwn ? 1 : SETS_MAX)) samples.push({ name: `log ${kind} ${count}`, bytes: record })

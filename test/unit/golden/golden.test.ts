@@ -76,15 +76,15 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
 }
 
 /**
- * Some samples have gained a field since they were recorded. This object maps the original golden file to the file that
- * records those samples with the new field. The original samples must still be readable.
+ * Maps a golden file to a newer file that holds some of the same samples with an added field. The samples in the older
+ * file must still be readable.
  */
 const EXTENDED: Readonly<Record<string, string>> = {
   'loading.txt': 'tag-ends.txt',
   'snapshots-2.txt': 'tag-ends.txt',
 }
 
-describe.each(Object.entries(FILES))('%s', (file, make) => {
+describe.each(Object.entries(FILES))('the golden file %s', (file, make) => {
   const golden = readGolden(file)
   let samples: readonly Sample[]
   beforeAll(async () => {
@@ -153,8 +153,8 @@ describe('the golden files', () => {
     expect(sorted(opcodes)).toEqual(sorted(Object.values(Opcode)))
     const results = named('RESPONSE').filter((body) => body.length > 9)
     const statuses = new Set(results.map((body) => body[9]))
-    // The status PASSED occurs only as the second result of a frame, so it is read from offset 14 of this frame. The
-    // frame's first result is an ABSENT without a payload.
+    // Adds the status PASSED, which never occurs in the first result of a frame. In this frame, PASSED is at offset 14,
+    // after an ABSENT result without a payload.
     statuses.add(named('RESPONSE passes a value 3')[0]?.[14])
     expect(sorted([...statuses, Status.error])).toEqual(sorted(Object.values(Status)))
   })
@@ -199,7 +199,7 @@ it.each([
   },
 )
 
-describe('a node that receives the recorded frames as a replica', () => {
+describe('a replica that receives the recorded frames', () => {
   const frames = new Map(bodies('conversation.txt'))
 
   /**
@@ -219,10 +219,11 @@ describe('a node that receives the recorded frames as a replica', () => {
     }
   }
 
-  it('accepts the recorded log records, and returns them for FETCH_TAIL', async () => {
+  it('stores the log records, and returns them when asked for its log tail (FETCH_TAIL)', async () => {
     const ask = await follower()
     const records = [...frames].filter(([name]) => name.startsWith('log ')).map(([, record]) => record)
-    // Evictions and expiries were recorded with sequence 0, so they are sorted last before all records are renumbered.
+    // Sorts the log records by sequence number, and renumbers them. Evictions and expiries were recorded with sequence
+    // 0, and go last.
     records.sort((a, b) => (a[2] || 255) - (b[2] || 255))
     for (const [i, record] of records.entries()) record[2] = i + 1
     const head = frames.get('REPLICATE head') ?? new Uint8Array(0)
@@ -241,7 +242,7 @@ describe('a node that receives the recorded frames as a replica', () => {
     ).toBe(true)
   })
 
-  it('catches up as a learner from the recorded SYNC frames', async () => {
+  it('copies the partition from the recorded SYNC frames', async () => {
     const ask = await follower()
     const names = ['SYNC_BEGIN of entries', 'SYNC_IDS', 'SYNC_RANGE', 'SYNC_END']
     const answers = await ask(...names.map((name) => frames.get(name) as Uint8Array))

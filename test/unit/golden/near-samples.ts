@@ -78,8 +78,8 @@ export function nearSamples(): readonly Sample[] {
     response('kept in a coherent region', () => feed.track(replica, draft.hash, REQUEST_ID, entry, 0, 1)),
   ]
   unacknowledged.close()
-  // The timings of a traced operation are sampled here because, like the near-cache notices above, they follow a result
-  // in a RESPONSE frame.
+  // Builds a sample of the timings of a traced operation. The sample belongs in this file because timings, like
+  // near-cache notices, follow a result in a RESPONSE frame.
   const times = response('times of a traced operation', () => writeTimes(results, REQUEST_ID, 0.25, 1.5))
   return [...samples, ...clientSamples(samples), times]
 }

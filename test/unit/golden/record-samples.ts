@@ -7,8 +7,8 @@ export async function recordSamples(): Promise<Sample[]> {
   const [key, page] = [keyIn(0, 'key'), keyIn(0, 'page')]
   const samples = await recordConversation(
     (client) => {
-      // A region handle with a different serializer does not share loads with `client`, so it acts like a client in
-      // another process.
+      // Simulates a client in another process. A region handle with a different serializer does not share loader calls
+      // with `client`.
       const other = client.region('default', { serializer: 'json' })
       const outdated = async (): Promise<string> => {
         await client.invalidateTags('t')

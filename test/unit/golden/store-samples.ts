@@ -52,8 +52,8 @@ function settleSteps(client: CacheClient): Step[] {
 }
 
 /**
- * Builds a PENDING request, which lists pending database writes, by hand. `recordConversation` would miss this request:
- * a client never sends it alone, and only the longest request of each step is recorded.
+ * Builds a sample of a PENDING request, which lists pending database writes. `recordConversation` cannot capture this
+ * request, because it records only the longest request of each step, and a client never sends PENDING alone.
  */
 function pageSample(): Sample {
   const w = new ByteWriter(64)

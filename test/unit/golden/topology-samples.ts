@@ -386,8 +386,8 @@ function forClients(record: Topology): Topology {
 }
 
 export async function topologySamples(): Promise<Sample[]> {
-  // A decided value contains the hash of the resulting topology. The simplest change is used, so that the hash does not
-  // depend on a computed placement.
+  // Uses the simplest topology change, so that the sample does not depend on the placement algorithm. The sample is a
+  // consensus value, which contains the hash of the resulting topology.
   const changes: TopologyChange[] = [{ kind: 'RingPaused', paused: false }]
   const admitting: TopologyChange = { kind: 'RegionAltered', region: { ...region, ...ADMISSION } }
   const failovers = [{ from: node.nodeId, to: owner.nodeId }]

@@ -29,7 +29,7 @@ describe('the outage window of a fault', () => {
     expect(episodes).toEqual([])
   })
 
-  it('lasts from the due time of the first stalled or failed call to the end of the last such call', () => {
+  it('starts when the first stalled or failed call was due, and ends when the last such call ended', () => {
     const calls = samples([
       [1000, 1400, 0],
       [1100, 1110, 1],
@@ -41,7 +41,7 @@ describe('the outage window of a fault', () => {
     expect(summary).toMatchObject({ errors: 1, unknown: 1, stalled: 1, longestMs: 400 })
   })
 
-  it('is the longest run of stalled or failed calls, where a gap of over 200 ms ends a run', () => {
+  it('covers only the longest outage if outages are more than 200 ms apart', () => {
     const calls = samples([
       [0, 150, 0],
       [400, 401, 1],
@@ -61,7 +61,7 @@ describe('the outage window of a fault', () => {
   })
 })
 
-describe('the count of calls outside faults', () => {
+describe('counting the calls in fault-free periods', () => {
   it('excludes calls that overlap the time span of a fault', () => {
     const calls = samples([
       [0, 90, 2],

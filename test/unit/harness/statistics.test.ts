@@ -6,7 +6,7 @@ it('the median is the middle value, or the mean of the two middle values', () =>
   expect(median([100, 9, 20, 30])).toBe(25)
 })
 
-it('a quantile is the smallest value that is greater than or equal to the given share of the values', () => {
+it('`quantile` returns the nearest-rank quantile, without interpolation', () => {
   const descending = Array.from({ length: 200 }, (_, i) => 200 - i)
   expect([0, 0.5, 0.99, 1].map((share) => quantile(descending, share))).toEqual([1, 100, 198, 200])
 })
