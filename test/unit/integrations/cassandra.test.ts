@@ -75,7 +75,7 @@ it.for<[cassandra.DseClientOptions, Partial<CassandraStoreOptions>, number]>([
   [{ profiles: [new cassandra.ExecutionProfile('default', { consistency: all })] }, {}, all],
   [{ queryOptions: { consistency: all } }, { consistency: 'LOCAL_QUORUM' }, localQuorum],
 ])(
-  "the Cassandra store uses its `consistency` option, or the driver's level if that is strong enough (case %#)",
+  "the Cassandra store chooses a consistency level from its own option and the driver's setting (case %#)",
   async ([ofClient, options, level]) => {
     const used: unknown[] = []
     const rows: object[] = []
@@ -101,7 +101,7 @@ it('the Cassandra store refuses a consistency level at which a read can miss a w
   expect(() => storeOn(async () => ({}), {}, { consistency: 'ONE' as never })).toThrow('can miss a write')
 })
 
-it('the Cassandra store does not treat a row as invalid if the server error is transient or unrelated to the value', async () => {
+it('the Cassandra store does not blame the written row for a server error such as a full disk', async () => {
   let faults = 2
   const store = storeOn(async () => {
     if (faults-- > 0) throw new cassandra.errors.ResponseError(0x2200, 'disk usage exceeds failure threshold')

@@ -28,7 +28,7 @@ it('two idle linked sites write less than 23 MB of heartbeats to Kafka per day',
   expect((2 * bytes * 86_400) / seconds).toBeLessThan(23e6)
 })
 
-it('a Kafka reader gets only the last of several equal heartbeats in a row, and gets all other messages', () => {
+it('a Kafka reader skips all but the last of consecutive equal heartbeats', () => {
   const other = Buffer.from('changes')
   const sent = [heartbeat(1), heartbeat(2), heartbeat(3), other, heartbeat(4), heartbeat(5, 1)]
   expect(restored(written(sent))).toEqual(hex(sent.slice(2)))

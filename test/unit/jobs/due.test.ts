@@ -39,7 +39,7 @@ describe('nextDue', () => {
     expect(nextDue(job(START), schedule, START + 2 * MINUTE - 1)).toEqual(run)
   })
 
-  it('reports all runs but the newest as missed when no node was up', () => {
+  it('reports all overdue runs except the newest as missed after a downtime', () => {
     const due = nextDue(job(START), schedule, START + 5 * MINUTE + 1)
     expect(due).toEqual({
       kind: 'missed',

@@ -9,7 +9,7 @@ const next = (expression: string, from: string, timeZone?: string): string | und
   return ms === undefined ? undefined : new Date(ms).toISOString()
 }
 
-describe('a schedule', () => {
+describe('a cron schedule', () => {
   it.each([
     ['0 * * * *', '2026-03-01T10:15:00Z', '2026-03-01T11:00:00.000Z'],
     ['0 0 * * *', '2026-03-01T00:00:00Z', '2026-03-02T00:00:00.000Z'],
@@ -17,11 +17,11 @@ describe('a schedule', () => {
     ['0 3 * * MON', '2026-03-01T00:00:00Z', '2026-03-02T03:00:00.000Z'],
     ['0 0 29 2 *', '2026-03-01T00:00:00Z', '2028-02-29T00:00:00.000Z'],
     ['@daily', '2026-03-01T00:00:00Z', '2026-03-02T00:00:00.000Z'],
-  ])('%s, evaluated at %s, is next due at %s', (expression, from, expected) => {
+  ])('for the expression %s, the next run after %s is at %s', (expression, from, expected) => {
     expect(next(expression, from)).toBe(expected)
   })
 
-  it('runs once in an hour that daylight saving time repeats, and right after an hour that it skips', () => {
+  it('a daily job runs exactly once on the days when daylight saving time starts and ends', () => {
     const daily = '30 2 * * *'
     const zone = 'Europe/Berlin'
     expect(next(daily, '2026-03-28T12:00:00Z', zone)).toBe('2026-03-29T01:00:00.000Z')
@@ -45,7 +45,7 @@ describe('a schedule', () => {
     ['2026-03-01T00:00:00', 'five or six fields'],
     ['0 0 * * * * 2027', 'five or six fields'],
     [`0 ${'1,'.repeat(200)}1 * * *`, 'too long'],
-  ])('"%s" is refused with the reason and the expected format', (expression, why) => {
+  ])('the invalid expression "%s" causes an error that explains the expected format', (expression, why) => {
     expect(() => parseSchedule(expression)).toThrow(why)
     expect(() => parseSchedule(expression)).toThrow('use a cron expression of five fields')
   })

@@ -40,7 +40,7 @@ function bench(seed = 1): Bench {
 }
 
 it.each(['failWrite', 'failSync'] as const)(
-  'writes that CheckedStore confirms after a disk error (%s) survive a crash',
+  'CheckedStore makes writes durable again after a disk error (%s)',
   async (fail) => {
     for (let seed = 1; seed < 20; seed++) {
       const { time, disk, put, restart } = bench(seed)
@@ -93,7 +93,7 @@ it('CheckedStore writes in call order, and combines waiting writes into one batc
   ])
 })
 
-it('CheckedStore detects confirmed writes that the disk lost, and rewrites them before confirming new writes', async () => {
+it('CheckedStore rewrites data that the disk has lost before it confirms new writes', async () => {
   const { time, disk, store, put } = bench()
   await time.until(put(1, 'a'))
   await time.until(put(2, 'b'))

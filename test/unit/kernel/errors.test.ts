@@ -58,7 +58,7 @@ describe('a CacheError', () => {
     expect('cause' in new CacheError('CLOSED', 'x')).toBe(false)
   })
 
-  it('is created from any thrown value by `toCacheError`, which leaves a CacheError unchanged', () => {
+  it('`toCacheError` wraps any thrown value, but returns a CacheError unchanged', () => {
     const error = new CacheError('CLOSED', 'x')
     expect(toCacheError(error)).toBe(error)
     const cause = new RangeError('odd')

@@ -27,7 +27,7 @@ it('GlobIndex finds exactly the patterns that match a key', () => {
 })
 
 it.each(['user:#:*', 'product:#:*', '*:user:#', 'product:*:#:x', 'product:*:x'])(
-  'GlobIndex tests a key against fewer than 20 of 1,000 patterns of the form %s',
+  'GlobIndex tries fewer than 20 of its 1,000 patterns for a key (pattern form: %s)',
   (form) => {
     const index = new GlobIndex<number>()
     for (let i = 0; i < 1000; i++) index.add(Buffer.from(form.replace('#', String(i))), i)

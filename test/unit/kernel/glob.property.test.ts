@@ -121,7 +121,7 @@ describe('a glob pattern', () => {
     ['a\\', 'a\\', true],
     ['\ufeff*', '\ufeffuser', true],
     ['\ufeff*', 'user', false],
-  ] as const)('%j matched against the key %j gives %s', (pattern, key, expected) => {
+  ] as const)('matching %j against the key %j returns %s', (pattern, key, expected) => {
     expect(matches(pattern, key)).toBe(expected)
   })
 
@@ -150,7 +150,7 @@ describe('a glob pattern', () => {
     ['sets of many ranges', `*${'[^b-cd-e]'.repeat(100)}z`],
     ['escapes', `*${'\\a'.repeat(500)}b`],
     ['characters of three bytes', `*${'漢'.repeat(300)}字`],
-  ])('with %s takes far fewer steps than the pattern length times the key length', (_, text) => {
+  ])('matching takes far fewer steps than pattern length times key length (pattern with %s)', (_, text) => {
     const pattern = encoder.encode(text)
     const key = encoder.encode((text.includes('漢') ? '漢' : 'a').repeat(1024)).subarray(0, 1023)
     const glob = new Glob(pattern)
@@ -179,7 +179,7 @@ function matchesOnePass(pattern: string, key: string): boolean {
 it.each([
   ['letters', ['a', 'b', 'c', ':']],
   ['characters of every length', ['a', 'é', 'è', 'ɩ', '漢', '🙂', '🙃']],
-])('the automaton for long keys gives the same results as backtracking, with %s', (_, letters) => {
+])('the glob automaton gives the same results as the backtracking matcher, with %s', (_, letters) => {
   const keys = fc.array(fc.constantFrom(...letters, '-', '^', ']'), { maxLength: 10 })
   const patterns = fc.array(fc.constantFrom(...letters, ...SPECIAL), { minLength: 1, maxLength: 70 })
   fc.assert(

@@ -104,7 +104,7 @@ describe('halfSipHash', () => {
     return Number(v[1] ^ v[3])
   }
 
-  it('has a reference implementation that gives the published values of HalfSipHash-2-4', () => {
+  it("the test's reference implementation gives the published values of HalfSipHash-2-4", () => {
     // These are the authors' first test vectors for a 32-bit result. The key is 00 01 … 07, and message n is 00 01 …
     // n−1.
     const published = [
@@ -116,7 +116,7 @@ describe('halfSipHash', () => {
     }
   })
 
-  it('equals the reference HalfSipHash-1-3 of the prefix followed by the bytes', () => {
+  it('agrees with the reference implementation of HalfSipHash-1-3 for any prefix and bytes', () => {
     const word = fc.nat(2 ** 32 - 1)
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), word, word, word, (bytes, low, high, prefix) => {

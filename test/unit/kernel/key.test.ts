@@ -49,11 +49,11 @@ describe('a key', () => {
     ['a low surrogate', 'a\udc00b'],
     ['two high surrogates', '\ud800\ud800\udc00'],
     ['surrogates in the wrong order', '\udc00\ud800'],
-  ])('with %s is refused', (_, key) => {
+  ])('is refused if it has %s', (_, key) => {
     expect(encoded(key)).toBeUndefined()
   })
 
-  it('is refused exactly when it is not well formed', () => {
+  it('is refused if and only if it is not well-formed Unicode', () => {
     // Checks with a round trip through TextDecoder, because the types for Node.js 20 lack String.isWellFormed.
     const wellFormed = (key: string): boolean => new TextDecoder().decode(utf8.encode(key)) === key
     fc.assert(
@@ -87,12 +87,12 @@ describe('the partition of a key', () => {
     ['foo{{bar}}zap', '{bar'],
     ['foo{bar}{zap}', 'bar'],
     ['a{b}c', 'b'],
-  ])('%s is computed from its hashtag %s', (key, hashtag) => {
+  ])('the key %s is partitioned by its hashtag %s', (key, hashtag) => {
     expect(partition(key)).toBe(partition(hashtag))
   })
 
   it.each([['foo{}{bar}'], ['{}'], ['foo{bar'], ['foo}bar{'], ['}a{']])(
-    '%s is computed from the whole key',
+    'the key %s has no valid hashtag, so the whole key is hashed',
     (key) => {
       const bytes = utf8.encode(key)
       expect(partition(key)).toBe(xxh32(bytes, 0, bytes.length, 1) % 65_536)
@@ -104,7 +104,7 @@ describe('the partition of a key', () => {
     expect(partitionOf(bytes, 3, 6, 1, 65_536)).toBe(partition('a'))
   })
 
-  it('differs between regions and spreads keys evenly', () => {
+  it('the hash depends on the region, and spreads keys evenly over the partitions', () => {
     expect(partition('a', 65_536, 1)).not.toBe(partition('a', 65_536, 2))
     const counts = new Array<number>(16).fill(0)
     for (let i = 0; i < 16_000; i++) {

@@ -14,7 +14,7 @@ describe('MemoryAccount', () => {
     expect([account.held('engine'), account.held('backlog'), account.held('rest')]).toEqual([200, 50, 0])
   })
 
-  it('derives its level from the high watermark and the limit', () => {
+  it('reports high or full memory when usage reaches the corresponding threshold', () => {
     const account = new MemoryAccount(1000 * MIB, 0.8)
     const levels = [0, 799, 800, 999, 1000].map((mebibytes) => {
       account.add('engine', mebibytes * MIB - account.totalBytes)
@@ -23,14 +23,14 @@ describe('MemoryAccount', () => {
     expect(levels).toEqual(['normal', 'normal', 'high', 'high', 'full'])
   })
 
-  it('leaves headroom above the high watermark for garbage, background jobs and the operating system', () => {
+  it('leaves headroom below the limit for garbage, background jobs and the operating system', () => {
     expect(new MemoryAccount(1000 * MIB, 0.99).highBytes).toBe(936 * MIB)
     const { highBytes, fullBytes } = new MemoryAccount(256 * MIB, 0.9, HEAP_ALLOCATOR)
     expect([Math.floor(highBytes / MIB), fullBytes / MIB]).toEqual([166, 226])
     expect(new MemoryAccount(1000 * MIB, 0.85, HEAP_ALLOCATOR).highBytes).toBe(850 * MIB)
   })
 
-  it('counts all measured process memory in its total, but ignores a fixed allowance when deciding on eviction', () => {
+  it('ignores normal fluctuations of the process memory when deciding on eviction', () => {
     const account = new MemoryAccount(2048 * MIB, 0.9, HEAP_ALLOCATOR)
     account.add('engine', 400 * MIB)
     const figures = [430, 520, 550, 450].map((mebibytes) => {

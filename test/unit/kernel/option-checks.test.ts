@@ -36,6 +36,6 @@ it.each<[string, () => unknown]>([
   ["n is 999; give at least '1s'", () => durationIn(999, 'n', '1s')],
   ["n is \"2h\"; give '1s' to '1h'", () => durationIn('2h', 'n', '1s', '1h')],
   ["n is of type object; give 'a', 'b' or 'c'", () => oneOf(Object.create(null), 'n', ['a', 'b', 'c'])],
-])('a failed check throws the message: %s', (message, check) => {
+])('an invalid option causes the error message: %s', (message, check) => {
   expect(check).toThrow(expect.objectContaining({ code: 'INVALID_ARGUMENT', message }))
 })

@@ -53,7 +53,7 @@ it('`within` returns the result of work that finishes in time, and otherwise the
 })
 
 describe('a throttle', () => {
-  it('delays the next step in proportion to the amount that earlier steps have spent', () => {
+  it('delays further work in proportion to the work already done', () => {
     const throttle = new Throttle(100)
     expect(throttle.waitMs(0)).toBe(0)
     throttle.spend(50, 0)

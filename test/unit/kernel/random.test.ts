@@ -38,13 +38,13 @@ describe('a seeded random source', () => {
   })
 })
 
-describe('derived numbers', () => {
-  it('uniform stays within [0, 1)', () => {
+describe('helpers for random values', () => {
+  it('`uniform` stays within [0, 1)', () => {
     expect(uniform(always(0))).toBe(0)
     expect(uniform(always(0xffff_ffff))).toBeLessThan(1)
   })
 
-  it('integerBetween includes both ends and nothing beyond', () => {
+  it('`integerBetween` stays within its inclusive bounds', () => {
     expect(integerBetween(always(0), 3, 5)).toBe(3)
     expect(integerBetween(always(0xffff_ffff), 3, 5)).toBe(5)
     const random = new SeededRandom(1)
@@ -52,7 +52,7 @@ describe('derived numbers', () => {
     expect([...seen].sort((a, b) => a - b)).toEqual([-1, 0, 1])
   })
 
-  it('randomHex has as many digits as asked, leading zeros included', () => {
+  it('`randomHex` returns the requested number of digits, including leading zeros', () => {
     expect(randomHex(always(0x1f), 8)).toBe('0000001f')
     expect(randomHex(always(0x1f), 3)).toBe('000')
     expect(randomHex(new SeededRandom(1), 32)).toMatch(/^[0-9a-f]{32}$/)

@@ -28,7 +28,7 @@ it('RefusalLog logs the first refused request at once, and a count of its repeti
   expect(await countsAfter(0)).toEqual([1, 99, 1])
 })
 
-it('RefusalLog limits the lines for invalid requests, and still logs an overload during a flood of them', async () => {
+it('RefusalLog still logs an overload during a flood of invalid requests', async () => {
   const { refuse, countsAfter } = open()
   for (let i = 0; i < 100; i++) refuse('x'.repeat(i + 1), 'INVALID_ARGUMENT')
   refuse('the node is full')

@@ -16,7 +16,7 @@ describe('a quota that callers share', () => {
     expect(shares.take('one more')).toBe(true)
   })
 
-  it('is counted correctly per caller for any sequence of takes and releases', () => {
+  it("tracks each caller's usage correctly through any sequence of takes and releases", () => {
     const steps = fc.array(fc.record({ caller: fc.nat(4), amount: fc.integer({ min: -3, max: 9 }) }))
     fc.assert(
       fc.property(steps, fc.integer({ min: 1, max: 64 }), (list, max) => {

@@ -7,7 +7,10 @@ import { TransferBudget, type TransferKind } from '../../../src/kernel/transfer-
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 const MIB = 1024 * 1024
-/** How far small transfers may push the memory beyond `fullBytes` while a large transfer is in progress. */
+/**
+ * The number of bytes by which small value transfers may exceed the memory threshold `fullBytes` while a large value is
+ * being transferred.
+ */
 const SHARED_BYTES = 12 * MIB
 
 /**
@@ -44,7 +47,7 @@ function nodeWith(engineMib: number) {
   return { time, memory, budget, transfer }
 }
 
-it('any burst of transfers completes within the memory limit, and leaves nothing reserved', async () => {
+it("any burst of value transfers stays within the node's memory limit, and releases all reserved memory", async () => {
   const kinds = fc.constantFrom<TransferKind>('request', 'reply', 'restore')
   const transfers = fc.array(fc.tuple(kinds, fc.integer({ min: 1, max: 16 * MIB }), fc.nat(100)), {
     maxLength: 40,
@@ -60,19 +63,19 @@ it('any burst of transfers completes within the memory limit, and leaves nothing
   )
 })
 
-it('many transfers of 1 MiB evict nothing from a full node', async () => {
+it('a node with full memory sends many 1 MiB replies without evicting entries', async () => {
   const { time, memory, transfer } = nodeWith(110)
   await time.until(Promise.all(Array.from({ length: 200 }, () => transfer('reply', MIB, 10))))
   expect(memory.held('engine')).toBe(110 * MIB)
 })
 
-it('a small transfer does not wait for a stalled large one', async () => {
+it('the transfer of a small value does not wait for the stalled transfer of a large value', async () => {
   const { time, budget, transfer } = nodeWith(110)
   await time.until(budget.take('request', new AbortController().signal, 16 * MIB))
   await expect(time.until(transfer('request', MIB, 1), 100)).resolves.toBeLessThan(256 * MIB)
 })
 
-it('a call that returns several large values is refused by a full node, but served by an empty node', async () => {
+it('a node refuses to return several large values in one call only if its memory is full', async () => {
   const takeTwice = ({ time, budget }: ReturnType<typeof nodeWith>) => {
     const { signal } = new AbortController()
     return time.until(
@@ -83,7 +86,7 @@ it('a call that returns several large values is refused by a full node, but serv
   await expect(takeTwice(nodeWith(110))).rejects.toMatchObject({ code: 'VALUE_TOO_LARGE' })
 })
 
-it('the queue behind a stalled transfer is bounded, and a queued transfer ends on abort or at its deadline', async () => {
+it('the queue behind a stalled value transfer has a limited length and a limited wait', async () => {
   const { time, budget } = nodeWith(110)
   const take = ({ signal } = new AbortController()) =>
     budget.take('request', signal, 4 * MIB, 4 * MIB).catch(({ code }) => code)

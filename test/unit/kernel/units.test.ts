@@ -14,7 +14,7 @@ describe('a duration', () => {
     ['5m', 300_000],
     ['7d', 604_800_000],
     [' 2 s ', 2000],
-  ])('%j is %d ms', (text, ms) => {
+  ])('%j is parsed as %d ms', (text, ms) => {
     expect(parseDurationMs(text)).toBe(ms)
   })
 
@@ -38,7 +38,7 @@ describe('a duration', () => {
     )
   })
 
-  it('is shown exactly as given in the error message if it is invalid', () => {
+  it('the error message quotes an invalid duration exactly as given', () => {
     expect(() => parseDurationMs(Number.NaN, 'ttl')).toThrow(/^ttl is NaN;/)
     expect(() => parseDurationMs('5', 'ttl')).toThrow(/^ttl is "5";/)
   })
@@ -54,7 +54,7 @@ describe('a size', () => {
     ['64MB', 64 * 1024 ** 2],
     ['1.5gb', 1.5 * 1024 ** 3],
     ['0.3kb', 307],
-  ])('%j is %d bytes', (text, bytes) => {
+  ])('%j is parsed as %d bytes', (text, bytes) => {
     expect(parseBytes(text)).toBe(bytes)
   })
 

@@ -40,7 +40,7 @@ describe('merging two states of a member', () => {
     )
   })
 
-  it('never reverts a final state, and never lowers a counter', () => {
+  it("never reverts a final state (left or proven dead), and never lowers the member's counter", () => {
     fc.assert(
       fc.property(stateArbitrary, stateArbitrary, (a, b) => {
         const joined = joinStates(a, b)
@@ -65,7 +65,7 @@ describe('merging two states of a member', () => {
     ['left', 1, 'alive', 9, 'left'],
     ['left', 1, 'dead', 9, 'left'],
   ] as const)(
-    'merges %s at counter %i and %s at counter %i into %s',
+    '%s (counter %i) merged with %s (counter %i) gives %s',
     (status, counter, other, otherCounter, expected) => {
       const a = { status, counter, proven: false }
       expect(joinStates(a, { status: other, counter: otherCounter, proven: false }).status).toBe(expected)
@@ -151,7 +151,7 @@ const eventArbitrary = fc.oneof(
   fc.record({ type: fc.constant('check' as const), nodeId: nodeArbitrary }),
 )
 
-describe('membership, for any messages in any order,', () => {
+describe('membership with random gossip messages', () => {
   it("never revives a member that has left or is proven dead, and never lowers a member's counter", () => {
     const steps = fc.array(fc.tuple(eventArbitrary, fc.integer({ min: 0, max: 900 })), { maxLength: 60 })
     fc.assert(
@@ -192,7 +192,7 @@ describe('membership, for any messages in any order,', () => {
     )
   })
 
-  it('reaches the same view on two nodes that receive the same records in different orders', () => {
+  it('two nodes reach the same view if they receive the same updates in different orders', () => {
     const records = fc.array(recordArbitrary, { maxLength: 12 })
     fc.assert(
       fc.property(records, fc.nat(), (received, seed) => {

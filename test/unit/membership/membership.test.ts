@@ -86,7 +86,7 @@ describe('membership', () => {
   const sentTo = (nodeId: string): GossipMessage[] =>
     effects.flatMap((effect) => (effect.type === 'send' && effect.to === nodeId ? [effect.message] : []))
 
-  it("suspects a member that refuses one node's connection, and considers it proven dead if it refuses two nodes", () => {
+  it('considers a member proven dead only after the member has refused connections from two nodes', () => {
     down('a')
     handle({ type: 'refused', nodeId: 'a' })
     expect(state('a')).toBe('suspect')
@@ -97,7 +97,7 @@ describe('membership', () => {
   })
 
   it.each(['suspect', 'dead'] as const)(
-    'refutes the accusation again if a peer still considers the local node %s',
+    'announces again that the local node is alive if a peer still considers it %s',
     (status) => {
       const me = record('me', { incarnation: incarnationId(9) })
       const accusation = memberUpdate('a', { ...me, status })
@@ -115,7 +115,7 @@ describe('membership', () => {
     },
   )
 
-  it('gossips its own report of a refused connection at once', () => {
+  it('tells its peers at once when a member refuses a connection', () => {
     down('a')
     wait(300)
     effects = []
@@ -148,7 +148,7 @@ describe('membership', () => {
     expect(state('a')).toBe('proven dead')
   })
 
-  it('ignores reports of refused connections that are refuted, outdated, or made by the member itself', () => {
+  it('ignores a report of a refused connection if the report is refuted, outdated or about its own sender', () => {
     down('a')
     handle({ type: 'refused', nodeId: 'a' })
     tell('c', memberUpdate('a', record('a', { counter: 2 })))
@@ -163,12 +163,13 @@ describe('membership', () => {
     expect(state('a')).toBe('suspect')
   })
 
-  it('treats the incarnations that it knew before dialing a node as dead if a new incarnation answers', () => {
+  it("declares a node's earlier incarnations dead when a new incarnation accepts a connection", () => {
     tell('b', memberUpdate('b', record('a', { incarnation: incarnationId(2) })))
     nowMs += 10
     const dialledMs = nowMs
     nowMs += 10
-    // This incarnation becomes known after the dial, so it may be newer than the incarnation that answers.
+    // This incarnation must not be declared dead. It becomes known only after the connection attempt began, so it may
+    // be newer than the incarnation that answers.
     tell('b', memberUpdate('b', record('a', { incarnation: incarnationId(3) })))
     down('a')
     up('a', incarnationId(4), dialledMs)
@@ -199,7 +200,7 @@ describe('membership', () => {
     expect(core.counters).toMatchObject({ deathsRefuted: 1 })
   })
 
-  it("treats a death in another node's member table as a suspicion, unless the death is proven", () => {
+  it('only suspects a member that another node lists as dead, unless the death is proven', () => {
     hear('b', { type: 'push', members: [record('b'), record('a', { status: 'dead' })] })
     expect(state('a')).toBe('suspect')
     tell('b', memberUpdate('b', record('a', { status: 'dead' })))
@@ -209,7 +210,7 @@ describe('membership', () => {
     expect(state('c')).toBe('proven dead')
   })
 
-  it('refutes accusations against itself with a higher counter', () => {
+  it('refutes a suspicion of the local node by announcing a higher counter', () => {
     tell(
       'b',
       memberUpdate('b', record('me', { incarnation: incarnationId(9), status: 'suspect', counter: 4 })),
@@ -225,7 +226,7 @@ describe('membership', () => {
     })
   })
 
-  it('emits `declared-dead` once if gossip proves the local process dead, but not for an earlier incarnation', () => {
+  it('emits `declared-dead` only if gossip proves the current incarnation of the local node dead', () => {
     tell(
       'b',
       memberUpdate('b', record('me', { incarnation: incarnationId(8), status: 'dead', proven: true })),
@@ -292,7 +293,7 @@ describe('membership', () => {
     expect(core.awareness).toBe(1)
   })
 
-  it('does not doubt its own health (awareness score) if the helpers of an indirect probe answer with nacks', () => {
+  it('considers the local node healthy if peers answer its indirect probe with nacks', () => {
     wait(750)
     const asked = ['a', 'b', 'c'].flatMap((peer) =>
       sentTo(peer).flatMap((message) => (message.type === 'ping-request' ? [{ peer, ...message }] : [])),
@@ -304,7 +305,7 @@ describe('membership', () => {
     expect(core.awareness).toBe(0)
   })
 
-  it('doubts its own health (raises its awareness score) if the helpers of an indirect probe are silent too', () => {
+  it('considers the local node less healthy if no peer answers its indirect probe', () => {
     down('b', 'timeout')
     down('c', 'timeout')
     wait(5000)
@@ -343,7 +344,7 @@ describe('membership', () => {
       serving('a', 'b', 'c')
     })
 
-    it('changes the member to "suspect", and at once sends it a ping that carries the suspicion', () => {
+    it('marks the member as "suspect", and tells the member so in an immediate ping', () => {
       expect(state('a')).toBe('suspect')
       const [ping] = sentTo('a')
       expect(ping?.type === 'ping' && ping.updates[0]).toEqual(
@@ -351,7 +352,7 @@ describe('membership', () => {
       )
     })
 
-    it('treats gossip about the old death as a suspicion until the member refutes it', () => {
+    it('only suspects the member when outdated gossip says that it is dead', () => {
       tell('b', aIsDead)
       expect(state('a')).toBe('suspect')
       tell('c', memberUpdate('a', record('a', { counter: 2 })))
@@ -372,7 +373,7 @@ describe('membership', () => {
       expect(state('a')).toBe('suspect')
     })
 
-    it('keeps a new "dead" verdict when the topology changes without another readmission', () => {
+    it('an unrelated topology change does not revive the member after it is declared dead again', () => {
       wait(5000)
       expect(state('a')).toBe('dead')
       serving('a', 'b', 'c')
