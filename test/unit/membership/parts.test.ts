@@ -16,7 +16,7 @@ function news(number: number, counter = 1): GossipUpdate {
   return { kind: 'member', record, by: 'me' }
 }
 
-describe("the awareness score, which rates a node's own health,", () => {
+describe("a node's local health score (awareness)", () => {
   it('stays between 0 and its maximum, and scales timeouts', () => {
     const awareness = new Awareness(8)
     awareness.change(-1)
@@ -30,7 +30,7 @@ describe("the awareness score, which rates a node's own health,", () => {
   })
 })
 
-describe('dissemination', () => {
+describe('the gossip queue', () => {
   it.each([
     [1, 4],
     [2, 4],
@@ -38,7 +38,7 @@ describe('dissemination', () => {
     [10, 8],
     [99, 8],
     [100, 12],
-  ])('among %i members sends each update %i times', (members, times) => {
+  ])('in a cluster of %i members, each update is sent %i times', (members, times) => {
     expect(retransmitLimit(4, members)).toBe(times)
     const queue = new Dissemination(16)
     queue.add(news(1))
@@ -59,7 +59,7 @@ describe('dissemination', () => {
     expect(queue.take(1, 4)).toEqual([news(1, 5)])
   })
 
-  it('drops and counts the most-sent update when the queue is full', () => {
+  it('drops the most-sent update when the queue is full', () => {
     const queue = new Dissemination(3)
     for (let i = 0; i < 3; i++) queue.add(news(i))
     queue.take(1, 10)
@@ -73,7 +73,7 @@ describe('the member table', () => {
   const add = (table: MemberTable, i: number, at: number) =>
     table.add({ nodeId: `n${i}`, incarnation: 'i', address: 'a' }, ALIVE, at)
 
-  it('makes room by evicting proven-dead members first and then presumed-dead members, but never live members', () => {
+  it('evicts only dead members when it is full, starting with the proven-dead members', () => {
     const table = new MemberTable(3)
     const members = [1, 2, 3].map((i) => add(table, i, i))
     expect(add(table, 4, 4)).toBeUndefined()
@@ -88,7 +88,7 @@ describe('the member table', () => {
     expect(add(table, 7, 9)).toBeUndefined()
   })
 
-  it("discards reports of refused connections that are older than a member's refutation", () => {
+  it('forgets that a member refused connections once the member announces that it is alive', () => {
     const table = new MemberTable(3)
     const member = add(table, 1, 1)
     if (member === undefined) throw new Error('the table refused a member')

@@ -70,8 +70,8 @@ function runHandshake(a: PeerAccess, b: PeerAccess): 'opening' | 'accepting' | u
   return undefined
 }
 
-describe('two nodes that authenticate each other with the cluster secret', () => {
-  it('accept each other if they share a secret, also during a rotation', () => {
+describe('authentication with the cluster secret', () => {
+  it('two nodes accept each other if they share a secret, even during a rotation', () => {
     const [before, during, after] = [[OLD], [NEW, OLD], [NEW]].map((secrets) => new PeerAccess({ secrets }))
     const all = [before, during, after] as [PeerAccess, PeerAccess, PeerAccess]
     const refusals = all.map((a) => all.map((b) => runHandshake(a, b)))
@@ -82,7 +82,7 @@ describe('two nodes that authenticate each other with the cluster secret', () =>
     ])
   })
 
-  it('refuse a replayed handshake', () => {
+  it('a node refuses a replayed handshake', () => {
     const access = new PeerAccess({ secrets: [OLD] })
     const { proof, hello } = greet(access)
     const first = access.accepting(hello, random)
@@ -94,7 +94,7 @@ describe('two nodes that authenticate each other with the cluster secret', () =>
     expect(codeOf(() => checkWelcome(next, welcome))).toBe('UNAUTHENTICATED')
   })
 
-  it('refuse a proof that was made for another identity, lane or welcome frame', () => {
+  it('a node refuses a proof that was computed for different handshake fields', () => {
     const access = new PeerAccess({ secrets: [OLD] })
     for (const changed of [{}, { nodeId: 'c' }, { lane: 'gossip' as const }, { streamNumber: 2 }]) {
       const { proof } = greet(access)
@@ -114,7 +114,7 @@ describe('two nodes that authenticate each other with the cluster secret', () =>
     expect(codeOf(() => checkWelcome(proof, forged))).toBe('UNAUTHENTICATED')
   })
 
-  it('refuse their own proof when it is reflected back', () => {
+  it('a node refuses its own proof if the peer echoes it back', () => {
     const access = new PeerAccess({ secrets: [OLD] })
     const { proof, hello } = greet(access)
     const challenge = frameBody(access.accepting(hello, random).challenge)
@@ -125,7 +125,7 @@ describe('two nodes that authenticate each other with the cluster secret', () =>
     expect(codeOf(() => proof.answer(challenge))).toBe('PROTOCOL_ERROR')
   })
 
-  it('accept a peer without a proof only if the secret is optional', () => {
+  it('a node accepts a peer without a proof only if the secret is optional', () => {
     const welcome = frameBody(encodePeerWelcome(WELCOME))
     const check = (isOptional: boolean): string =>
       codeOf(() => checkWelcome(greet(new PeerAccess({ secrets: [OLD], isOptional })).proof, welcome))
@@ -133,7 +133,7 @@ describe('two nodes that authenticate each other with the cluster secret', () =>
     expect(new PeerAccess().opening(random)).toBeUndefined()
   })
 
-  it('do not reveal the secret if their handshake state is serialized to JSON', () => {
+  it('serializing the handshake state to JSON does not reveal the secret', () => {
     const access = new PeerAccess({ secrets: [OLD] })
     const { proof } = greet(access)
     expect(JSON.stringify([access, proof])).not.toContain('secret that')

@@ -14,7 +14,7 @@ const REFUSED = new CacheError('UNAVAILABLE', 'nothing listens', { failure: 'ref
 /** Sets up a `PeerStream` from node a to node b. The test plays node b. */
 class Bench {
   readonly time = new VirtualTime()
-  /** Streams that were opened, and when. */
+  /** The opened streams, each with the time at which it was opened. */
   readonly dialled: { readonly atMs: number; readonly stream: DirectStream }[] = []
   readonly events: string[] = []
   readonly warnings: object[] = []
@@ -38,7 +38,7 @@ class Bench {
       {
         clock: this.time,
         scheduler: this.time,
-        // The highest random number makes each backoff wait almost its maximum.
+        // Always returns the highest random number, so that each backoff delay is almost at its maximum.
         random: { uint32: () => 0xffff_ffff },
         log,
         dialer: {
@@ -97,7 +97,7 @@ class Bench {
 }
 
 describe('a stream to another node', () => {
-  it("sends this process's identity in its hello, and numbers its attempts", async () => {
+  it("sends this process's identity and the connection attempt's number in the hello frame", async () => {
     const bench = new Bench({}, { incarnation: 'b'.repeat(16) })
     expect(bench.hello).toMatchObject({
       clusterName: 'test',
@@ -192,7 +192,7 @@ describe('a stream to another node', () => {
     expect(last.closed).toBe(true)
   })
 
-  it('restarts a slow connection attempt, but only once, if the peer opens a connection to this node', async () => {
+  it('restarts a slow connection attempt once when the peer connects to this node', async () => {
     const bench = new Bench()
     bench.welcome()
     await bench.refuse(1)

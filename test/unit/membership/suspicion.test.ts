@@ -20,11 +20,11 @@ describe('the suspicion timeout', () => {
     [100, 1, 8000 - (4000 * Math.log(2)) / Math.log(3)],
     [100, 2, 4000],
     [1000, 5, 6000],
-  ])('among %i members with %i confirmations is %d ms', (members, confirmations, expected) => {
+  ])('%i members and %i confirmations give a timeout of %d ms', (members, confirmations, expected) => {
     expect(suspicionTimeoutMs(4, 500, members, confirmations)).toBeCloseTo(expected, 6)
   })
 
-  it('expects no confirmations if there are too few other members', () => {
+  it('does not depend on confirmations from other members if the cluster is too small', () => {
     expect([2, 3, 4, 50].map((members) => confirmationsExpected(4, members))).toEqual([0, 0, 2, 2])
     expect([6, 7, 8].map((members) => confirmationsExpected(8, members))).toEqual([0, 0, 6])
     expect(suspicionTimeoutMs(3, 500, 3, 0)).toBe(3000)

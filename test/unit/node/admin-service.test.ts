@@ -88,7 +88,7 @@ describe('a cluster', () => {
     expect(await desk.reasons()).toEqual([])
   })
 
-  it('is not reported as safe until a new primary has confirmed its takeover', async () => {
+  it('is reported as unsafe until a new primary has confirmed its takeover', async () => {
     const desk = new AdminFixture(3)
     const [first] = desk.cluster.topology.partitions
     const to = first?.inSync[1] as number
@@ -150,7 +150,7 @@ describe('a node', () => {
     )
   })
 
-  it('is not drained or decommissioned if the other nodes cannot hold all replicas, unless forced', async () => {
+  it('draining or decommissioning must be forced if the other nodes cannot hold all replicas', async () => {
     const desk = new AdminFixture(3)
     await expect(desk.service.drainNode(leave('n1'))).rejects.toThrow('2 nodes for 3 copies')
     await expect(desk.service.decommissionNode(leave('n1'))).rejects.toThrow('2 nodes for 3 copies')
@@ -174,7 +174,7 @@ describe('a node', () => {
 })
 
 describe('a rebalance', () => {
-  it('is planned, paused, resumed and cancelled', async () => {
+  it('can be planned, paused, resumed and cancelled', async () => {
     const desk = new AdminFixture(3)
     desk.cluster.join('n3')
     const plan = await desk.rebalance('DRY_RUN')
@@ -206,7 +206,7 @@ describe('a rebalance', () => {
 describe('a region', () => {
   const settings = { ttlMs: 60_000, durability: 'all' }
 
-  it('is created, altered and dropped', async () => {
+  it('can be created, altered and dropped', async () => {
     const { service } = new AdminFixture(3)
     const { region } = await service.createRegion({ name: 'sessions', group: '', settings })
     expect(region).toMatchObject({ name: 'sessions', ttlMs: 60_000, durability: 'all', read: 'primary' })

@@ -36,8 +36,8 @@ function has(gateways: CallerGateways, identity: Identity, region = ''): Promise
   return gateways.call('has', { region, key: 'k', read: 'READ_DEFAULT' }, CONTEXT, identity)
 }
 
-describe('the callers of unary gRPC methods', () => {
-  it('share an internal client only if they have the same name, roles and kind of authentication', async () => {
+describe('the internal clients that execute unary gRPC calls', () => {
+  it('callers share a client only if they have the same name, roles and kind of authentication', async () => {
     const { gateways, opened } = bench()
     const anybody: Identity = { name: 'a', roles: ['x', 'y'], proof: 'open' }
     for (const one of [
@@ -51,7 +51,7 @@ describe('the callers of unary gRPC methods', () => {
     expect(opened.length).toBe(4)
   })
 
-  it('use at most 64 internal clients, and only idle clients are closed to stay within that limit', async () => {
+  it('a node closes only idle clients to stay within its limit of 64', async () => {
     const { gateways, closed, answer } = bench()
     const slow = has(gateways, caller('slow'), 'slow')
     for (let i = 0; i < 500; i++) await has(gateways, caller(`c${i}`))
@@ -63,7 +63,7 @@ describe('the callers of unary gRPC methods', () => {
     expect(closed.length).toBe(501)
   })
 
-  it('wait for the first topology, and fail with NOT_READY if it does not arrive', async () => {
+  it('a call fails with NOT_READY if the node does not get its first topology in time', async () => {
     const time = new VirtualTime()
     const callers = new Callers({ clock: time, scheduler: time })
     const open = (): never => {

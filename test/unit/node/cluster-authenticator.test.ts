@@ -63,7 +63,7 @@ describe('a node that delegates authentication to other nodes', () => {
     expect(authenticator.requiresAuthentication).toBe(true)
   })
 
-  it('requires credentials if any other node does, even if the remaining nodes need none or do not answer', async () => {
+  it('requires credentials if at least one other node requires them', async () => {
     const { codeOf } = authenticatorAmong({ others: [undefined, 'silent', guarded] })
     expect(await codeOf('')).toBe('UNAUTHENTICATED')
     expect(await codeOf('right')).toBe('ada')

@@ -25,7 +25,7 @@ async function leftAfter(settledMs: number, limitMs?: number, comparedMs = 0): P
   return leftMs
 }
 
-describe('an orderly stop', () => {
+describe('a node that stops gracefully', () => {
   it('leaves the cluster at once when no request is pending', async () => {
     expect(await leftAfter(0)).toBe(0)
   })
@@ -43,7 +43,7 @@ describe('an orderly stop', () => {
     expect(await leftAfter(30_000, 200)).toBe(200)
   })
 
-  it('counts the final comparison of the replicas towards the time limit', async () => {
+  it('counts the time for a final comparison of its replicas towards the shutdown time limit', async () => {
     expect(await leftAfter(30_000, 200, 150)).toBe(200)
     expect(await leftAfter(30_000, 200, 2000)).toBe(200)
     expect(await leftAfter(30_000, 5000, 2000)).toBe(3000)

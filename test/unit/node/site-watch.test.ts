@@ -48,7 +48,7 @@ it('merging the site-link metrics of all nodes takes the highest lag and sums th
   ])
 })
 
-it('a site link raises an event when it starts or stops lagging, and when it has new gaps, conflicts or drops', () => {
+it('a node raises events when replication from another site lags, skips changes or has conflicts', () => {
   const { watch, kinds } = watched()
   const counted = { ...QUIET, gaps: 1, conflicts: 1, dropped: 1 }
   for (const link of [QUIET, { ...QUIET, lagMs: 11_000 }, { ...QUIET, lagMs: 13_000 }, counted, counted])
@@ -56,7 +56,7 @@ it('a site link raises an event when it starts or stops lagging, and when it has
   expect(kinds).toEqual(['site.lagging', 'site.recovered', 'site.gap', 'site.conflict', 'site.dropped'])
 })
 
-it('an event is raised once when another site stops accepting changes, and each time a region is emptied', () => {
+it('a node raises events when another site stops accepting changes, or missing changes force it to empty a region', () => {
   const { watch, messages } = watched()
   for (const [waitedMs, partitions] of [
     [0, 2],
@@ -77,7 +77,7 @@ it('an event is raised once when another site stops accepting changes, and each 
   ])
 })
 
-it('alerts on site links use the current lag, and the gaps, conflicts and drops of the last minute', () => {
+it('alerts on replication between sites use the current lag and the problem counts of the last minute', () => {
   const { watch } = watched()
   const figure = (metric: AlertMetric, region = '') => {
     const rule = { name: metric, metric, threshold: 0, forMs: 0, region, isEnabled: true }

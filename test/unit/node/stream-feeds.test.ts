@@ -29,7 +29,7 @@ async function feed(outcomes: (ErrorCode | 'pause')[]): Promise<{ code: unknown;
   return { code: await FEEDS.watch(request, ports).catch((error: CacheError) => error.code), cursors }
 }
 
-it('a paused watch retries from its cursor after transient errors, and ends on a permanent error', async () => {
+it('a node resumes a paused watch from its cursor, and retries only after transient errors', async () => {
   expect(await feed(['pause', 'TIMEOUT', 'UNAVAILABLE', 'PERMISSION_DENIED'])).toEqual({
     code: 'PERMISSION_DENIED',
     cursors: [undefined, 'paused', 'paused', 'paused'],

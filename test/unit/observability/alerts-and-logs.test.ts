@@ -65,7 +65,7 @@ it('an alert ignores a spike, and fires once for a value that hovers around its 
   ])
 })
 
-it('a hanging webhook gets a bounded queue and bounded retries, and events do not reveal the secret in its URL', async () => {
+it("a node limits the queue and the retries for a hanging webhook, and keeps the URL's secret out of events", async () => {
   const time = new VirtualTime()
   const observer = new NodeObserver('node1', time)
   const posted: object[] = []

@@ -34,8 +34,8 @@ it('EventFeed sorts the events of all nodes by time, and then requests only newe
 it('EventFeed requests all events again from a node that has restarted', () => {
   const feed = new EventFeed({ withinMs: 0, kinds: [] })
   feed.take([reply('a', 'old', [40, 1])])
-  // The feed asked only for events after id 40, so this reply lacks the restarted node's earlier events. The feed
-  // therefore discards the reply.
+  // The feed must discard this reply as incomplete. The feed asked only for events after id 40, so the reply lacks the
+  // restarted node's earlier events.
   expect(feed.take([reply('a', 'new', [41, 9])])).toEqual([])
   expect(feed.requestFor('a').afterId).toBe(0)
   expect(names(feed.take([reply('a', 'new', [1, 5], [41, 9])]))).toEqual(['a/1', 'a/41'])

@@ -94,7 +94,7 @@ describe('an event', () => {
 })
 
 describe('the ring buffer of events', () => {
-  it('drops the oldest event when it is full, and records a repetition of the dropped event as a new event', () => {
+  it('drops and forgets the oldest event when the buffer is full', () => {
     const log = logOn()
     log.raise('snapshot.failed', full(1))
     for (let i = 0; i < EVENTS_MAX; i++) log.raise('job.failed', { message: 'no room', subject: `job ${i}` })
@@ -139,7 +139,7 @@ describe('a query for events', () => {
     ['snapshot.failed', 'snapshot.', false],
     ['snapshot.failed', 'snap', false],
     ['snapshot.failed', 'snapshot.failed.x', false],
-  ])('matches the kind %s against the filter %s with the result %s', (kind, asked, is) => {
+  ])('matching the event kind %s against the filter %s returns %s', (kind, asked, is) => {
     expect(isOfKind(kind, asked)).toBe(is)
   })
 })

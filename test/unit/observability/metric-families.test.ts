@@ -59,7 +59,7 @@ describe('metric families', () => {
   })
 })
 
-describe.each(Object.entries(METRICS))('%s', (name, { type, unit, help, labels }) => {
+describe.each(Object.entries(METRICS))('the metric %s', (name, { type, unit, help, labels }) => {
   it('follows the naming conventions of Prometheus', () => {
     expect(name).toMatch(/^ringcache_[a-z_]+$/)
     expect(name.endsWith('_total')).toBe(type === 'counter')

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { SharedReads } from '../../../src/proxy/data/shared-reads.ts'
 
-it('concurrent reads share fetches, but a read never uses a fetch that was sent before the read began', async () => {
+it('a read in the proxy shares a fetch with other reads only if the fetch is sent after the read began', async () => {
   let nowTick = 0
   let fetchCount = 0
   const reads = new SharedReads(async () => {

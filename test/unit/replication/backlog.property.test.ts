@@ -111,7 +111,7 @@ class BacklogWithModel {
   }
 }
 
-describe('a backlog', () => {
+describe('the replication backlog', () => {
   it.each([
     [1, 4096, 100_000],
     [2, 200, 100_000],
@@ -149,7 +149,7 @@ describe('a backlog', () => {
     },
   )
 
-  it('accepts a record that exceeds its byte limit by dropping all other records', () => {
+  it('drops all other records to store a record that is larger than the byte limit', () => {
     const pair = new BacklogWithModel(1000, 100)
     pair.append(0, new Uint8Array(10), 0)
     pair.append(1, new Uint8Array(5000), 0)

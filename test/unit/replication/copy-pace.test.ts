@@ -57,7 +57,7 @@ it('partition copying starts with a small share of event-loop time, which grows 
   expect(share).toBeLessThan(0.45)
 })
 
-it('partition copying halves its share of event-loop time when a timer fires late, and stays slow if that continues', async () => {
+it('partition copying halves its share of event-loop time when a timer fires late', async () => {
   const copying = new Copying()
   await copying.run(20_000)
   const { share } = copying.pace

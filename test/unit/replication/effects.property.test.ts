@@ -39,8 +39,8 @@ function expectId(
     ])
 }
 
-describe('an effect (the logged result of a write)', () => {
-  it('round-trips for a `set`, even from the middle of a larger buffer', () => {
+describe('encoding the logged result of a write (effect)', () => {
+  it('a `set` round-trips, even from the middle of a larger buffer', () => {
     fc.assert(
       fc.property(
         id,
@@ -61,8 +61,8 @@ describe('an effect (the logged result of a write)', () => {
             createdAtMs,
             expiresAtMs,
             graceMs: 0,
-            // If the codec number is odd, the test simulates a copied entry whose value is older than the entry's
-            // version.
+            // Some cases simulate a copied entry whose value is older than the entry's version. The lowest bit of the
+            // random codec number selects these cases.
             valueEpoch: codec & 1 ? codec : 0,
             valueSequence: codec & 1 ? createdAtMs : 0,
             tagCount: tags.length,
@@ -104,7 +104,7 @@ describe('an effect (the logged result of a write)', () => {
     )
   })
 
-  it('round-trips for a removal, an expiry change or a clear', () => {
+  it('a removal, an expiry change and a clear round-trip', () => {
     fc.assert(
       fc.property(
         fc.constantFrom(2, 3, 4, 5, 6),
@@ -130,7 +130,7 @@ describe('an effect (the logged result of a write)', () => {
     )
   })
 
-  it('is refused if its key, value or time exceeds the limits of the engine', () => {
+  it('the decoder refuses a key, value or time that exceeds the limits of the engine', () => {
     const read = (write: (w: ByteWriter) => void): string => {
       const w = new ByteWriter(16)
       write(w)
@@ -155,7 +155,7 @@ describe('an effect (the logged result of a write)', () => {
     }
   })
 
-  it('never yields an offset outside its buffer, even if its bytes are corrupted', () => {
+  it('the decoder never returns an offset outside the buffer, even for corrupted bytes', () => {
     const random = new SeededRandom(3)
     const w = new ByteWriter(64)
     const fields = {

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 import { fairShares } from '../../../src/replication/memory/fair-shares.ts'
 
-it('`fairShares` limits primaries only if memory is short, and then allows each the same bytes per partition', () => {
+it('`fairShares` divides scarce memory among primaries in proportion to their partition counts', () => {
   const random = new SeededRandom(1)
   const between = (min: number, max: number): number => integerBetween(random, min, max)
   for (let run = 0; run < 500; run++) {

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { HELD_VERSIONS_MAX, HeldVersions } from '../../../src/replication/catch-up/held-versions.ts'
 
-describe('the list of entry versions that a catching-up replica already holds', () => {
+describe('the list of entry versions on a replica that is catching up', () => {
   it('finds an entry only by its exact hash, epoch and sequence', () => {
     const held = new HeldVersions()
     for (let i = 0; i < 1000; i++) held.add(i * 4_000_000, 1 + (i % 3), 2 ** 40 + i)

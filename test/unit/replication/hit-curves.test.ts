@@ -88,8 +88,8 @@ class SampledNode {
   }
 }
 
-describe("the key sample that predicts a region's hit ratio at other sizes", () => {
-  it('stays below 1 MB, and predicts the hit ratios from only some of the keys', () => {
+describe("predicting a region's hit ratio at other region sizes", () => {
+  it('samples only some of the keys, and uses less than 1 MB', () => {
     const node = new SampledNode(5000)
     node.readUniformly(25_000, 150_000, 20)
     expect(node.curves.curve(0)?.rate).toBeLessThan(0.5)
@@ -97,7 +97,7 @@ describe("the key sample that predicts a region's hit ratio at other sizes", () 
     node.expectCurve(0.1, 0.2, 0.4, 0.8)
   })
 
-  it('stays accurate if a nonexistent key is read very often, whether or not that key is sampled', () => {
+  it('stays accurate if one nonexistent key is read very often', () => {
     for (const hot of sized([-1], [-1, -2, -3, -4])) {
       const node = new SampledNode(4000)
       for (let left = 80_000; left > 0; left--) {
@@ -125,7 +125,7 @@ describe("the key sample that predicts a region's hit ratio at other sizes", () 
     node.expectCurve(0.1, 0.2, 0.4, 0.8)
   })
 
-  it('lowers its sampling rate under high load, and raises the rate again afterwards', () => {
+  it('samples fewer keys only while the load is high', () => {
     const node = new SampledNode(100)
     node.readUniformly(1000, 70_000, 0.004)
     const before = node.curves.curve(0)?.sampledReads ?? 0
@@ -136,7 +136,7 @@ describe("the key sample that predicts a region's hit ratio at other sizes", () 
     expect(node.curves.curve(0)?.rate).toBe(1)
   })
 
-  it('still predicts the hit ratios of a small region if the load lowers the sampling rate only moderately', () => {
+  it('still works for a small region at a moderately reduced sampling rate', () => {
     const node = new SampledNode(200)
     node.readUniformly(1000, 250_000, 0.022)
     expect(node.curves.curve(0)?.rate).toBeLessThan(0.4)
@@ -156,7 +156,7 @@ describe("the key sample that predicts a region's hit ratio at other sizes", () 
     expect(node.curves.curve(0)?.gains.map(Math.sign)).toEqual([0, 0, 1, 1])
   })
 
-  it('counts a read of an existing but not yet sampled entry as a hit, as happens after a takeover', () => {
+  it('counts a read of an existing entry as a hit, even if the entry was never sampled before', () => {
     const node = new SampledNode(2000)
     for (let id = 0; id < 1500; id++) node.read(id, 0, false)
     node.readUniformly(1500, 3000)
@@ -169,7 +169,7 @@ describe("the key sample that predicts a region's hit ratio at other sizes", () 
     expect(node.advice()?.notes).toEqual([expect.stringContaining('takeover')])
   })
 
-  it("notes in its advice that the prediction assumes LRU if the region's policy cannot be simulated", () => {
+  it("says that it assumes LRU if it cannot simulate the region's eviction policy", () => {
     const node = new SampledNode(100)
     node.readUniformly(200, 5000)
     expect(node.advice()?.notes).toEqual([])
@@ -179,8 +179,8 @@ describe("the key sample that predicts a region's hit ratio at other sizes", () 
   })
 })
 
-describe('the key samples of a node', () => {
-  it('use at most 16 MiB, and free the memory when regions are dropped or idle', () => {
+describe('the key samples for predicting hit ratios', () => {
+  it('use at most 16 MiB per node, and are freed when regions are dropped or idle', () => {
     const node = new SampledNode(1)
     for (let regionId = 0; regionId < 300; regionId++) {
       node.setRegion(regionId, 0)

@@ -55,7 +55,7 @@ describe('a scheduled backup', () => {
     ])
   })
 
-  it('removes no old backups if there is no retention rule, the backup failed, or another node took over the run', async () => {
+  it('removes old backups only after this node has completed a backup with a retention rule', async () => {
     const backups = new Recorded()
     await run(backups, {})
     expect(backups.calls).toHaveLength(1)

@@ -50,7 +50,7 @@ class Node {
   }
 }
 
-describe('the result of a job run', () => {
+describe('reporting the results of job runs', () => {
   let nodes: Node[] = []
   let record: JobsRecord | undefined
   beforeEach(() => {
@@ -65,7 +65,7 @@ describe('the result of a job run', () => {
   }
   const reported = (): string[][] => nodes.map((node) => node.reported)
 
-  it('is reported in one event, by the node that ran the job', () => {
+  it('the node that ran the job raises one event', () => {
     learn([ended()])
     learn([ended(), ended({ atMs: 5000, outcome: 'done', nodeId: 'c' })])
     expect(reported()).toEqual([['job.failed 1'], [], []])
@@ -77,13 +77,13 @@ describe('the result of a job run', () => {
     })
   })
 
-  it('is reported by the node that schedules jobs if the node that ran the job is down', () => {
+  it('the scheduling node raises the event if the node that ran the job is down', () => {
     nodes.shift()
     learn([ended()], { driver: 'c', down: ['a'] })
     expect(reported()).toEqual([[], ['job.failed 1']])
   })
 
-  it('is merged into one event for repeated failures, until a run succeeds on any node', () => {
+  it('repeated failures share one event until a run succeeds on any node', () => {
     learn([1, 2, 3].map((atMs) => ended({ atMs })))
     expect(reported()).toEqual([['job.failed 3'], [], []])
     learn([ended({ atMs: 4, outcome: 'done', nodeId: 'c' })])
@@ -92,17 +92,17 @@ describe('the result of a job run', () => {
     expect(nodes[0]?.runs('failed')).toBe(4)
   })
 
-  it('raises no event if the run was cancelled or was a dry run', () => {
+  it('a cancelled run or a dry run raises no event', () => {
     learn([ended({ outcome: 'cancelled' }), ended({ atMs: 7, isDryRun: true })])
     expect(reported()).toEqual([[], [], []])
     expect(nodes[0]?.runs('cancelled')).toBe(1)
     expect(nodes[0]?.runs('failed')).toBe(0)
   })
 
-  it('is reported by the scheduling node if the run was missed, and each missed time is counted', () => {
+  it('the scheduling node reports and counts missed runs', () => {
     const missed = { outcome: 'missed', nodeId: '', result: 'too late' } as const
     learn([ended({ ...missed, count: 2 })])
-    // The same history entry now covers five missed times instead of two.
+    // The same history entry now covers five missed runs instead of two.
     learn([ended({ ...missed, count: 5, endedMs: 9000 })])
     expect(reported()).toEqual([[], ['job.missed 2'], []])
     const [sample] = nodes[1]?.observer.counters.of('ringcache_job_runs_missed_total') ?? []
@@ -110,7 +110,7 @@ describe('the result of a job run', () => {
     expect(nodes[1]?.observer.events.list()[0]?.details).toMatchObject({ times: 5, toMs: 9000 })
   })
 
-  it('is not reported if the run ended before this process first saw the job history', () => {
+  it('a node does not report runs that ended before it first saw the job history', () => {
     record = undefined
     learn([ended()])
     expect(reported()).toEqual([[], [], []])
