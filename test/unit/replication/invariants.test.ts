@@ -64,7 +64,7 @@ describe('the log', () => {
     expect(() => log.append(follower(), undefined, 0, undefined)).toThrow('ordered a record')
   })
 
-  it("refuses another node's records on a primary, or on a replica that has left the in-sync set", () => {
+  it('refuses replicated records if this node is the primary or has left the in-sync set', () => {
     const log = new LogFollower({} as LogFollowerParts)
     const kept = follower()
     kept.become(KEPT)

@@ -230,7 +230,7 @@ describe('LogSender', () => {
     ['far', 2, [[2], [3]]],
     ['near', 0.2, []],
   ])(
-    'delays new records while many are unacknowledged, but only if the round trip is short (%s peer)',
+    'waits for outstanding acknowledgements before sending more only if the round trip is short (%s peer)',
     (_, roundTripMs, sent) => {
       bench.start()
       bench.append(0)
@@ -269,7 +269,7 @@ describe('LogSender', () => {
     expect(bench.frames()).toEqual([])
   })
 
-  it('sends the progress of client sessions with the next records or heartbeat, not in an extra frame', () => {
+  it('sends updates about client sessions along with log records or heartbeats, not in extra frames', () => {
     bench.start()
     bench.append(0)
     bench.log.flushUnlessBusy()
@@ -327,7 +327,7 @@ describe('LogSender', () => {
   it.each([
     ['has no role', Rejection.noRole, 0, undefined],
     ['is under an older epoch', Rejection.epoch, 2, 3],
-  ])('asks a peer that %s for its log position, and resumes from there', (_, reason, lastSequence, epoch) => {
+  ])("asks for the peer's log position and resumes from there if the peer %s", (_, reason, lastSequence, epoch) => {
     bench.start()
     bench.append(0, 5)
     bench.log.flush()
@@ -343,7 +343,7 @@ describe('LogSender', () => {
     expect(bench.member(0).acked).toBe(7)
   })
 
-  it('sends no records to a peer in a later epoch, and asks for its position only after `askAgain`', () => {
+  it('pauses replication to a peer that is in a later epoch until `askAgain` is called', () => {
     bench.start()
     bench.append(0, 5)
     bench.log.flush()
@@ -378,7 +378,7 @@ describe('LogSender', () => {
     expect([other.member(0).state, other.member(0).acked]).toEqual(['probing', 0])
   })
 
-  it('discards the log position that a peer reported for a takeover if the peer reconnects or enters a later epoch', () => {
+  it("discards a peer's log position during a takeover if the peer reconnects or enters a later epoch", () => {
     const replica = bench.replicas[0] as Replica
     const takeover = new Takeover({
       members: [1],
@@ -441,7 +441,7 @@ describe('LogSender', () => {
     expect(bench.sent(0)).toEqual([4, 5])
   })
 
-  it('reports a fault if a peer is ahead of the primary, and asks for the log position of a peer in another epoch', () => {
+  it("does not trust a peer's log position if it is ahead of the primary or from another epoch", () => {
     bench.append(0, 5)
     bench.start([6, 0])
     expect(bench.laggards).toEqual(['it holds more than its primary'])
@@ -526,7 +526,7 @@ describe('LogSender', () => {
     expect(bench.sent(0)).toEqual([4, 5, 6, 7])
   })
 
-  it('sends the progress of all client sessions to a peer that reconnects', () => {
+  it('tells a reconnecting peer the oldest unfinished write of every client session', () => {
     for (let i = 1; i <= 7000; i++) bench.operations.session(i, 0).advance(i)
     bench.start()
     const frames = bench.frames()
@@ -535,7 +535,7 @@ describe('LogSender', () => {
     for (const body of frames) expect(body.sessions.length).toBeLessThanOrEqual(2000)
   })
 
-  it('sends the pending progress of client sessions before any record, even if that takes several frames', () => {
+  it('sends all pending updates about client sessions before any log record', () => {
     bench.start()
     for (let i = 1; i <= 7000; i++) bench.log.pendingWatermarks.add(bench.operations.session(i, 0))
     bench.append(0)

@@ -87,7 +87,7 @@ it('a primary sends a write to a quorum at the end of the event-loop turn, and t
   expect(calls()).toEqual([[], ['flush']])
 })
 
-it('a primary sends no timer-driven frames while frequent writes already reach each follower within 4 ms', async () => {
+it('a primary sends no extra frames from its flush timer while writes are frequent', async () => {
   for (let write = 0; write < 20; write++) {
     shipping.flushLater()
     shipping.flushFor(replica, 'quorum')
@@ -131,7 +131,7 @@ it('a primary skips an unavailable follower, and sends a quorum write to the nex
   expect(shipping.availableReplicaCount(replica)).toBe(2)
 })
 
-it('a primary sends a write at once to any follower that has been sent nothing for 4 ms', async () => {
+it('a primary sends a write at once to a follower whose last frame was over 4 ms ago', async () => {
   await time.advance(5)
   shipping.flushFor(replica, 'quorum')
   await time.advance(1)
@@ -144,7 +144,7 @@ it('a primary sends all writes of one event-loop turn in a single frame', async 
   expect(calls()).toEqual([['urgent'], []])
 })
 
-it('a primary sends concurrent quorum writes to the same follower, and picks the other follower next time', async () => {
+it('a primary alternates between its followers for successive batches of quorum writes', async () => {
   for (const expected of [
     [['urgent'], []],
     [[], ['urgent']],

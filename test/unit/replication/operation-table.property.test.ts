@@ -9,9 +9,9 @@ import {
 import { codeOf } from '../../support/clients/failures.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
-describe("the write results that a node stores to deduplicate a client session's retries", () => {
+describe('deduplicating the retries of a client session', () => {
   it.each(sized([1], [1, 2, 3, 4, 5, 6]))(
-    'are kept for every write that the client may still retry, as in a reference model (seed %i)',
+    'a node keeps the result of every write that the client may still retry (seed %i)',
     (seed) => {
       const random = new SeededRandom(seed)
       const windowMax = [64, 100, 1000, 4096, 10_000, 131_072][seed - 1] as number
@@ -36,7 +36,8 @@ describe("the write results that a node stores to deduplicate a client session's
           for (const counter of [...model.keys()]) if (counter < watermark) model.delete(counter)
           continue
         }
-        // Usually uses the next counter, but sometimes retries an earlier counter or jumps far ahead.
+        // Chooses the write's counter: usually the next counter, but sometimes an earlier counter (a retry) or a much
+        // higher counter.
         let counter = next
         if (dice < 0.5) counter = integerBetween(random, Math.max(0, watermark - 20), next + 5)
         else if (dice < 0.52) counter = next + integerBetween(random, 0, 2 * windowMax)
@@ -68,14 +69,14 @@ describe("the write results that a node stores to deduplicate a client session's
       }
       expect(applied).toBeGreaterThan(1000)
       expect(outcomes.slots).toBeLessThanOrEqual(2 * windowMax)
-      // Advancing the watermark, which is the lowest counter that the client may still retry, frees the payloads of all
-      // earlier results.
+      // Declares all writes finished, so that the client can no longer retry them. The table must then free the
+      // payloads of their results.
       outcomes.advance(watermark + 10 * windowMax)
       expect(table.heldBytes).toBe(outcomes.slots * SLOT_BYTES)
     },
   )
 
-  it("can start at any replicated write counter if the client's oldest unfinished write is not known yet", () => {
+  it('the first replicated write of an unknown session may have any counter', () => {
     const outcomes = new OperationTable({ windowMax: 1000 }).session(1, 1)
     for (const counter of [50_004, 50_000]) {
       outcomes.reserve(counter)
@@ -86,7 +87,7 @@ describe("the write results that a node stores to deduplicate a client session's
       expect(codeOf(() => outcomes.reserve(counter))).toBe('PROTOCOL_ERROR')
   })
 
-  it('may exceed `windowMax` for replicated writes, but only up to a limit', () => {
+  it('a node accepts replicated writes somewhat beyond the window of write counters (`windowMax`)', () => {
     const outcomes = new OperationTable({ windowMax: 1000 }).session(1, 1)
     outcomes.advance(1)
     outcomes.reserve(1500)
@@ -98,9 +99,9 @@ describe("the write results that a node stores to deduplicate a client session's
 })
 
 describe('OperationTable', () => {
-  it('admits at most `sessionsMax` client sessions, but accepts more sessions from the logs of peers', () => {
+  it('applies `sessionsMax` to its own clients, but accepts more sessions through replication', () => {
     const table = new OperationTable({ sessionsMax: 10 })
-    // Some of these session ids share their low half, but both halves identify a session.
+    // These are ten distinct sessions, although some of their ids have the same low 32 bits.
     for (let i = 0; i < 10; i++) table.admit(i % 3, i)
     expect(codeOf(() => table.admit(7, 7))).toBe('OVERLOADED')
     expect(table.open(7, 7)).toBeUndefined()
@@ -110,7 +111,7 @@ describe('OperationTable', () => {
     expect(table.admit(7, 7)).toBe(table.session(7, 7))
   })
 
-  it('keeps a reserve of sessions and bytes for other addresses when one address has used up the limit', () => {
+  it('keeps capacity for other clients when one client address has used up the session or byte limit', () => {
     const table = new OperationTable({ sessionsMax: 32, bytesMax: 2200 * SLOT_BYTES })
     for (let i = 0; i < 32; i++) table.admit(i, 0, 'greedy')
     expect(codeOf(() => table.admit(99, 0, 'greedy'))).toBe('OVERLOADED')
@@ -159,7 +160,7 @@ describe('OperationTable', () => {
     expect(session.outcomesOf(0).map(({ sequence }) => sequence)).toEqual([998, 999, 1000])
   })
 
-  it('forgets the stored write results of one partition on request, and can then store new results for it', () => {
+  it('can forget the write results of one partition, and then store new results for that partition', () => {
     const table = new OperationTable()
     const session = table.admit(1, 1)
     session.record(1, 5, 1, 10, 0, new Uint8Array(3))

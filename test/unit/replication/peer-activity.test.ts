@@ -51,7 +51,7 @@ describe('a peer process', () => {
     expect(bench.isSteady).toBe(true)
   })
 
-  it('must wait 5 s after a silence before becoming a primary, and each further silence doubles the wait up to 20 s', () => {
+  it('may become a primary only 5 s after a silence, or up to 20 s after repeated silences', () => {
     const bench = new Bench()
     for (const waitMs of [5_000, 10_000, 20_000, 20_000, 20_000]) {
       bench.nowMs += 1200

@@ -1,7 +1,7 @@
 /**
- * A primary copies a partition to a new replica (learner) in key ranges, and sends each large value in a separate
- * transfer (stage). These tests check that each transfer ends exactly once, and never while its key range still needs
- * the value.
+ * A primary copies a partition to a new replica (learner) one key range at a time, and transfers each large value
+ * separately. These tests check that each transfer ends exactly once, and only when the value is no longer needed for
+ * the copy.
  */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
@@ -56,8 +56,8 @@ function confirmReceived(values: readonly LargeValue[]): void {
   }
 }
 
-describe('the large values of a key range that is copied to a new replica', () => {
-  it('hold back the key range until the replica has confirmed each value', () => {
+describe('copying a key range with large values to a new replica', () => {
+  it('the primary sends the key range only after the replica has confirmed each large value', () => {
     let notified = 0
     const values = begin(3, () => notified++)
     expect([stages.waitingBytes / VALUE_BYTES, notified]).toEqual([3, 0])
@@ -67,7 +67,7 @@ describe('the large values of a key range that is copied to a new replica', () =
     expect([stages.waitingBytes / VALUE_BYTES, stages.range?.failed, notified]).toEqual([0, false, 3])
   })
 
-  it('are released only once the replica has applied the key range that contains them', () => {
+  it('the primary releases the values only after the replica has applied the key range', () => {
     confirmReceived(begin(2))
     stages.onRangeSent(1)
     expect(stages.range).toBeUndefined()
@@ -77,13 +77,13 @@ describe('the large values of a key range that is copied to a new replica', () =
     expect(outbox.stageCount).toBe(0)
   })
 
-  it('are released if their key range is abandoned and another key range begins', () => {
+  it('the primary releases the values if it abandons the key range for another', () => {
     begin(2)
     begin(1)
     expect([outbox.stageCount, stages.waitingBytes / VALUE_BYTES]).toEqual([1, 1])
   })
 
-  it('make the copy of the key range fail if the replica has no room for a value', () => {
+  it('fails if the replica has no room for a value', () => {
     let notified = 0
     const values = begin(2, () => notified++)
     const stageId = stages.range?.stages.get(values[0] as LargeValue)
@@ -91,13 +91,13 @@ describe('the large values of a key range that is copied to a new replica', () =
     expect([stages.range?.failed, stages.waitingBytes / VALUE_BYTES, notified]).toEqual([true, 1, 1])
   })
 
-  it('make the copy of the key range fail if they would exceed the limit on bytes in flight', () => {
+  it('fails if the values would exceed the limit on bytes in flight', () => {
     begin(6)
     expect([stages.range?.failed, stages.waitingBytes / VALUE_BYTES, outbox.stageCount]).toEqual([true, 4, 4])
   })
 
   it.each(Array.from({ length: sized(5, 20) }, (_, seed) => seed))(
-    'are neither leaked nor released early in a random run (seed %i)',
+    'no value is leaked or released early in a random run (seed %i)',
     (seed) => {
       const random = new SeededRandom(seed)
       let number = 0

@@ -46,7 +46,7 @@ const blocks = fc.constantFrom(0, 0, 300, 2500)
 const algorithms = fc.constantFrom(...Object.values(LimitAlgorithm))
 
 describe('a rate limit', () => {
-  it('with a fixed window allows exactly its limit in each window', () => {
+  it('a fixed window allows exactly the limit in each window', () => {
     fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
@@ -70,7 +70,7 @@ describe('a rate limit', () => {
     )
   })
 
-  it('with a sliding window never exceeds its limit, and frees capacity at most 1/32 of a window late', () => {
+  it('a sliding window never exceeds the limit, and frees capacity at most 1/32 of a window late', () => {
     fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
@@ -88,7 +88,7 @@ describe('a rate limit', () => {
     )
   })
 
-  it('with a token bucket allows a burst of `limit` calls, and refills `limit` tokens per window', () => {
+  it('a token bucket allows a burst of `limit` calls, and refills `limit` tokens per window', () => {
     fc.assert(
       fc.property(steps, limits, (calls, limit) => {
         const one = new Limit()
@@ -99,7 +99,7 @@ describe('a rate limit', () => {
           tokens = Math.min(limit, tokens + (afterMs * limit) / WINDOW_MS)
           const call = { algorithm: LimitAlgorithm.tokenBucket, limit, windowMs: WINDOW_MS, cost, blockMs: 0 }
           const { isAllowed, remaining } = one.call(call, nowMs)
-          // Either result is accepted if the difference is within the rounding error.
+          // Skips the check if the available tokens and the cost differ by no more than a rounding error.
           if (Math.abs(tokens - cost) > 0.01) expect(isAllowed).toBe(tokens > cost)
           if (isAllowed) tokens -= cost
           expect(Math.abs(remaining - tokens)).toBeLessThan(1.01)

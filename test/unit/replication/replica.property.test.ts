@@ -47,7 +47,7 @@ describe('a primary', () => {
             const by = uniform(random) < 0.7 ? 'quorum' : 'all'
             const deadlineMs = step + integerBetween(random, 1, 100)
             const outcome = new Outcome(sink, ++id, 0x10, deadlineMs)
-            // The operation may wait for an older sequence, as a retry does.
+            // Some operations wait for an older sequence number to be committed, as a retried write does.
             outcome.waitSequence = integerBetween(
               random,
               Math.max(0, replica.lastSequence - 5),

@@ -21,7 +21,7 @@ it.each([
   ['a session without writes', true, Number.POSITIVE_INFINITY, 0, '8000808080801000', 2 ** 32],
   ['an idle session below feature level 9', false, 300, 128, '8001', 0],
 ])(
-  'the watermark (oldest unfinished write) of %s round-trips between nodes',
+  'a node can tell a peer the oldest unfinished write of %s',
   (_name, isSupported, idleMs, watermark, hex, receivedIdleMs) => {
     const sender = nodeAt(5000, isSupported)
     const w = new ByteWriter()
@@ -40,14 +40,14 @@ it.each([
   },
 )
 
-it("a node ignores a peer's outdated report of a client session's progress", () => {
+it("a node ignores a peer's outdated report of which writes a client has finished", () => {
   const node = nodeAt(5000)
   const known = { lastWriteMs: 4990, watermark: 200, hasGrace: false }
   Object.assign(node.operations.session(1, 2), known)
   expect(merge(node, '8000ac028001')).toMatchObject(known)
 })
 
-it('a node that learns of an idle client session from a peer keeps the session longer, as followers do', () => {
+it('a node keeps an idle client session for an extra grace period if a peer reported the session', () => {
   expect(merge(nodeAt(5000), '8000ac028001').hasGrace).toBe(true)
 })
 

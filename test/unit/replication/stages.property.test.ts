@@ -106,8 +106,8 @@ function bytesOf(stream: DirectStream): number {
   return stream.sent.reduce((sum, frame) => sum + frame.length, 0)
 }
 
-describe('large values on their way to replicas', () => {
-  it('are sent as fast as the stream accepts them while there is no other traffic', () => {
+describe('sending large values to replicas', () => {
+  it('runs as fast as the stream allows while there is no other traffic', () => {
     const bench = new Bench(1)
     const stream = openUnlimitedStream(bench)
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
@@ -115,7 +115,7 @@ describe('large values on their way to replicas', () => {
     expect(bench.time.monotonicMs()).toBe(0)
   })
 
-  it('are sent in steps of limited size while small operations arrive', async () => {
+  it('proceeds in steps of limited size while small operations arrive', async () => {
     const bench = new Bench(1)
     const stream = openUnlimitedStream(bench)
     bench.pace.recordSmallOperation()
@@ -133,7 +133,7 @@ describe('large values on their way to replicas', () => {
     expect(turns).toBeGreaterThan((4 * MIB) / (STEP_BYTES + UPLOAD_CHUNK_BYTES) - 1)
   })
 
-  it('are sent at full speed again 200 ms after the last small operation', async () => {
+  it('returns to full speed 200 ms after the last small operation', async () => {
     const bench = new Bench(1)
     bench.pace.recordSmallOperation()
     await bench.time.advance(200)
@@ -142,7 +142,7 @@ describe('large values on their way to replicas', () => {
     expect(bytesOf(stream)).toBeGreaterThan(4 * MIB)
   })
 
-  it('leave no timer running after the sender is closed', async () => {
+  it('leaves no timer running after the sender is closed', async () => {
     const bench = new Bench(1)
     const stream = openUnlimitedStream(bench)
     bench.pace.recordSmallOperation()
@@ -153,7 +153,7 @@ describe('large values on their way to replicas', () => {
   })
 
   it.each(Array.from({ length: sized(6, 40) }, (_, seed) => seed))(
-    'leak no memory, wherever the streams break (seed %i)',
+    'leaks no memory, wherever the streams break (seed %i)',
     (seed) => {
       const random = new SeededRandom(seed)
       const peers = 1 + (seed % 4)
@@ -207,7 +207,8 @@ describe('large values on their way to replicas', () => {
           bench.outbox.end(live[at] as number)
           live.splice(at, 1)
         } else if (dice < 0.5 && live.length > 0) {
-          // Simulates a peer applying the value's log record, which is only written once enough peers hold the value.
+          // Simulates a peer that applies the value's log record. The primary writes that record only once enough peers
+          // hold the value.
           const stageId = live[integerBetween(random, 0, live.length - 1)] as number
           if (reported.get(stageId) === 'held') bench.peers[node - 1]?.inbox.release(0, stageId)
         } else if (dice < 0.55 && live.length > 0) {
@@ -231,7 +232,7 @@ describe('large values on their way to replicas', () => {
     },
   )
 
-  it('count as delivered once enough distinct peers hold them, even if one peer reconnects and confirms twice', () => {
+  it('a peer that confirms a value twice counts only once towards the quorum', () => {
     const bench = new Bench(4)
     for (const node of [1, 2]) bench.up(node)
     const value = largeValue(bench.engine, 70_000, 1)
@@ -251,7 +252,7 @@ describe('large values on their way to replicas', () => {
     expect(bench.engine.stats.largeBytes).toBe(0)
   })
 
-  it('are refused while too many bytes are in flight, and accepted again when there is room', () => {
+  it('the sender refuses new values while too many bytes are in flight', () => {
     const bench = new Bench(1)
     const value = largeValue(bench.engine, 9 * MIB, 1)
     const first = bench.outbox.begin(value, [1], 1, () => {})
@@ -263,7 +264,7 @@ describe('large values on their way to replicas', () => {
     expect(bench.engine.stats.largeBytes).toBe(0)
   })
 
-  it('fail with OVERLOADED when too many peers have no room', () => {
+  it('fails with OVERLOADED when too many peers have no room for the value', () => {
     const bench = new Bench(2, 100_000)
     for (const node of [1, 2]) bench.up(node)
     const errors: (string | undefined)[] = []
@@ -278,7 +279,7 @@ describe('large values on their way to replicas', () => {
     for (const peer of bench.peers) expect(peer.inbox.heldBytes).toBe(0)
   })
 
-  it('are interleaved on a stream when several are sent at once', () => {
+  it('the sender interleaves the chunks of concurrent values on one stream', () => {
     const bench = new Bench(1)
     const values = [1, 2, 3].map((fill) => largeValue(bench.engine, 240_000, fill))
     for (const value of values) {

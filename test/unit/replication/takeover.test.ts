@@ -28,7 +28,7 @@ function answer(epoch: number, sequence: number, leaseUntilMs = NEVER) {
   return { epoch, sequence, leaseUntilMs, digestLow: 0, digestHigh: 0 }
 }
 
-describe('a takeover', () => {
+describe('a new primary that takes over a partition', () => {
   it('asks for log positions until all in-sync replicas have answered', () => {
     const one = takeover()
     expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'ask', nodes: [1, 2] })
@@ -40,7 +40,7 @@ describe('a takeover', () => {
     expect(one.state).toEqual({ kind: 'over' })
   })
 
-  it('fetches from the replica with the newest log, compared by epoch and then by sequence', () => {
+  it('fetches the newest log among the replicas, comparing epochs first and then sequence numbers', () => {
     const one = takeover()
     one.recordAnswer(1, answer(3, 12))
     one.recordAnswer(2, answer(4, 11))
@@ -84,7 +84,7 @@ describe('a takeover', () => {
     expect(one.step(own, 0, (node) => node === 4)).toEqual({ kind: 'serve' })
   })
 
-  it('waits until the old primary can no longer be serving if the partition was recovered after data loss', () => {
+  it('waits until the old primary must have stopped serving, after a recovery with data loss', () => {
     const one = takeover({ members: [], formerPrimaries: [-1], recoveredUntilMs: 3300 })
     expect(one.step(own, 0, NONE_PROVEN_DEAD)).toEqual({ kind: 'wait', untilMs: 3300 })
     expect(one.step(own, 3300, NONE_PROVEN_DEAD)).toEqual({ kind: 'serve' })
@@ -184,11 +184,11 @@ describe('roleTransition', () => {
       held(4, PRIMARY),
       'take-over',
     ],
-  ])('chooses the correct transition for a partition that %s', (_, record, replica, kind) => {
+  ])('chooses the correct role change when %s', (_, record, replica, kind) => {
     expect(roleTransition({ ...base, ...record }, SELF, replica).kind).toBe(kind)
   })
 
-  it('restarts the partition copy if the node was added as a learner again, and otherwise continues the copy', () => {
+  it('restarts copying a partition only if the node was added as a learner again', () => {
     const learners = [{ node: SELF, session: 9 as Epoch }]
     const record = { ...base, inSync: [0, 2], learners }
     const nine: Role = { kind: 'learner', learner: new LearnerState(9) }

@@ -26,8 +26,8 @@ function trackingClient(forgotten: number[]): TrackingClient {
   }
 }
 
-describe('before a response, a primary', () => {
-  it("tells clients to drop a partition from their near caches if the primary's lease on it has expired", () => {
+describe('the lease check before a primary responds', () => {
+  it("tells clients to drop a partition from their near caches if the primary's lease has expired", () => {
     const tracker = new NearCacheTracker()
     const leasedUntilMs = new Map([
       [1, 1000],
@@ -56,7 +56,7 @@ describe('before a response, a primary', () => {
     nowMs.value = 200
     watch.checkLeases()
     expect(forgotten).toEqual([1, 2])
-    // A new client starts tracking after the tracker has become empty.
+    // The only client is removed, and a new client then caches a key of partition 3.
     tracker.removeClient(client)
     const next = trackingClient(forgotten)
     tracker.track(3, 7, next, true, false)

@@ -18,7 +18,7 @@ it('all test files that test-size.ts lists exist', () => {
 it.for([
   ['feature', 'features.md', /^# Features$.*^## Not available yet$/ms, 40],
   ['promise', 'testing.md', /^## Promises and their tests$.*?^## /ms, 15],
-] as const)('each %s in the documentation names tests that exist', ([subject, page, section, rowsMin]) => {
+] as const)('the documentation cites existing tests for each %s', ([subject, page, section, rowsMin]) => {
   const [text = ''] = section.exec(readFileSync(join(ROOT, 'docs/internals', page), 'utf8')) ?? []
   const rows = text.split('\n').filter((line) => line.startsWith('| ') && !line.startsWith(`| ${subject} `))
   expect(rows.length).toBeGreaterThan(rowsMin)

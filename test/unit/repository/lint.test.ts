@@ -73,7 +73,7 @@ describe('lint', () => {
   })
 
   it.each([...AMBIENT.entries()])(
-    '(case %d) forbids %s in core code, but allows it in adapters and tests',
+    'case %d: forbids %s in core code, but allows it in adapters and tests',
     (index) => {
       expect(found.get(`src/node/ambient-${index}.ts`)).toEqual(
         expect.arrayContaining([expect.stringMatching(/^plugin$|noRestrictedGlobals$/)]),

@@ -136,7 +136,7 @@ describe('preparing a checkout', () => {
     expect(calls()).toEqual(['tsc', 'lib', 'commonjs'])
   })
 
-  it('is done by only one of several concurrent processes, while the other processes wait', async () => {
+  it('only one of several concurrent processes does the work, while the others wait', async () => {
     const statuses = await Promise.all(
       [1, 2, 3].map(
         () =>
@@ -179,7 +179,7 @@ describe('the check of the Node.js version', () => {
   })
 })
 
-describe('the `prepare` script, when run by a package manager,', () => {
+describe('the `prepare` script under a package manager', () => {
   /** Runs the script as npm does when it installs this package into `project`. */
   const byNpm = (project: string, more: NodeJS.ProcessEnv = {}): ReturnType<typeof prepare> => {
     const { NODE_ENV: _, npm_config_omit: __, ...rest } = environment()
@@ -192,7 +192,7 @@ describe('the `prepare` script, when run by a package manager,', () => {
     expect(calls()).toEqual(['tsc', 'lib', 'commonjs'])
   })
 
-  it('skips the build with a message if devDependencies are omitted', () => {
+  it('skips the build and prints a message if devDependencies are omitted', () => {
     rmSync(join(folder, 'node_modules/typescript'), { recursive: true })
     expect(byNpm(folder, { npm_config_omit: 'dev' })).toMatchObject({
       status: 0,
