@@ -246,14 +246,14 @@ const expandRanges = (list: string): string[] =>
     Array.from({ length: Number(last ?? first) - Number(first) + 1 }, (_, i) => `R${Number(first) + i}`),
   )
 
-it('the overview lists every page about replication with exactly the rules that the page defines', () => {
+it('the replication overview lists each documentation page with the rules that the page defines', () => {
   const rows = section('Pages and rules', OVERVIEW).matchAll(/^\| \[.+\]\((.+)\) \| .+ \| (.+) \|$/gm)
   const listed = [...rows].map(([, page, list = '']) => [page, expandRanges(list).sort()])
   const defined = [...TOPICS].map(([page, text]) => [page, rulesIn(text).sort()])
   expect(Object.fromEntries(listed)).toEqual(Object.fromEntries(defined))
 })
 
-it('rule numbers are unique, and each switch that disables a rule cites an existing rule number', () => {
+it('the documented replication rules have unique numbers, and rule-switch.ts cites only those numbers', () => {
   expect(RULES.length).toBeGreaterThan(40)
   expect(new Set(RULES).size).toBe(RULES.length)
   const source = read('src/kernel/rule-switch.ts')
@@ -264,7 +264,7 @@ it('rule numbers are unique, and each switch that disables a rule cites an exist
     expect([...RULES, ...ofSites]).toEqual(expect.arrayContaining(numbered?.split(', ') ?? []))
 })
 
-it('the sections and rules that the code cites exist', () => {
+it('the code cites only documentation sections and rules that exist', () => {
   const files = ['src', 'test', 'proto'].flatMap((folder) =>
     readdirSync(join(ROOT, folder), { recursive: true, encoding: 'utf8' })
       .filter((file) => /\.(ts|proto)$/.test(file))

@@ -30,19 +30,19 @@ describe('the table of suites', () => {
     expect(problems({})).toBe('')
   })
 
-  it('is reported as invalid if a test belongs to no suite', () => {
+  it('validation fails if a test belongs to no suite', () => {
     expect(problems({ files: [...files, 'test/integration/new.test.ts'] })).toMatch(/new.* to no suite/)
     expect(problems({ packages: [...packages, 'app:folder'] })).toMatch(/app:folder belongs to no suite/)
     expect(problems({ files: [...files, 'test/chaos/x.test.ts'] })).toMatch(/would never run/)
     expect(problems({ files: [...files, 'test/unit/x.test.js'] })).toMatch(/would never run/)
   })
 
-  it('is reported as invalid if a test is in two suites, or if a suite entry matches no test', () => {
+  it('validation fails if a test is in two suites, or if a suite entry matches no test', () => {
     expect(problems({}, { name: 'again', minutes: 1, files: ['test/unit/'] })).toMatch(/unit and again/)
     expect(problems({ packages: ['app:tarball'] })).toMatch(/installs names app:git, which matches no test/)
   })
 
-  it('has only suites that fit into the CI time limit together with the core suite', () => {
+  it('each suite fits into the CI time limit together with the core suite', () => {
     const reached = new Set(
       SUITES.flatMap((_, commitCount) =>
         chooseSuites(CORE, SUITES, { changedPaths: [], commitCount }, RUN_MINUTES_MAX),

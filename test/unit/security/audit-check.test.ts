@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { bodyOf, CHAIN_START, type ChainEnd, hashOf, lineAfter } from '../../../src/security/audit-chain.ts'
 import { AuditCheck, type AuditVerdict } from '../../../src/security/audit-check.ts'
 
-/** Returns the lines of a valid hash chain with `count` audit entries for dropped regions. */
+/** Returns the lines of an audit log with a valid hash chain. Each of the `count` entries records a dropped region. */
 function chain(count: number, from: ChainEnd = CHAIN_START): string[] {
   const lines: string[] = []
   let end = from
@@ -58,7 +58,7 @@ describe('the check of an audit log', () => {
     expect(checked(lines).findings).toMatchObject([{ kind: 'missing', first: 4, last: 5 }])
   })
 
-  it('detects any modified, removed, repeated or swapped line before the last line', () => {
+  it('detects a modified, removed, repeated or swapped line, unless it is the last line', () => {
     const lines = chain(8)
     const line = fc.integer({ min: 1, max: lines.length - 2 })
     fc.assert(
@@ -81,7 +81,7 @@ describe('the check of an audit log', () => {
     )
   })
 
-  it('uses a hash that was kept elsewhere to prove that the log was not rewritten or truncated', () => {
+  it('detects a rewritten or truncated log by comparing it with an externally stored hash', () => {
     const lines = chain(10)
     const kept = hashOf(lines[6] ?? '')
     expect(checked(lines, kept).proven).toBe(7)

@@ -106,7 +106,7 @@ describe('an audit log', () => {
     expect(lost).toBe(0)
   })
 
-  it('writes an `audit.missing` entry with a count where entries were lost', async () => {
+  it('replaces lost entries with one `audit.missing` entry that states their number', async () => {
     medium.isHanging = true
     const region = 'x'.repeat(900)
     let recorded = 0
@@ -127,7 +127,7 @@ describe('an audit log', () => {
     expect(recorded * 900).toBeLessThan(1.2 * WAITING_LENGTH_MAX)
   })
 
-  it('records the first refusal at once, and its repetitions as a count', async () => {
+  it('records the first refused request at once, and only counts its repetitions', async () => {
     for (let port = 1; port <= 10_000; port++)
       log.record(refused(`10.0.0.9:${port}`, { reason: `no. ${port}` }))
     await time.advance(1000)
@@ -142,7 +142,7 @@ describe('an audit log', () => {
     })
   })
 
-  it('writes few entries even for a flood of varied refusals', async () => {
+  it('writes few entries even if many different requests are refused', async () => {
     for (let minute = 0; minute < 60; minute++) {
       for (let i = 0; i < 500; i++) {
         log.record(refused(`10.${minute}.${i % 250}.1:1`, { node: `name${i}` }))

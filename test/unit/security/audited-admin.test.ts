@@ -80,7 +80,7 @@ describe('the auditing of admin calls', () => {
     expect(entries).toEqual([])
   })
 
-  it('records the creation and deletion of a backup even with `dryRun`, because only restores honour that flag', async () => {
+  it('records backup creations and deletions even with `dryRun`, which only restores honour', async () => {
     const { admin, entries } = audited()
     await admin.startBackupRun({ ...backup, action: 'CREATE', dryRun: true }, caller)
     await admin.startBackupRun({ ...backup, action: 'DELETE', dryRun: true }, caller)

@@ -25,7 +25,7 @@ describe('encryption keys', () => {
     ['not an id:c2VjcmV0c2VjcmV0', /the id of encryption key 1 is not/],
     [[{ id: 'a', key: 'c2VjcmV0c2VjcmV0' }], /has 12 bytes/],
     [[null], /the id of encryption key 1/],
-  ])('are refused if they are given as %j, and the error does not reveal the key', (given, message) => {
+  ])('the invalid input %j causes an error that does not reveal the key', (given, message) => {
     expect(() => readKeys(given)).toThrow(message)
     try {
       readKeys(given)

@@ -75,7 +75,7 @@ describe('a key ring', () => {
     expect(ring.current.key.export().equals(keyNamed('a').key as Buffer)).toBe(true)
   })
 
-  it('looks up unknown key ids at the provider at most once a second, and still finds new keys', async () => {
+  it('asks the key provider for unknown key ids at most once a second', async () => {
     const { open, time } = bench()
     let keys = [keyNamed('a')]
     let readings = 0

@@ -6,7 +6,7 @@ it('sampling estimates the count of each key within 10 %, even for a periodic wo
   const sampler = new Sampler(1)
   const counts = new Array<number>(8).fill(0)
   let samples = 0
-  // Accesses eight keys round-robin, at 256 times the sampling rate.
+  // Accesses eight keys round-robin, at 256 times the rate at which the sampler takes samples.
   for (let i = 0; i < 4_194_304; i++) {
     const weight = sampler.next()
     if (weight === 0) continue
@@ -18,7 +18,7 @@ it('sampling estimates the count of each key within 10 %, even for a periodic wo
   for (const count of counts) expect(Math.abs(count / 524_288 - 1)).toBeLessThan(0.1)
 })
 
-it('a hot key is found among a flood of other keys with limited memory, and is forgotten after an hour', () => {
+it('HotKeys finds a hot key among many other keys, and forgets the key after an hour', () => {
   const keys = new HotKeys(0)
   const count = (hash: number): void => keys.count(hash, 0, Buffer.from(String(hash)), 'reads', 1, 'web')
   for (let hash = 1; hash < 20_000; hash++) {

@@ -37,13 +37,16 @@ function bench(): {
   return { time, kept, unacknowledged, feed: new NearFeed(ports), ports }
 }
 
-/** Registers that the client caches the absence of an entry in a coherent region. */
+/**
+ * Tells the node that the client has cached a miss for a key. The region is coherent, so the client must acknowledge
+ * changes to that key.
+ */
 function trackAbsentEntry(feed: NearFeed): void {
   feed.track({ partition: PARTITION } as Replica, HASH, 1, -1, 0, 1)
 }
 
-describe('a client with a near cache for a coherent region', () => {
-  it('must acknowledge changes to a key as soon as the node tracks it, even before the response is complete', async () => {
+describe('coherent near caches', () => {
+  it("the node waits for a client to acknowledge a key's change, even if the client's read is still unfinished", async () => {
     const { time, kept, unacknowledged, feed } = bench()
     trackAbsentEntry(feed)
     kept.changed(PARTITION, HASH)
@@ -52,7 +55,7 @@ describe('a client with a near cache for a coherent region', () => {
     expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(true)
   })
 
-  it('can still acknowledge an earlier change after being told to drop its whole near cache', () => {
+  it("a client can still acknowledge a key's change after being told to drop its whole near cache", () => {
     const { kept, unacknowledged, feed, ports } = bench()
     trackAbsentEntry(feed)
     kept.changed(PARTITION, HASH)

@@ -98,7 +98,7 @@ it('RequestQueue remembers only a limited number of cancellations', () => {
   expect(processFrame(queue)).toEqual([3, 4])
 })
 
-it('RequestQueue copies a frame out of a borrowed buffer only if the frame is not fully processed', () => {
+it("RequestQueue copies a frame out of the caller's buffer only if some operations are still unprocessed", () => {
   const queue = new RequestQueue(10)
   const [finished, begun, waiting] = [request(1, 1, 1), request(2, 2, 3), request(3, 5, 2)]
   queue.borrow(finished, 0)

@@ -39,7 +39,7 @@ function uploadsIn(engine: Engine, valueBytesMax: number, uploadRoom: UploadBudg
   return new Uploads(valueBytesMax, () => ({ engine, uploadRoom }))
 }
 
-describe('uploads', () => {
+describe('uploads of values to a node', () => {
   it('are assembled from their chunks, whether they are large or small', () => {
     const engine = newEngine()
     const uploads = uploadsIn(engine, 4 * MIB, new UploadBudget(64 * MIB))
@@ -74,7 +74,7 @@ describe('uploads', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
-  it('use no memory if they exceed a limit, and the write that needs them fails', () => {
+  it('an oversized upload uses no memory, and its write fails', () => {
     const engine = newEngine()
     const uploads = uploadsIn(engine, 1 * MIB, new UploadBudget(64 * MIB))
     expect(chunk(uploads, 1, 2 ** 50, 0, 10)).toBe('ok')
@@ -114,7 +114,7 @@ describe('uploads', () => {
     expect([room.heldBytes, engine.stats.largeBytes]).toEqual([0, 0])
   })
 
-  it('release their memory if they stall, and the write that needs them fails with TIMEOUT', () => {
+  it('a stalled upload releases its memory, and its write fails with TIMEOUT', () => {
     const engine = newEngine()
     const room = new UploadBudget(64 * MIB)
     const uploads = uploadsIn(engine, 4 * MIB, room)

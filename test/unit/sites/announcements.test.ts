@@ -19,7 +19,7 @@ function pageOf(log: readonly (readonly [site: number, tag: string])[], from = 0
   return { place, lost: [], announced: announced.slice(from), highest: log.length + 1 }
 }
 
-test('a value from another site counts as older than an invalidation of its tags only if its writer missed one', () => {
+test('a tag invalidation affects a value from another site only if that site wrote the value without knowing of it', () => {
   const announcement = fc.tuple(fc.constantFrom(1, 2), fc.constantFrom('a', 'b', 'c', 'd', ''))
   const property = fc.property(
     fc.array(announcement),
@@ -43,7 +43,7 @@ test('a value from another site counts as older than an invalidation of its tags
   fc.assert(property)
 })
 
-test('a tag invalidation whose announcement is no longer stored is assumed to affect every tag', () => {
+test("a site assumes that an invalidation affects every tag once it has forgotten the invalidation's details", () => {
   const known = new Announcements()
   known.add(NOTHING, pageOf(Array.from({ length: 20_000 }, (_, n) => [1, `tag ${n}`])))
   expect(known.stampsOf([at(1, 100)], ['tag 200'])?.ofOwn).toBeLessThanOrEqual(201)
@@ -52,7 +52,7 @@ test('a tag invalidation whose announcement is no longer stored is assumed to af
   expect(known.stampsOf([at(1, 15_000), at(2, 4)], ['tag 200'])?.ofOwn).toBe(0)
 })
 
-test('after a takeover, `stampsOf` returns undefined until the announced tag invalidations have been read again', () => {
+test('after a takeover, values from other sites get no logical timestamp until the tag invalidations are reread', () => {
   const known = new Announcements()
   known.add(NOTHING, pageOf([[1, 'a']]))
   const before = known.place

@@ -55,7 +55,7 @@ it('the first encrypted snapshot is a full snapshot, and does not build on an un
   expect((await world.create(library)).kind).toBe('full')
 })
 
-it('an encrypted record that was copied over another record is detected as DATA_LOSS', async () => {
+it('overwriting one encrypted snapshot record with another causes DATA_LOSS', async () => {
   const world = changed(4)
   const compression = await compressionWith(['k1'], world.time)
   const { id } = await world.create(await world.open(compression))

@@ -11,7 +11,7 @@ async function newWorld() {
   return { world, library: await world.open() }
 }
 
-it('the snapshot reader preallocates its `TermTable`, and yields before filling it if the time slice is over', async () => {
+it('the snapshot reader yields to the event loop between allocating and filling its `TermTable`', async () => {
   const { world, library } = await newWorld()
   const { id } = await world.create(library)
   const over = vi.spyOn(TimeSlicer.prototype, 'over', 'get').mockReturnValue(true)

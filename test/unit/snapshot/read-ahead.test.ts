@@ -56,7 +56,7 @@ async function partitionIn(source: RecordSource, id: string, partition: number):
 }
 
 describe('reading ahead', () => {
-  it('returns the same results as the store, for any partition size, concurrent reads and damaged records', async () => {
+  it('returns the same results as direct reads, even with concurrent reads and damaged records', async () => {
     const size = fc.oneof(fc.nat(2000), fc.integer({ min: CHUNK_BYTES >> 1, max: CHUNK_BYTES + 9 }))
     const sizes = fc.array(fc.array(size, { maxLength: 4 }), { minLength: 1, maxLength: 12 })
     await fc.assert(
@@ -84,7 +84,7 @@ describe('reading ahead', () => {
     )
   })
 
-  it('reads hundreds of small partitions with a few accesses', async () => {
+  it('reads hundreds of small partitions with only a few accesses to the store', async () => {
     const store = new CountingStore()
     store.fill(
       IDS[0],

@@ -13,7 +13,7 @@ import { CLUSTER_ID, type Content, newEngine, SnapshotWorld } from '../../suppor
 const PARTITIONS = [0, 5]
 
 /**
- * Returns the increment for the loops that vary how many unsynced batches survive a crash. A full test run tries every
+ * Returns the step size for loops over the number of unsynced batches that survive a crash. A full test run tries every
  * number from 0 to `most`, and a quick run tries only 0 and `most`.
  */
 const step = (most: number): number => sized(Math.max(1, most), 1)
@@ -78,9 +78,9 @@ async function expectIntact(world: SnapshotWorld, library: SnapshotLibrary): Pro
   expect(new Set(world.disk.keys().map(idOfKey))).toEqual(new Set(ids))
 }
 
-describe('a process that dies', () => {
+describe('process crashes', () => {
   it.each(sized<readonly ('full' | 'incremental')[]>(['incremental'], ['full', 'incremental']))(
-    'during a %s snapshot leaves the earlier snapshots intact',
+    'a crash while writing a snapshot (%s) leaves the earlier snapshots intact',
     async (kind) => {
       const outcomes = new Set<number>()
       for (let events = 0; ; events++) {
@@ -117,7 +117,7 @@ describe('a process that dies', () => {
     },
   )
 
-  it('during a deletion leaves each snapshot either intact or completely removed', async () => {
+  it('a crash during a deletion leaves each snapshot either intact or completely removed', async () => {
     const outcomes = new Set<number>()
     for (let events = 0; ; events++) {
       let most = 0
@@ -228,7 +228,7 @@ describe('damage to a snapshot', () => {
 })
 
 describe('a full disk', () => {
-  it('fails the new snapshot but leaves earlier snapshots intact, and a later snapshot succeeds', async () => {
+  it('makes the new snapshot fail, but leaves earlier snapshots intact', async () => {
     const { world, library } = await twoSnapshots()
     world.set(0, 1)
     world.disk.full = true

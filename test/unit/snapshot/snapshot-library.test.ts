@@ -50,7 +50,7 @@ describe('a snapshot library', () => {
     expect(summary?.digest).toEqual([...world.engine.digest(1)])
   })
 
-  it('makes a full snapshot if the incremental chain reaches `chainMax`, if asked to, or if the cluster id differs', async () => {
+  it('makes a full snapshot on request, at the chain length limit (`chainMax`), or for a new cluster id', async () => {
     const { world, library } = await newWorld(2)
     for (const options of [{}, {}, {}, { kind: 'full' as const }, { clusterId: 'other' }, {}])
       await world.create(library, options)
@@ -86,7 +86,7 @@ describe('a snapshot library', () => {
     expect([dropped, partitions]).toEqual([true, [1]])
   })
 
-  it('rescans a partition if too many entries change during the scan, and skips the partition if that continues', async () => {
+  it('rescans a partition that changes too fast during the snapshot, and eventually skips it', async () => {
     const { world, library } = await newWorld()
     let left = 60
     world.time.afterEvent = () => {
@@ -117,7 +117,7 @@ describe('a snapshot library', () => {
     expect([library.list(), world.disk.keys()]).toEqual([[], []])
   })
 
-  it('refuses to delete a snapshot on which other snapshots are based, unless those are deleted too', async () => {
+  it('deletes a base snapshot only together with the snapshots that depend on it', async () => {
     const { world, library } = await newWorld()
     for (let i = 0; i < 3; i++) await world.create(library)
     const [, second, third] = ids(library) as [string, string, string]
@@ -209,7 +209,7 @@ describe('a snapshot library', () => {
     expect(ids(await world.open())).toEqual(all.slice(6))
   })
 
-  it('subtracts the age of a loaded snapshot from how long invalidated entries may still be read as stale', async () => {
+  it('shortens the stale-read period of invalidated entries by the age of the loaded snapshot', async () => {
     const { world, library } = await newWorld()
     const { engine, host, time } = world
     const [tagHash, key] = [7, Buffer.from('key')]

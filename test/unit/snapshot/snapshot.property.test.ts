@@ -1,7 +1,7 @@
 /**
- * Tests that a snapshot contains exactly the entries that each partition held at the end of its scan, even if entries
- * changed during the scan. The tests cover full and incremental snapshots, several partitions, large values, and
- * throttling.
+ * Tests that a snapshot matches the content of each partition at the moment when the scan of that partition ended, even
+ * if entries changed during the scan. The tests cover full and incremental snapshots, several partitions, large values,
+ * and throttling.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -84,7 +84,7 @@ describe('a snapshot', () => {
     },
   )
 
-  it('loads into an engine with the same entries and digest, except for expired entries', async () => {
+  it('restores exactly the entries that have not expired', async () => {
     const world = new SnapshotWorld(77, {
       partitions: [0, 5],
       keys: 300,
@@ -140,7 +140,7 @@ describe('a snapshot', () => {
     for (const id of ids) expect((await world.time.until(library.verify(id), 3_600_000)).problems).toEqual([])
   })
 
-  it('is small if few entries changed since its base, and has no entry records if none changed', async () => {
+  it('an incremental snapshot is small if few entries changed, and holds no entries if none changed', async () => {
     const world = new SnapshotWorld(3, { partitions: [0], keys: 4000, valueBytesMax: 1000 })
     world.fill()
     const library = await world.open()

@@ -59,7 +59,7 @@ describe('operation histories in JSON Lines format', () => {
       '{"process":1.5,"key":"k","op":"get","input":{},"output":{},"call":1,"return":2,"outcome":"ok"}',
       'process',
     ],
-  ])('are refused with the line number if they contain %s', (line, what) => {
+  ])('the parser refuses the invalid line %s, and reports its line number', (line, what) => {
     expect(() => parseHistory(`\n${line}`)).toThrow(new RegExp(`^line 2 of the history: .*${what}`))
   })
 })
