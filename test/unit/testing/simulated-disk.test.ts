@@ -35,7 +35,7 @@ describe('a simulated disk', () => {
     expect([...outcomes].sort()).toEqual(['abcsynced', 'absynced', 'asynced', 'synced'])
   })
 
-  it('also makes all earlier writes durable on a sync', async () => {
+  it('makes all earlier writes durable when a later write is synced', async () => {
     const { time, host, disk } = bench()
     const store = disk.open()
     await time.until(put(store, 'early', 1, false))

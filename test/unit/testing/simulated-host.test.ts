@@ -71,7 +71,7 @@ describe('a simulated host', () => {
     expect(host.monotonicMs()).toBeCloseTo(4050)
   })
 
-  it('keeps its monotonic clock when its wall clock is set', async () => {
+  it('leaves its monotonic clock unchanged when its wall clock jumps', async () => {
     const time = new VirtualTime()
     const host = new SimulatedHost('a', time)
     const [wall, monotonic] = [host.wallMs(), host.monotonicMs()]

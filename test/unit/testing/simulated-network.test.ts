@@ -156,7 +156,7 @@ describe('the simulated network', () => {
     expect(far.received).toEqual(['frame 1'])
   })
 
-  it("keeps a powered-off machine silent, and resets the machine's streams once it is powered on again", async () => {
+  it('a powered-off machine sends nothing, and resets its old streams when it is powered on again', async () => {
     const { time, network, b, a, stream, near } = bench()
     await time.advance(10)
     b.crash()

@@ -18,7 +18,7 @@ it.each([
   [16_384, 1],
   [16_385, 0],
 ])(
-  'recoveries mark only lost log positions as abandoned, and record a limited number of ranges (%i partitions)',
+  'a recovery with data loss marks only lost log positions as abandoned (%i partitions)',
   (partitionCount, rangesMax) => {
     const play = (lostCounts: number[]): void => {
       let record = FIRST

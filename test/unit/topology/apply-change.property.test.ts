@@ -128,7 +128,8 @@ class World {
       case 20:
       case 21:
       case 22:
-        // Several actions run the repair steps, so that repairs happen more often than failures.
+        // Several of the random action numbers lead to these repair steps, so that repairs happen more often than
+        // failures.
         this.#takeOver(p)
         this.#settle(p, b)
         this.#promote(p, learner?.node)
@@ -258,8 +259,8 @@ class World {
   }
 
   /**
-   * Copies to a quorum all writes that the primary held at the start of this epoch. Then commits `Settled`, which lets
-   * the partition forget its previous in-sync sets.
+   * Simulates a primary that confirms its in-sync set. The primary copies to a quorum all writes that it held at the
+   * start of this epoch. It then commits `Settled`, which lets the partition forget its previous in-sync sets.
    */
   #settle(p: number, pick: number): void {
     if (!this.#serves(p)) return
@@ -300,7 +301,7 @@ class World {
       expect(after.inSync).not.toContain(node)
       expect(this.topology.nodes[node]).toBe(before.nodes[node])
     }
-    // A repeated or late report of the same silence has no effect.
+    // Removing the same silent members a second time must have no effect.
     expect(this.commit([{ kind: 'SilentRemoved', members }])).toBe(false)
   }
 
@@ -339,8 +340,8 @@ function withoutState({ state: _, ...node }: NodeRecord): Omit<NodeRecord, 'stat
 
 const steps = fc.array(fc.tuple(fc.nat(27), fc.nat(1000), fc.nat(1000)), { minLength: 40, maxLength: 120 })
 
-describe('for any topology changes in any order', () => {
-  it('the topology stays consistent, and an in-sync set that takes over holds all acknowledged writes', () => {
+describe('random sequences of topology changes', () => {
+  it('the topology stays consistent, and no takeover loses an acknowledged write', () => {
     const seen = { promotions: 0, takeovers: 0, blocked: 0, recoveries: 0, replaced: 0 }
     fc.assert(
       fc.property(fc.integer({ min: 2, max: 5 }), steps, (nodes, list) => {
@@ -374,8 +375,8 @@ describe('for any topology changes in any order', () => {
   })
 })
 
-describe("a learner's attempt to copy a partition", () => {
-  it('is identified by the epoch in which the learner was added, and a promotion must name that epoch', () => {
+describe('promoting a learner to the in-sync set', () => {
+  it('succeeds only if the promotion names the epoch in which the learner was added', () => {
     const topology = makeTopology({ nodes: 4 })
     const { partitionEpoch } = topology.partitions[0] as PartitionRecord
     const learners = [{ partition: 0, partitionEpoch, node: 3 }]

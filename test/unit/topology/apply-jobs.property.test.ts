@@ -1,7 +1,9 @@
 /**
- * Applies random job changes, many of which are late or duplicated. A job must have at most one open run, a run must
- * have one owner at a time and end once, and a scheduled time must be claimed once. Every topology and every change
- * must also survive encoding and decoding.
+ * Applies random changes to scheduled jobs, including late and duplicated changes, and checks these properties:
+ * - A job has at most one unfinished run.
+ * - A run has one owner at a time, and ends once.
+ * - Each scheduled time is claimed once.
+ * - Every topology and every change survives encoding and decoding.
  */
 
 import fc from 'fast-check'
@@ -160,7 +162,7 @@ function omitState({ state, ...node }: ReturnType<typeof nodeNamed>): Omit<typeo
 }
 
 describe('jobs in the topology', () => {
-  it('never have two runs open at once or a run that ends twice, for any changes in any order', () => {
+  it('a job never has two unfinished runs, and no run ends twice', () => {
     let taken = 0
     const step: fc.Arbitrary<Step> = fc.tuple(fc.nat(11), fc.nat(5), fc.nat(5), fc.nat(1000))
     fc.assert(
@@ -174,7 +176,7 @@ describe('jobs in the topology', () => {
     expect(taken).toBeGreaterThan(sized(5, 50))
   })
 
-  it('do not change the topology of a cluster that has no jobs', () => {
+  it('a cluster without jobs stores no job data in its topology', () => {
     expect(encodeTopology(START, 'node')).toEqual(encodeTopology({ ...START }, 'node'))
     const refused = applyAll(START, [{ kind: 'JobDropped', name: 'a' }])
     expect(refused.topology).toBe(START)
@@ -187,7 +189,7 @@ describe('jobs in the topology', () => {
     expect(decodeTopology(encodeTopology(topology, 'client')).jobs).toBeUndefined()
   })
 
-  it('stay in the run history even if they run rarely and another job runs often', () => {
+  it('a frequent job does not push a rare job out of the run history', () => {
     const owner = { nodeId: 'n0' as NodeId, incarnation: 'i0.1' as Incarnation }
     let topology = START
     const run = (job: string, atMs: number): void => {

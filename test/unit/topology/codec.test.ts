@@ -194,8 +194,8 @@ function refusal(topology: Topology): string {
 /** The error codes that the decoder may throw. VERSION_MISMATCH is for a topology of a later feature level. */
 const REFUSALS = new Set(['PROTOCOL_ERROR', 'VERSION_MISMATCH'])
 
-describe('a topology', () => {
-  it('round-trips unchanged in the encoding for nodes', () => {
+describe('encoding and decoding a topology', () => {
+  it('the encoding for nodes round-trips unchanged', () => {
     fc.assert(
       fc.property(anyTopology, (topology) => {
         expect(decodeTopology(encodeTopology(topology, 'node'))).toEqual(topology)
@@ -204,7 +204,7 @@ describe('a topology', () => {
     )
   })
 
-  it('omits the node-only fields in the encoding for clients', () => {
+  it('the encoding for clients omits the fields that only nodes need', () => {
     const bytes = encodeTopology(SAMPLE, 'client')
     expect(decodeTopology(bytes)).toEqual({
       ...SAMPLE,
@@ -222,7 +222,7 @@ describe('a topology', () => {
     expect(Buffer.from(encodeTopology(SAMPLE, 'node')).toString('hex')).toContain('04030201')
   })
 
-  it('takes less than 8 KiB for 1,024 partitions in the encoding for clients', () => {
+  it('the encoding for clients takes less than 8 KiB for 1,024 partitions', () => {
     const partitions = Array.from({ length: 1024 }, () => SAMPLE.partitions[0] as PartitionRecord)
     const groups = [{ name: 'default', replicationFactor: 3, firstPartition: 0, partitionCount: 1024 }]
     expect(encodeTopology({ ...SAMPLE, groups, partitions }, 'client').length).toBeLessThan(8 * 1024)
@@ -285,17 +285,17 @@ describe('a topology', () => {
     ],
     ['a region of an unknown group', { regions: [{ ...SAMPLE.regions[0], group: 'x' }] }, 'unknown group'],
     ['too many nodes', { nodes: Array(1001).fill(SAMPLE.nodes[0]) }, '1001 nodes'],
-  ])('is refused if it has %s', (_, change, said) => {
+  ])('the decoder refuses a topology with %s', (_, change, said) => {
     expect(refusal({ ...SAMPLE, ...(change as Partial<Topology>) })).toContain(said)
   })
 
-  it('is refused if its format number is unknown', () => {
+  it('the decoder refuses an unknown format number', () => {
     const bytes = encodeTopology(SAMPLE, 'node')
     bytes[0] = 4
     expect(() => decodeTopology(bytes)).toThrow(/unknown topology format 4: .*upgrade this node/)
   })
 
-  it('is refused if it is truncated at any point', () => {
+  it('the decoder refuses input that is truncated at any point', () => {
     const bytes = encodeTopology(SAMPLE, 'node')
     for (let end = 0; end < bytes.length; end++) {
       expect(() => decodeTopology(bytes.subarray(0, end))).toThrow(
@@ -304,7 +304,7 @@ describe('a topology', () => {
     }
   })
 
-  it('with corrupted bytes is either refused or decoded to a consistent topology', () => {
+  it('the decoder either refuses corrupted bytes or returns a consistent topology', () => {
     const random = new SeededRandom(6)
     const valid = fc
       .sample(anyTopology, { numRuns: sized(20, 50), seed: 6 })

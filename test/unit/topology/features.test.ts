@@ -76,7 +76,7 @@ describe('at feature level 2', () => {
     expect(encodeTopology(SECOND, 'client')).toEqual(encodeTopology(FIRST, 'client'))
   })
 
-  it('an older release that reads only format 2 gets an error that advises upgrading', () => {
+  it('an older release that cannot decode the topology reports an error that advises upgrading', () => {
     expect(encodeTopology(SECOND, 'node').subarray(0, NOTE_TO_OLDER_RELEASES.length)).toEqual(
       NOTE_TO_OLDER_RELEASES,
     )
@@ -125,7 +125,7 @@ describe('the feature level', () => {
     expect([levelOf(raised), raised.nodes.length]).toEqual([2, 3])
   })
 
-  it('gets a proposed increase once the levels that the nodes announce have been stable for 5 s', () => {
+  it('a node proposes a higher level once the announced levels have been stable for 5 s', () => {
     const announced = new Map(MEMBERS.map(({ incarnation }) => [incarnation, SUPPORTED_LEVELS]))
     const watch = new LevelWatch(({ incarnation }) => announced.get(incarnation))
     expect(watch.dueChange(FIRST, 0)).toBeUndefined()
@@ -138,7 +138,7 @@ describe('the feature level', () => {
   })
 })
 
-describe('between nodes', () => {
+describe('compatibility between nodes of different releases', () => {
   const HELLO = {
     versionMin: 1,
     versionMax: 1,
@@ -177,7 +177,7 @@ describe('between nodes', () => {
     )
   })
 
-  it("a message is sent only if the peer's feature level can read it", () => {
+  it('a node sends a message only if the peer supports the required feature level', () => {
     const suggest = (change: TopologyChange) =>
       ({ kind: 'propose', change: encodeChanges([change]) }) as const
     expect(canRead(FIRST_LEVEL, suggest({ kind: 'RingPaused', paused: true }))).toBe(true)

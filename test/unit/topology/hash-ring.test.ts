@@ -15,7 +15,7 @@ function counts(owners: readonly (readonly string[])[], ids: readonly string[]):
 }
 
 describe('a ring', () => {
-  it('gives a key to the same members, whatever the order in which they are listed', () => {
+  it('assigns a key to the same members regardless of the order of the member list', () => {
     const list = members(7)
     const one = new ConsistentHashRing(list)
     const other = new ConsistentHashRing([...list].reverse())
@@ -82,7 +82,7 @@ describe('a ring', () => {
     [() => new ConsistentHashRing(members(1), { loadFactor: 1 }), 'use 1.01 to 2'],
     [() => new ConsistentHashRing([{ id: 'a' }, { id: 'a' }]), 'share an id'],
     [() => new ConsistentHashRing([{ id: 'a', weight: 0 }]), 'weight of a is 0'],
-  ])('refuses options out of range: %#', (make, said) => {
+  ])('refuses an option that is out of range (case %#)', (make, said) => {
     expect(make).toThrow(said)
   })
 

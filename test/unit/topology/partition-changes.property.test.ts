@@ -86,7 +86,7 @@ it('a client has the newest partition table even if several nodes push topology 
   )
 })
 
-it('a topology update exposes a client topology with a forged epoch, but never contradicts a genuine topology', () => {
+it('a client detects that its topology has a forged epoch when a genuine update arrives', () => {
   const records = history()
   let refused = 0
   records.slice(1).forEach((next, at) => {
@@ -101,7 +101,7 @@ it('a topology update exposes a client topology with a forged epoch, but never c
   expect(refused).toBeGreaterThan(0)
 })
 
-it('a partition change is refused if the client has missed earlier changes', () => {
+it('a client refuses an incremental update of the partition table if it has missed earlier updates', () => {
   const [first, ...others] = history()
   const client = clientViewOf(first as Topology)
   const moved = others.findIndex((record, at) => {

@@ -28,7 +28,7 @@ it.each([
   [64, 3],
   [128, 3],
 ])(
-  "%d partitions with %d copies keep each node's load within 15 percent of the mean, in new and growing clusters",
+  "%d partitions with %d replicas each keep every node's load within 15 percent of the mean",
   (partitionCount, factor) => {
     const groups = groupsOf(partitionCount, factor)
     let earlier: PlacedRing | undefined
@@ -64,7 +64,7 @@ it.each([
   'docker/one-node',
   ...['catalogue', 'shop', 'sites/eu', 'sites/us'].map((name) => `examples/${name}/cluster`),
 ])(
-  '%s.yaml has the partition count of a new cluster, and states how many nodes that count can balance',
+  '%s.yaml uses the partition count of a new cluster, and says how many nodes that count is enough for',
   (name) => {
     const text = readFileSync(new URL(`../../../${name}.yaml`, import.meta.url), 'utf8')
     expect(text).toContain(`partitions: ${partitionCountFor(3)}`)

@@ -40,7 +40,7 @@ function imbalance(counts: readonly number[]): number {
   return (Math.max(...counts) * counts.length) / counts.reduce((a, b) => a + b, 0)
 }
 
-/** Counts the replicas that are on a node that did not hold their partition before. */
+/** Counts the replicas that have moved to another node between two placements. */
 function moved(before: readonly (readonly number[])[], after: readonly (readonly number[])[]): number {
   return after.flatMap((places, p) => places.filter((place) => !before[p]?.includes(place))).length
 }
@@ -122,7 +122,7 @@ describe('the placement of a new cluster', () => {
     )
   })
 
-  it('is even over zones of equal size', () => {
+  it('spreads replicas evenly if the zones have equal sizes', () => {
     const placement = placeOnRing(
       nodes(6, (i) => ({ zone: `z${i % 3}` })),
       [group(3)],
@@ -134,7 +134,7 @@ describe('the placement of a new cluster', () => {
 
 describe('a change of the ring', () => {
   it.each([3, 4, 5, 6, 7, 8, 9])(
-    "moves little more than the new node's share of replicas when a node joins %i others",
+    "adding a node to %i nodes moves few replicas beyond the new node's share",
     (count) => {
       const before = placeOnRing(nodes(count), [group(3)])
       const after = placeOnRing(nodes(count + 1), [group(3)], { nodes: nodes(count), placement: before })
@@ -148,7 +148,7 @@ describe('a change of the ring', () => {
   )
 
   it.each([4, 5, 6, 10])(
-    "moves little more than the removed node's replicas when one of %i nodes is removed",
+    'removing one of %i nodes moves few replicas besides the replicas of that node',
     (count) => {
       const before = placeOnRing(nodes(count), [group(3)])
       const gone = loads(before, count).all[2] as number

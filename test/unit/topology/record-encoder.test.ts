@@ -37,7 +37,7 @@ const REGION: RegionRecord = {
 const PARTITIONS = 24
 const FIRST = makeTopology({ nodes: 4, partitions: PARTITIONS })
 
-/** The kinds of modification that affect the encoded bytes of a topology in different ways. */
+/** Functions that modify a topology. Each function affects the encoded bytes in a different way. */
 const STEPS: readonly ((topology: Topology, p: number) => Topology)[] = [
   // These steps change the encoded length of one partition.
   (topology, p) => withPartition(topology, p, { learners: [{ node: 3, session: topology.epoch }] }),
@@ -59,7 +59,7 @@ const STEPS: readonly ((topology: Topology, p: number) => Topology)[] = [
 ]
 
 describe('the incremental topology encoder', () => {
-  it.each(['node', 'client'] as const)('writes the same bytes for a %s as `encodeTopology`', (audience) => {
+  it.each(['node', 'client'] as const)('produces the same %s encoding as `encodeTopology`', (audience) => {
     const step = fc.tuple(fc.nat(STEPS.length - 1), fc.nat(PARTITIONS - 1))
     fc.assert(
       fc.property(fc.array(step, { maxLength: 30 }), (steps) => {

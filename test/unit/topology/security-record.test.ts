@@ -32,7 +32,7 @@ function revoke(id: string, untilMs = 0, nowMs = NOW_MS): TopologyChange {
   return { kind: 'CredentialRevoked', revocation: { id, untilMs }, nowMs }
 }
 
-describe('a revocation', () => {
+describe('a credential revocation', () => {
   it('is kept until the credential expires, or forever if the credential never expires', () => {
     const revoked = applied(FOUNDED, revoke('token-1', NOW_MS + 10), revoke('alice'))
     const later = applied(revoked, revoke('token-2', NOW_MS + 99, NOW_MS + 10))
@@ -46,7 +46,7 @@ describe('a revocation', () => {
     expect(() => applied(FOUNDED, { kind: 'CredentialRestored', id: 'alice' })).toThrow('not revoked')
   })
 
-  it('is refused while the list is full, until an entry expires', () => {
+  it('is refused while the revocation list is full of unexpired entries', () => {
     const revoked = Array.from({ length: REVOKED_MAX }, (_, i) => ({ id: `t${i}`, untilMs: NOW_MS + 1 }))
     const full: Topology = { ...FOUNDED, security: { rules: [], revoked } }
     expect(() => applied(full, revoke('one more'))).toThrow('no more are allowed')
@@ -76,7 +76,7 @@ it('a change of the access rules is refused if the rules were changed concurrent
   expect(applied(ruled, { kind: 'AccessRulesChanged', expected: [RULE], rules: [] })).toEqual(FOUNDED)
 })
 
-it('a revocation changes the topology and its hash for nodes, but is never sent to clients', () => {
+it('credential revocations are part of the topology that nodes share, but are never sent to clients', () => {
   const revoked = applied(FOUNDED, revoke('alice'))
   expect(decodeTopology(encodeTopology(revoked, 'node'))).toEqual(revoked)
   expect(encodeTopology(revoked, 'client')).toEqual(encodeTopology(FOUNDED, 'client'))

@@ -28,7 +28,7 @@ describe('a key', () => {
     expect(partition).toBe(1000 + partitionOf(key, 2, 8, 5, 64))
   })
 
-  it('belongs to the group that its region names', () => {
+  it('belongs to the placement group of its region', () => {
     const topology = { groups: [{ ...group, name: 'other' }, group] } as unknown as Topology
     const region = { name: 'r', regionId: 1 as RegionId } as Topology['regions'][number]
     expect(groupOf(topology, { ...region, group: 'g' })).toBe(group)

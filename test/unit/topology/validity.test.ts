@@ -29,7 +29,7 @@ describe('validInSync', () => {
     ['good for the present set, not for an earlier one', [set(A, B, C), set(A, B)], [B], false],
     ['good for both', [set(A, B, C), set(A, B)], [B, C], true],
     ['good for an earlier set through its primary alone', [set(C, A, B), set(A, B)], [B, C], true],
-  ])('decides whether a proposed in-sync set may take over (case: %s)', (_, sets, members, valid) => {
+  ])('decides whether a proposed in-sync set may take over if it has %s', (_, sets, members, valid) => {
     expect(validInSync(sets, members)).toBe(valid)
   })
 })
@@ -64,10 +64,10 @@ const back = (topology: Topology, node: number): TopologyChange => {
 }
 
 describe('a partition', () => {
-  it('is not taken over by one follower alone if only the dead primary and a just-removed follower may hold a write', () => {
+  it('a follower cannot take over alone if it may lack an acknowledged write', () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     expect(partition(shrunk)).toMatchObject({ inSync: [A, B], unsettled: [set(A, B, C)], partitionEpoch: 2 })
-    // C fails too, so B cannot take over together with C either.
+    // A and C fail. B cannot take over alone, because an acknowledged write may have reached only A and C.
     const dead = commit(shrunk, failed(shrunk, C), failed(shrunk, A))
     expect(partition(dead)).toEqual(partition(shrunk))
     expect(isBlocked(dead, partition(dead))).toBe(true)
@@ -78,7 +78,7 @@ describe('a partition', () => {
     expect(partition(returned)).toEqual(partition(shrunk))
   })
 
-  it('is taken over by the remaining follower together with a just-removed follower if the primary dies', () => {
+  it('a just-removed follower rejoins the in-sync set for the takeover if the primary dies', () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     const dead = commit(shrunk, failed(shrunk, A))
     expect(partition(dead)).toMatchObject({
@@ -103,7 +103,7 @@ describe('a partition', () => {
     if (primary === C) expect(partition(returned).primary).toBe(C)
   })
 
-  it("does not re-add a removed member as a learner while a takeover may still need that member's data", () => {
+  it('a removed replica cannot become a learner while a takeover may still need its data', () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     const learner: TopologyChange = { kind: 'LearnerAdded', learners: [at(shrunk, C)] }
     expect(applyAll(shrunk, [learner]).applied).toBe(0)
@@ -114,7 +114,7 @@ describe('a partition', () => {
     expect(lacksValidSet(dead, partition(dead))).toBe(true)
   })
 
-  it('is taken over by the only remaining follower if the primary confirmed the smaller in-sync set before dying', () => {
+  it('the last follower can take over alone if the primary confirmed the smaller in-sync set before dying', () => {
     const shrunk = commit(START, { kind: 'InSyncShrunk', members: [at(START, C)] })
     const settled = commit(shrunk, { kind: 'Settled', partitions: [at(shrunk, A)] })
     expect(partition(settled)).toMatchObject({ unsettled: [], partitionEpoch: 2 })
@@ -144,7 +144,7 @@ describe('a partition', () => {
     expect(partition(shrunk).unsettled.map((one) => one.primary)).toEqual([primary, primary])
   })
 
-  it('drops a failed member from the in-sync set once a returning member makes that safe', () => {
+  it('a failed replica leaves the in-sync set once another replica returns with the needed writes', () => {
     // D was an earlier primary. B and C are the remaining members of its in-sync set.
     const start = withPartition(START, 0, { unsettled: [{ primary: D, members: [D, B, C] }] })
     const dead = commit(start, failed(start, D), failed(start, A), failed(start, B))
@@ -156,7 +156,7 @@ describe('a partition', () => {
     expect(isBlocked(returned, partition(returned))).toBe(false)
   })
 
-  it('can be recovered with data loss only if no safe takeover is possible, and a surviving member is preferred', () => {
+  it('can be recovered with data loss only if no safe takeover is possible', () => {
     const recover = (topology: Topology, node: number): TopologyChange => {
       return { kind: 'Recovered', partitions: [at(topology, node)] }
     }
@@ -186,7 +186,7 @@ describe('a proposal to recover a partition with data loss', () => {
     return { kind: 'Recovered', partitions: [at(topology, node)] }
   }
 
-  it('is refused in the same commit as the node failures that make a safe takeover impossible', () => {
+  it('is refused if it is in the same commit as the node failures that caused the loss', () => {
     const failures = [failed(START, A), failed(START, B)]
     // The recovery uses the partition epoch that results from the failures. This ensures that the recovery is not
     // refused merely for having an outdated epoch.
@@ -247,7 +247,7 @@ describe('a topology change', () => {
     expect(applyAll(topology, [transform])).toMatchObject({ topology, applied: 0 })
   })
 
-  it('may move the primary even before the last change of the in-sync set has been confirmed', () => {
+  it('may move the primary role even before the primary has confirmed the current in-sync set', () => {
     const { topology } = applyAll(shrunk, [{ kind: 'PrimaryMoved', moves: [at(shrunk, B)] }])
     expect(topology.partitions[0]).toMatchObject({ primary: B, inSync: [B, A] })
     expect(topology.partitions[0]?.unsettled).toHaveLength(2)
@@ -289,12 +289,12 @@ describe('a restarted node', () => {
   })
 })
 
-describe('the primary roles of a dead node', () => {
-  it('go to the in-sync members that are the primary of the fewest partitions', () => {
+describe('failing over the partitions of a dead primary', () => {
+  it('promotes the in-sync replicas whose nodes have the fewest primary roles', () => {
     const topology = makeTopology({ nodes: 4, partitions: 120 })
     const dead = commit(topology, failed(topology, B))
     const counts = [A, C, D].map((node) => dead.partitions.filter(({ primary }) => primary === node).length)
-    // Node A becomes the primary of no additional partitions, because A held no replica of B's primary partitions.
+    // Node A takes over no partitions, because A holds no replica of the partitions whose primary was B.
     expect(counts).toEqual([30, 45, 45])
   })
 })

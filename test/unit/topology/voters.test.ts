@@ -27,7 +27,7 @@ function applyVoterChanges(topology: Topology, replaceable = never): { topology:
 }
 
 describe('the set of consensus voters', () => {
-  it('has up to three nodes, or five in clusters of five or more, and spans as many zones as possible', () => {
+  it('spans as many zones as possible with up to three voters, or five in larger clusters', () => {
     const nodes = Array.from({ length: 7 }, (_, i) => nodeNamed(`n${i}`, `i${i}`, `z${Math.floor(i / 2)}`))
     expect([1, 2, 3, 4, 5, 7].map((count) => votersWanted(nodes.slice(0, count)).length)).toEqual([
       1, 2, 3, 3, 5, 5,
@@ -80,7 +80,7 @@ describe('the set of consensus voters', () => {
     expect(topology.voters.find(({ nodeId }) => nodeId === 'n1')?.diskId).toBe('another')
   })
 
-  it('keeps a lost voter if the voters that are up would not form a majority after its removal', () => {
+  it('keeps a lost voter if the remaining voters would have no live majority', () => {
     // Two of the three voters have lost their disks. After one removal, the third voter alone would not be a majority
     // of the remaining two.
     const lost = withNodes(makeTopology({ nodes: 3 }), (node, i) =>

@@ -66,7 +66,7 @@ describe('an operation in an atomic group', () => {
     expect([isCheck(op), op.opcode]).toEqual([false, Opcode.delete])
   })
 
-  it('is refused if it is a check without a condition, or neither a check nor a write', () => {
+  it('must be either a write or a check with a condition', () => {
     const w = new ByteWriter()
     writeOperationStart(w, Opcode.has, 0, 0)
     writeTarget(w, 3, 9, KEY, 0, 4)
@@ -77,7 +77,7 @@ describe('an operation in an atomic group', () => {
     expect(() => read(w.toBytes())).toThrow(expect.objectContaining({ code: 'PROTOCOL_ERROR' }))
   })
 
-  it('with corrupted bytes is either read or refused with PROTOCOL_ERROR', () => {
+  it('decoding corrupted bytes either succeeds or throws PROTOCOL_ERROR', () => {
     const random = new SeededRandom(8)
     const valid = [
       checkBytes({ kind: 'version', partitionEpoch: 5, sequence: 6 }),
