@@ -50,7 +50,7 @@ describe('control frames between nodes', () => {
     expect(decode(bodyOf(message))).toEqual(message)
   })
 
-  it('are refused if they are truncated, have trailing bytes, or have a type that is not a control frame type', () => {
+  it('are refused if they are truncated, have trailing bytes, or have the wrong frame type', () => {
     for (const message of messages) {
       const body = bodyOf(message)
       for (let length = 1; length < body.length; length++)
@@ -73,7 +73,7 @@ describe('control frames between nodes', () => {
     )
   })
 
-  it('with corrupted bytes are either decoded or refused with PROTOCOL_ERROR', () => {
+  it('decoding corrupted bytes either succeeds or throws PROTOCOL_ERROR', () => {
     const random = new SeededRandom(3)
     for (let i = 0; i < sized(3000, 20_000); i++) {
       const message = messages[i % messages.length] as ControlMessage

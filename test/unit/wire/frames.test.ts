@@ -51,19 +51,19 @@ describe('a frame', () => {
     )
   })
 
-  it('is accepted with its length as the shortest varint, as protobuf libraries write it', () => {
+  it('may encode its length as a minimal varint, as protobuf libraries do', () => {
     for (const length of [1, 127, 128, 16_383, 16_384, FRAME_BYTES_MAX]) {
       const body = new Uint8Array(length).fill(3)
       expect(Buffer.compare(openFrame(shortForm(body)), body)).toBe(0)
     }
   })
 
-  it('is a view of the message, not a copy', () => {
+  it('`openFrame` returns a view of the received message, not a copy', () => {
     const message = frame(FrameType.request, Uint8Array.of(1, 2))
     expect(openFrame(message).buffer).toBe(message.buffer)
   })
 
-  it('leaves the writer ready for the next frame', () => {
+  it('`finishFrame` leaves the writer ready for the next frame', () => {
     const w = new ByteWriter(8)
     beginFrame(w, FrameType.request)
     w.uint8(1)
@@ -93,7 +93,7 @@ describe('a frame', () => {
     expect(refusal(shortForm(new Uint8Array(FRAME_BYTES_MAX + 1)))).toContain(`${FRAME_BYTES_MAX + 1} bytes`)
   })
 
-  it('with corrupted bytes is either decoded or refused with PROTOCOL_ERROR', () => {
+  it('decoding corrupted bytes either succeeds or throws PROTOCOL_ERROR', () => {
     const random = new SeededRandom(1)
     const valid = frame(
       FrameType.response,
@@ -109,7 +109,7 @@ describe('a frame', () => {
     }
   })
 
-  it('is read and written by a protobuf library', async () => {
+  it('can be read and written by a protobuf library', async () => {
     const { loadSync } = await import('@grpc/proto-loader')
     const folder = resolve(import.meta.dirname, '../../../proto')
     const definition = loadSync('cache.proto', { includeDirs: [folder], longs: Number })

@@ -85,7 +85,7 @@ describe('gossip frames', () => {
     )
   })
 
-  it('are classified as answers exactly if their frame type is 0x80 or higher', () => {
+  it('a frame counts as an answer if and only if its type is 0x80 or higher', () => {
     fc.assert(
       fc.property(message, (said) => {
         const [type] = openFrame(encodeGossip(NO_TOPOLOGY, said))
@@ -94,7 +94,7 @@ describe('gossip frames', () => {
     )
   })
 
-  it('hold as many updates and members as allowed, and no more', () => {
+  it("can hold updates and members only up to the protocol's limits", () => {
     const said = (count: number): GossipMessage => ({
       type: 'updates',
       updates: Array.from({ length: count }, () => ({ kind: 'member', record: MEMBER, by: 'n2' })),
@@ -140,7 +140,7 @@ describe('gossip frames', () => {
     expect(() => decodeGossip(kind)).toThrow(/unknown kind/)
   })
 
-  it('with corrupted bytes cause PROTOCOL_ERROR or decode to a well-formed message', () => {
+  it('decoding corrupted bytes either gives a well-formed message or throws PROTOCOL_ERROR', () => {
     const random = new SeededRandom(7)
     const valid = fc
       .sample(message, { seed: 3, numRuns: 200 })

@@ -60,7 +60,7 @@ const short = textOfBytes(128)
 const hex = (digits: number): fc.Arbitrary<string> =>
   fc.string({ unit: fc.constantFrom(...'0123456789abcdef'), minLength: digits, maxLength: digits })
 
-describe('a HELLO', () => {
+describe('a HELLO frame', () => {
   it('round-trips unchanged', () => {
     const hello = fc.record<Hello>({
       versionMin: fc.constant(PROTOCOL_VERSION_MIN),
@@ -86,14 +86,14 @@ describe('a HELLO', () => {
     ).toBe(1)
   })
 
-  it('with unsupported versions is refused with an error that states both version ranges', () => {
+  it('an unsupported protocol version causes an error that states the versions of both sides', () => {
     const message = encodeHello({ ...HELLO, versionMin: NEXT, versionMax: 99 })
     const decode = (): Hello => decodeHello(readerAfterType(message, FrameType.hello))
     expect(decode).toThrow(expect.objectContaining({ code: 'VERSION_MISMATCH' }))
     expect(decode).toThrow(`versions 1 to ${PROTOCOL_VERSION_MAX}, the other side ${NEXT} to 99`)
   })
 
-  it('without the magic number is refused', () => {
+  it('is refused if it lacks the magic number', () => {
     const body = openFrame(encodeHello(HELLO)).slice()
     body[1] = 0
     expect(() => decodeHello(new ByteReader(body, 1))).toThrow(
@@ -101,7 +101,7 @@ describe('a HELLO', () => {
     )
   })
 
-  it('with a name or token that is too long is refused', () => {
+  it('is refused if a name or token is too long', () => {
     for (const long of [
       { clientName: 'x'.repeat(129) },
       { token: 'x'.repeat(32_769) },
@@ -131,7 +131,7 @@ describe('version negotiation', () => {
   })
 })
 
-describe('a WELCOME', () => {
+describe('a WELCOME frame', () => {
   it('round-trips unchanged', () => {
     expect(decodeWelcome(readerAfterType(encodeWelcome(WELCOME), FrameType.welcome))).toEqual(WELCOME)
     const empty = { ...WELCOME, topology: new Uint8Array(0) }
@@ -139,7 +139,7 @@ describe('a WELCOME', () => {
   })
 })
 
-describe('an ERROR', () => {
+describe('an ERROR frame', () => {
   it('round-trips with its code and message, for every error code', () => {
     for (const code of Object.keys(ERROR_KINDS) as ErrorCode[]) {
       const error = decodeError(readerAfterType(encodeError(code, `why: ü ${code}`), FrameType.error))
@@ -154,7 +154,7 @@ describe('random or corrupted bytes', () => {
     ['WELCOME', encodeWelcome(WELCOME), decodeWelcome],
     ['ERROR', encodeError('OVERLOADED', 'the queue is full'), decodeError],
   ] as const)(
-    'are either decoded as a %s frame or refused with PROTOCOL_ERROR or VERSION_MISMATCH',
+    'the %s decoder throws no errors other than PROTOCOL_ERROR and VERSION_MISMATCH',
     (_, message, decode) => {
       const random = new SeededRandom(2)
       const valid = openFrame(message)

@@ -7,7 +7,7 @@ import { beginFrame, FrameType, finishFrame } from '../../../src/wire/frames.ts'
 import { LoopbackNetwork } from '../../../src/wire/loopback.ts'
 import type { FrameHandler, FrameStream } from '../../../src/wire/transport.ts'
 
-/** Virtual time in which the test decides when the current event-loop turn counts as having lasted too long. */
+/** A virtual clock that lets the test decide whether the current event-loop turn has lasted too long. */
 class HeldTime extends VirtualTime {
   readonly #isHeld: () => boolean
 

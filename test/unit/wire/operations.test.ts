@@ -571,7 +571,7 @@ describe('operations', () => {
     )
   })
 
-  it('have a fractional timeout rounded up to at least one millisecond', () => {
+  it('the encoder rounds a fractional timeout up to at least one millisecond', () => {
     const w = new ByteWriter()
     writeOperationStart(w, Opcode.stats, 0, 0.1)
     w.varint(1)
@@ -648,7 +648,7 @@ describe('a malformed request', () => {
     ).toContain('ends in the middle')
   })
 
-  it('never produces offsets outside the frame, however it was corrupted', () => {
+  it('the decoder never returns offsets outside the frame', () => {
     const random = new SeededRandom(3)
     const op = new Operation()
     const valid = fc.sample(anySample, { numRuns: 200, seed: 4 }).map((sample) => request([sample, sample]))

@@ -12,7 +12,7 @@ import {
 } from '../../../src/wire/results.ts'
 import { writeEntryMeta } from '../../support/protocol/entry-meta.ts'
 
-describe('a result', () => {
+describe('the result of an operation', () => {
   it('begins with the id of its request and a status', () => {
     const w = new ByteWriter()
     writeResult(w, 0xffff_ffff, Status.absent)
@@ -20,7 +20,7 @@ describe('a result', () => {
     expect([r.uint32(), r.uint8(), r.remaining]).toEqual([0xffff_ffff, Status.absent, 0])
   })
 
-  it('that is an error is decoded with its code, its message and the node that answered', () => {
+  it('a decoded error has its code, its message and the node that answered', () => {
     for (const code of Object.keys(ERROR_KINDS) as ErrorCode[]) {
       const w = new ByteWriter()
       writeErrorResult(w, 5, code, 'what to do')
@@ -36,7 +36,7 @@ describe('a result', () => {
     }
   })
 
-  it('has a status below `Status.error` unless it is an error', () => {
+  it('all non-error statuses have numbers below `Status.error`', () => {
     const { error, ...plain } = Status
     for (const status of Object.values(plain)) expect(status).toBeLessThan(error)
   })

@@ -12,7 +12,7 @@ import {
 
 describe('the response to a search', () => {
   it.each([0.005, 0.1, 0.9])(
-    'lists the partitions with matches and the partitions not yet searched (fraction of partitions requested: %d)',
+    'lists the matching and the unsearched partitions (share of partitions requested: %d)',
     (share) => {
       const random = new SeededRandom(1)
       const some = (all: readonly number[], part: number): number[] =>
@@ -42,14 +42,14 @@ describe('the list of partitions in a search request', () => {
     return lists.read(op, w.bytes, 1024)
   }
 
-  it('is decoded once and cached, and decoded again when an epoch differs', () => {
+  it('is decoded only once while its partition epochs stay the same', () => {
     const lists = new AskedLists()
     const first = read(lists, 1)
     expect(read(lists, 2)).toEqual([3, 700].map((partition) => ({ partition, partitionEpoch: 2 })))
     expect(read(lists, 1)).toBe(first)
   })
 
-  it('is evicted from the cache after many other lists', () => {
+  it('is evicted from the cache of decoded lists after many other lists arrive', () => {
     const lists = new AskedLists()
     const first = read(lists, 1)
     for (let epoch = 2; epoch < 100; epoch++) read(lists, epoch)
