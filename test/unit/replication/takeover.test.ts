@@ -129,20 +129,30 @@ describe('roleTransition', () => {
   const led = { ...base, primary: SELF, inSync: [1, 0, 2] }
 
   it.each<[string, Partial<PartitionRecord>, ReplicaRole | undefined, string]>([
-    ['begins with its first epoch', { ...led, partitionEpoch: at(1) }, undefined, 'begin'],
-    ['begins as a follower', { partitionEpoch: at(1) }, undefined, 'begin'],
-    ['is taken over when its beginning was missed', led, undefined, 'take-over'],
-    ['is followed', {}, held(4, PRIMARY), 'follow'],
-    ['is as it was', {}, held(5, BACKUP), 'keep'],
-    ['is older than what was adopted', {}, held(6, BACKUP), 'ignore'],
-    ['contradicts who asked in this epoch', led, held(5, BACKUP), 'ignore'],
-    ['has no place for this node', { inSync: [0, 2] }, held(4, BACKUP), 'drop'],
-    ['never had one', { inSync: [0, 2] }, undefined, 'none'],
-    ['goes to a follower', led, held(4, BACKUP), 'take-over'],
-    ['comes back after a change that was missed', led, held(3, PRIMARY), 'take-over'],
-    ['stays', { ...led, unsettled: [{ primary: 1, members: [1, 0] }] }, held(4, PRIMARY), 'lead-on'],
+    ['this node is the primary of a new partition', { ...led, partitionEpoch: at(1) }, undefined, 'begin'],
+    ['this node is a follower of a new partition', { partitionEpoch: at(1) }, undefined, 'begin'],
+    ['this node is the primary but missed the first epoch of the partition', led, undefined, 'take-over'],
+    ['the primary becomes a follower', {}, held(4, PRIMARY), 'follow'],
+    ['the epoch and the role are unchanged', {}, held(5, BACKUP), 'keep'],
+    ['the topology has an older partition epoch than the replica', {}, held(6, BACKUP), 'ignore'],
+    ['the topology names a follower as the primary without a new epoch', led, held(5, BACKUP), 'ignore'],
+    ['this node is no longer a replica of the partition', { inSync: [0, 2] }, held(4, BACKUP), 'drop'],
+    ['this node was never a replica of the partition', { inSync: [0, 2] }, undefined, 'none'],
+    ['a follower becomes the primary', led, held(4, BACKUP), 'take-over'],
     [
-      'stays over two changes',
+      'the primary missed an epoch and cannot prove that it kept its role',
+      led,
+      held(3, PRIMARY),
+      'take-over',
+    ],
+    [
+      'the primary keeps its role in the next epoch',
+      { ...led, unsettled: [{ primary: 1, members: [1, 0] }] },
+      held(4, PRIMARY),
+      'lead-on',
+    ],
+    [
+      'the primary keeps its role through two changes of the in-sync set',
       {
         ...led,
         unsettled: [
@@ -154,7 +164,7 @@ describe('roleTransition', () => {
       'lead-on',
     ],
     [
-      'may have been led by another in between, whose pair was listed before',
+      'an earlier primary may have returned during an epoch that this node missed',
       {
         ...led,
         unsettled: [
@@ -167,7 +177,7 @@ describe('roleTransition', () => {
       'take-over',
     ],
     [
-      'went away and came back',
+      'the primary role moved to another node and back',
       {
         ...led,
         unsettled: [
@@ -179,7 +189,7 @@ describe('roleTransition', () => {
       'take-over',
     ],
     [
-      'started over in between',
+      'the partition was recovered with data loss since the last known epoch',
       { ...led, unsettled: [{ primary: 1, members: [1] }], recoveredAt: 5 },
       held(4, PRIMARY),
       'take-over',

@@ -16,19 +16,29 @@ const set = (...members: number[]): UnsettledSet => ({ primary: members[0] as nu
 
 describe('validInSync', () => {
   it.each<[string, UnsettledSet[], number[], boolean]>([
-    ['of nobody', [set(A)], [], false],
-    ['with the primary', [set(A, B, C)], [A], true],
-    ['of one follower of three', [set(A, B, C)], [B], false],
-    ['of both followers of three', [set(A, B, C)], [B, C], true],
-    ['of the one follower of two', [set(A, B)], [B], true],
-    ['of two followers of four', [set(A, B, C, D)], [B, C], true],
-    ['of one follower of four', [set(A, B, C, D)], [B], false],
-    ['of two followers of five', [set(A, B, C, D, E)], [B, C], false],
-    ['of three followers of five', [set(A, B, C, D, E)], [B, C, D], true],
-    ['of strangers', [set(A)], [B, C, D], false],
-    ['good for the present set, not for an earlier one', [set(A, B, C), set(A, B)], [B], false],
-    ['good for both', [set(A, B, C), set(A, B)], [B, C], true],
-    ['good for an earlier set through its primary alone', [set(C, A, B), set(A, B)], [B, C], true],
+    ['no members', [set(A)], [], false],
+    ['only the old primary', [set(A, B, C)], [A], true],
+    ['one of the two followers', [set(A, B, C)], [B], false],
+    ['both followers', [set(A, B, C)], [B, C], true],
+    ['the only follower', [set(A, B)], [B], true],
+    ['two of the three followers', [set(A, B, C, D)], [B, C], true],
+    ['one of the three followers', [set(A, B, C, D)], [B], false],
+    ['two of the four followers', [set(A, B, C, D, E)], [B, C], false],
+    ['three of the four followers', [set(A, B, C, D, E)], [B, C, D], true],
+    ['only nodes that were not in sync', [set(A)], [B, C, D], false],
+    [
+      'enough members of the current in-sync set, but too few of the previous set',
+      [set(A, B, C), set(A, B)],
+      [B],
+      false,
+    ],
+    [
+      'enough members of both the current and the previous in-sync set',
+      [set(A, B, C), set(A, B)],
+      [B, C],
+      true,
+    ],
+    ['the previous primary and the only current follower', [set(C, A, B), set(A, B)], [B, C], true],
   ])('decides whether a proposed in-sync set may take over if it has %s', (_, sets, members, valid) => {
     expect(validInSync(sets, members)).toBe(valid)
   })
@@ -218,27 +228,47 @@ describe('a topology change', () => {
     node: { ...(START.nodes[A] as Topology['nodes'][number]), incarnation: 'later' as never },
   })
   it.each<[string, Topology, TopologyChange]>([
-    ['a death of an earlier process', later, failed(START, A)],
-    ['a return of an earlier process', later, back(START, A)],
-    ['a member of an earlier epoch', shrunk, { kind: 'InSyncShrunk', members: [at(START, B)] }],
-    ['the primary itself', START, { kind: 'InSyncShrunk', members: [at(START, A)] }],
+    ['marking an old incarnation of a restarted node as failed', later, failed(START, A)],
+    ['readmitting an old incarnation of a restarted node', later, back(START, A)],
     [
-      'a partition that does not exist',
+      'shrinking the in-sync set with an outdated partition epoch',
+      shrunk,
+      { kind: 'InSyncShrunk', members: [at(START, B)] },
+    ],
+    ['removing the primary from the in-sync set', START, { kind: 'InSyncShrunk', members: [at(START, A)] }],
+    [
+      'confirming the in-sync set of a partition that does not exist',
       START,
       { kind: 'Settled', partitions: [{ ...at(START, A), partition: 9 }] },
     ],
-    ['what is settled', START, { kind: 'Settled', partitions: [at(START, A)] }],
     [
-      'a promotion before it is settled',
+      'confirming an in-sync set that is already confirmed',
+      START,
+      { kind: 'Settled', partitions: [at(START, A)] },
+    ],
+    [
+      'promoting a learner before the primary has confirmed the current in-sync set',
       learning,
       { kind: 'LearnerPromoted', learners: [{ ...at(learning, D), session: 2 as never }] },
     ],
-    ['a removal before it is settled', shrunk, { kind: 'ReplicaRemoved', replicas: [at(shrunk, B)] }],
-    ['a primary that is not in sync', START, { kind: 'PrimaryMoved', moves: [at(START, D)] }],
-    ['a learner that is in sync', START, { kind: 'LearnerAdded', learners: [at(START, B)] }],
-    ['a voter with another disk', START, { kind: 'VoterRemoved', nodeId: 'n0' as never, diskId: 'x' }],
     [
-      'a ring that has changed since',
+      'removing a replica before the primary has confirmed the current in-sync set',
+      shrunk,
+      { kind: 'ReplicaRemoved', replicas: [at(shrunk, B)] },
+    ],
+    [
+      'moving the primary role to a node that is not in sync',
+      START,
+      { kind: 'PrimaryMoved', moves: [at(START, D)] },
+    ],
+    ['adding an in-sync replica as a learner', START, { kind: 'LearnerAdded', learners: [at(START, B)] }],
+    [
+      'naming the wrong disk id when removing a voter',
+      START,
+      { kind: 'VoterRemoved', nodeId: 'n0' as never, diskId: 'x' },
+    ],
+    [
+      'changing the hash ring based on an outdated node list',
       START,
       { kind: 'RingChanged', expected: [], nodes: START.ring.nodes.slice(1) },
     ],
