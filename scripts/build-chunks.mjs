@@ -5,11 +5,11 @@
  * point. To get fewer chunks, the modules needed at startup are put into groups. Importing one module of a group
  * imports the whole group, so each group becomes one file.
  *
- * A module can have four kinds of user: the CLI, the client, the core of a node, and the entry points that do not load
- * that core. Two modules share a group if they have the same users and need the same npm packages. Grouping therefore
- * never makes an entry point load an extra package or the core.
+ * Four kinds of importer are distinguished: the CLI, the client, the core of a node, and the entry points that do not
+ * load that core. Two modules share a group if they have the same importers and need the same npm packages. Grouping
+ * therefore never makes an entry point load an extra package or the core.
  *
- * The groups add no import cycle, because a group imports only groups that have more users or need fewer packages.
+ * The groups add no import cycle, because a group imports only groups that have more importers or need fewer packages.
  */
 
 import fs from 'node:fs'

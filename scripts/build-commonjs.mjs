@@ -92,8 +92,8 @@ function writeEntry(entry) {
   fs.mkdirSync(path.dirname(file), { recursive: true })
   fs.writeFileSync(file, `module.exports = require('${specifier(entry, BUNDLE)}')['${entry}']()\n`)
   const from = `from './${path.basename(file)}'\n`
-  // A default export is re-exported by its name, because `export *` omits it and the default of a CommonJS module is
-  // the whole module.
+  // `export *` omits the default export, so a separate line re-exports it. That line uses the declared name, because
+  // `default` would refer to the whole CommonJS module.
   const name = /^export default (\w+);/m.exec(fs.readFileSync(path.join(dist, `${entry}.d.ts`), 'utf8'))?.[1]
   const named = name === undefined ? '' : `export { ${name} as default } ${from}`
   fs.writeFileSync(path.join(target, `${entry}.d.mts`), `export * ${from}${named}`)

@@ -132,8 +132,8 @@ const settings = {
   format: 'esm',
   target: 'node20.19',
   chunkNames: '[name]-[hash]',
-  // The output is pure ASCII, because a single other character would make V8 store the whole file with two bytes per
-  // character and load it more slowly.
+  // The output is pure ASCII, so that it loads faster. A single non-ASCII character would make V8 store the whole file
+  // with two bytes per character.
   charset: 'ascii',
   legalComments: 'none',
   logLevel: 'warning',

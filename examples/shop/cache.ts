@@ -40,7 +40,8 @@ export interface ShopCache {
 export interface ShopSite {
   readonly name: string
   /**
-   * The addresses of the cluster from which all sites take their locks, because locks are not replicated between sites.
+   * The addresses of the one cluster that holds the locks of all sites. A shared cluster is needed because locks are
+   * not replicated between sites.
    */
   readonly lockNodes: readonly string[]
 }
@@ -92,9 +93,9 @@ export async function openCache(
     carts,
     page: (key, tags, render) =>
       pages.getOrSet(key, render, { ttl: '1d', grace: '1h', tags, returnEarly: true }),
-    // With a single site, flushing the database's outbox of invalidations is enough. With several sites, the tag is
-    // invalidated directly, because another site might process the outbox row first, and this site would then learn of
-    // the invalidation late.
+    // Database triggers have already queued this invalidation in an outbox table, so a single site only flushes that
+    // outbox. With several sites, another site might take the queued row first, and the invalidation would arrive here
+    // late. The tag is then invalidated directly.
     invalidate: (tag) => (invalidator && !site ? invalidator.flush() : pages.invalidateTags(tag)),
     admit: (client) =>
       limits.rateLimit(client, { limit: REQUESTS_PER_MINUTE, window: '1m', whenUnavailable: 'allow' }),

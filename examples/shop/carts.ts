@@ -43,8 +43,8 @@ export function sessionCarts(store: Store, secret: string): Carts {
 }
 
 /**
- * Keeps carts in a region that is backed by the database. These carts outlive the cache and its sessions, so a separate
- * cookie holds each cart's random id.
+ * Keeps carts in a region that is backed by the database. Each cart's random id is stored in its own cookie instead of
+ * the session, so that the cart can still be found if the cache loses the session.
  */
 export function storedCarts(carts: StoredCache<Cart>): Carts {
   const idOf = (request: Request): string | undefined => CART_COOKIE.exec(request.headers.cookie ?? '')?.[1]

@@ -37,8 +37,8 @@ export interface Database {
   /** Writes a product's stock. @throws if a later lock holder has recorded a higher fencing token. */
   setStock(id: number, token: bigint, stock: number): Promise<void>
   /**
-   * Resets the recorded fencing tokens. Tokens grow with a cluster's creation time, so without this reset the database
-   * would reject the locks of an older cluster after the shop has used a newer cache.
+   * Resets the recorded fencing tokens, so that the shop can switch to another cluster. An older cluster issues lower
+   * tokens than a newer cluster, and the database would otherwise reject them.
    */
   forgetTokens(): Promise<void>
 }

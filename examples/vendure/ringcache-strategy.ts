@@ -1,9 +1,10 @@
 /**
  * A cache strategy for Vendure 3 that keeps its entries in a ringcache cluster. Copy this file into your project.
  *
- * Failures need no handling here, because Vendure logs a strategy's errors and falls back to its database. Vendure
- * waits only 50 ms for its session cache. If a session write takes longer, a logout is still applied after that write,
- * because a client keeps the order of its calls on one key.
+ * Failures need no handling here, because Vendure logs a strategy's errors and falls back to its database.
+ *
+ * Vendure waits only 50 ms for its session cache, so a logout can begin while a write of the session is still in
+ * flight. The late write cannot undo the logout, because the client keeps the calls on one key in order.
  */
 
 import type { SystemOptions } from '@vendure/core'

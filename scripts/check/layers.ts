@@ -1,7 +1,7 @@
 /**
- * Runs dependency-cruiser with the rules of .dependency-cruiser.cjs, and verifies that it worked. If it saw fewer
- * modules than src has files (as happens with a TypeScript version that it cannot load), that is a failure, not "no
- * violations".
+ * Checks the import rules of .dependency-cruiser.cjs by running dependency-cruiser. The check also fails if the tool
+ * saw fewer modules than src has files. That happens when the tool cannot load the installed TypeScript version, and
+ * would otherwise look like a success.
  */
 
 import { execFileSync } from 'node:child_process'

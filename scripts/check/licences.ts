@@ -50,9 +50,9 @@ function nameOf(path: string): string {
 }
 
 /**
- * Returns the licence of the package that lists `name` as an optional dependency. This is the fallback for
- * platform-specific binary packages, which share their parent's licence. The lockfile has no licence for such a package
- * if the registry did not serve it.
+ * Returns the licence of the package that lists `name` as an optional dependency. This is a fallback for
+ * platform-specific binary packages, which share their parent's licence. Their own licence is missing from the lockfile
+ * if the registry did not serve the package.
  */
 function licenceOfParent(packages: Readonly<Record<string, LockEntry>>, name: string): string | undefined {
   return Object.values(packages).find((entry) => entry.optionalDependencies?.[name] !== undefined)?.license

@@ -1,6 +1,6 @@
 /**
- * Checks that the protocol version, feature level and storage formats in the source match the package's release
- * version, and that all files state the same release version.
+ * Checks that the protocol version, feature level and storage formats in the source have the values recorded for this
+ * release. Also checks that all files state the same release version.
  */
 
 /**

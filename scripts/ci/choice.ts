@@ -9,7 +9,8 @@ import { suitesOf } from './membership.ts'
 import type { Suite } from './suites.ts'
 
 /**
- * The number of recent commits whose changes give a suite priority. A merge counts as one commit, with all its changes.
+ * A test suite gets priority if its files changed within this many recent commits. A merge counts as one commit, with
+ * all its changes.
  */
 const COMMITS_MAX = 10
 

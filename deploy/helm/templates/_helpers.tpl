@@ -1,12 +1,11 @@
-{{/* The name of the StatefulSet and its Service. Kubernetes appends up to 11 characters to this name for a label, which
-is limited to 63 characters. */}}
+{{/* The name of the StatefulSet and its Service. The name is kept short, because Kubernetes appends up to 11 characters to form a label of at most 63 characters. */}}
 {{- define "ringcache.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-ringcache" .Release.Name) (contains "ringcache" .Release.Name) -}}
 {{- if gt (len $name) 52 }}{{ fail "the name of the release is too long: use at most 42 characters" }}{{ end -}}
 {{- $name -}}
 {{- end }}
 
-{{/* The number of nodes. `replicaCount` is accepted as an alias of `replicas`, but is ignored if it is below 3. An existing cluster may run three nodes despite such a value, and would lose its majority if pods were removed. */}}
+{{/* The number of nodes. `replicaCount` is accepted as an alias of `replicas`, but a `replicaCount` below 3 is ignored. An existing installation with such a value may actually run three nodes, and scaling it down would cost it its majority. */}}
 {{- define "ringcache.replicas" -}}
 {{- $count := int .Values.replicaCount -}}
 {{- $replicas := ternary $count 3 (and (gt $count 3) (le $count 100)) -}}
@@ -50,8 +49,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if or $account.create (and (not $account.name) (or .Values.zones.enabled $account.annotations)) }}true{{ end -}}
 {{- end }}
 
-{{/* The settings that all pods share. Defaults are repeated here, because `--reuse-values` omits defaults that are new
-in a chart. */}}
+{{/* The settings that all pods share. The defaults of values.yaml are repeated here, because `helm upgrade --reuse-values` ignores defaults that a new chart version has added. */}}
 {{- define "ringcache.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false

@@ -12,8 +12,7 @@
 {{- mulf (trimSuffix "m" $text) (ternary 1 1000 (hasSuffix "m" $text)) | int64 -}}
 {{- end }}
 
-{{/* Renders the required MiB if `resources.limits.memory` is too low. The node needs `memoryMiB`, or 256 MiB if that is
-unset, and probes and commands need another 128 MiB. */}}
+{{/* Renders the required memory in MiB if `resources.limits.memory` is too low, and otherwise nothing. The node needs `memoryMiB`, or 256 MiB if that is unset. Probes and commands need another 128 MiB. */}}
 {{- define "ringcache.unmetMiB" -}}
 {{- with ((.Values.resources | default dict).limits).memory -}}
   {{- $needed := add (include "ringcache.mebibytes" (list ($.Values.memoryMiB | default 256) 1048576)) 128 -}}

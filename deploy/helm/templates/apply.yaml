@@ -1,4 +1,4 @@
-{{- /* This job applies changed access rules and regions. The cluster stores these settings, so a restart alone would not update them. The job runs before the upgrade replaces the ConfigMap with the old values, so a retry after a failure still finds the same changes. */ -}}
+{{- /* This job applies changed access rules and regions. The cluster stores these settings, so a restart alone would not update them. The job runs before the upgrade, and finds the changes by comparing with the installed ConfigMap. If the job fails, that ConfigMap stays unchanged, so a retry finds the same changes. */ -}}
 {{- $name := include "ringcache.name" . -}}
 {{- $config := pick (include "ringcache.settings" . | fromYaml) "name" "tls" "replication" "memory" "limits" "groups" "regions" "access" -}}
 {{- $nodes := list -}}
@@ -30,7 +30,7 @@ spec:
     metadata:
       # This pod gets a different name label, so that the Service does not select it.
       {{- $labels := dict "app.kubernetes.io/name" "ringcache-apply" "app.kubernetes.io/instance" .Release.Name }}
-      {{- /* Strict mTLS needs the service mesh's proxy, which must be a native sidecar to start before the job and end with it. */}}
+      {{- /* In a service mesh with strict mTLS, the job needs the mesh's proxy. Run the proxy as a native sidecar, so that it starts before the job and ends with the job. */}}
       {{- $annotations := dict "sidecar.istio.io/nativeSidecar" "true" "config.alpha.linkerd.io/proxy-enable-native-sidecar" "true" }}
       {{- range $key, $value := .Values.podAnnotations }}
         {{- if regexMatch "(istio|linkerd)[.]io/" $key }}{{ $_ := merge $annotations (dict $key $value) }}{{ end }}
@@ -58,7 +58,8 @@ spec:
               installed=../installed/cluster.yaml
               # Exit if nothing is installed yet, because Argo CD also runs this job before the first installation.
               [ -e $installed ] || exit 0
-              # `cluster apply` runs only if these settings have changed, because an older image may lack that command.
+              # Skip `cluster apply` if the sections access, groups, regions and replication are unchanged. This keeps
+              # the job working with older images that lack the command.
               stored() { awk '/^[a-z]/ { on = /^(access|groups|regions|replication):/ } on { print }' "$1"; }
               [ "$(stored $installed)" = "$(stored cluster.yaml)" ] || ringcache cluster apply --since $installed --timeout 30s
           workingDir: /etc/ringcache/apply
