@@ -62,8 +62,8 @@ export async function run(args: readonly string[]): Promise<number> {
 }
 
 /**
- * Compares the estimated and true hit ratios for one trace. The table cells show the estimates of the first seed, and
- * the largest error over all seeds.
+ * Compares the estimated and true hit ratios for one trace, with several random seeds. The table cells show the
+ * estimates for the first seed, and the largest error over all seeds.
  */
 function compare(
   trace: Trace,

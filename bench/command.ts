@@ -33,7 +33,7 @@ export async function runCommand<Options extends object>(
     console.log(usage)
     return 0
   }
-  const interrupted = (): void => process.exit(130) // servers and drivers end with this process
+  const interrupted = (): void => process.exit(130) // exiting also ends the child processes
   process.once('SIGINT', interrupted)
   process.once('SIGTERM', interrupted)
   try {

@@ -91,7 +91,7 @@ export async function run(args: readonly string[]): Promise<number> {
 }
 
 async function measure(job: Job): Promise<JobResult> {
-  // The inherited arguments include the loader that runs TypeScript.
+  // `process.execArgv` is passed on, so that the child also gets the loader that runs TypeScript.
   const { stdout } = await execute(process.execPath, [
     ...process.execArgv,
     '--expose-gc',

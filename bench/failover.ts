@@ -1,12 +1,12 @@
 /**
  * `npm run bench -- failover` measures how long clients see errors or stalls when a primary is killed, hangs, is
  * disconnected or restarts. It compares ringcache with three nodes to a Redis Cluster of three masters and three
- * replicas. In both cases, a driver sends sets and gets on 200 keys of the filled cluster at a fixed rate, without
- * waiting for earlier calls.
+ * replicas. In both cases, a load generator sends sets and gets on 200 keys of the filled cluster at a fixed rate,
+ * without waiting for earlier calls.
  *
  * The report has these columns:
- * - *window* is the longest period, without a gap of 200 ms, in which calls on any key failed or exceeded the stall
- *   threshold (test/harness/outage-windows.ts).
+ * - *window* is the longest period in which calls on any key failed or were too slow. Such a period ends after 200 ms
+ *   without a failed or slow call (test/harness/outage-windows.ts).
  * - *no success* is the time from the fault to the first answer for a key of the affected primary.
  * - *others* is the duration of the slowest call on the other keys.
  */
@@ -179,7 +179,7 @@ async function inject(
   return { node, startMs, atMs, wholeMs: nowMs(), isHit, problem }
 }
 
-/** Holds a fault until another node has taken over, and for at least `holdMs`. */
+/** Waits until another node has taken over from the faulty node, but for at least `holdMs`. */
 async function waitForTakeover(takenOver: () => Promise<boolean>, holdMs: number): Promise<void> {
   await Promise.all([sleep(holdMs), waiter(TAKEOVER_TIMEOUT_MS)('another node took over', takenOver)])
 }

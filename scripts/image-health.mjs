@@ -34,7 +34,7 @@ function commandOf(pid) {
     const at = words.findIndex((word) => /(ringcache|main\.js)$/.test(word))
     return at >= 0 && realpathSync(resolve(`/proc/${pid}/cwd`, words[at])) === MAIN ? words.slice(at + 1) : []
   } catch {
-    // The process has exited, or belongs to another user.
+    // Ignore a process that cannot be inspected, because it has exited or belongs to another user.
     return []
   }
 }
@@ -48,8 +48,8 @@ function checkProxy(args) {
     process.exit(code)
   }
   const fail = () => end(2, 'the proxy does not answer: see the log of the container')
-  // Probe with QUIT, which needs neither a password nor the cluster. A proxy with TLS answers with an error, which also
-  // shows that the proxy is alive.
+  // Probe with QUIT, which works without a password and without the cluster. A proxy that expects TLS answers this
+  // plaintext probe with an error, but any answer shows that the proxy is alive.
   connect({ host, port: Number(port), timeout: PROXY_TIMEOUT_MS })
     .on('data', () => end(0, 'the proxy answers'))
     .on('timeout', fail)

@@ -238,7 +238,8 @@ function dropDeadLock(owner) {
     return
   }
   const moved = Number(fs.readFileSync(aside, 'utf8'))
-  // Restore the lock file if another process has taken the lock in the meantime.
+  // If another process has taken the lock in the meantime, the renamed file is that process's valid lock, so put it
+  // back.
   if (moved !== owner) fs.renameSync(aside, lockFile)
   else fs.rmSync(aside, { force: true })
 }

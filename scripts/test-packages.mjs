@@ -181,8 +181,8 @@ async function main() {
       counts[ok ? 'passed' : 'failed']++
       const seconds = ((performance.now() - startedMs) / 1000).toFixed(1)
       console.log(`${ok ? 'ok    ' : 'FAILED'} ${next.name} from ${next.source} (${seconds} s)`)
-      // After a failure, print the longest event-loop delay. This process is otherwise idle, so a delay of seconds
-      // shows that the whole machine stalled.
+      // After a failure, print the longest event-loop delay, to show whether a stalled machine was the cause. This
+      // process is almost idle, so a delay of seconds means that the whole machine stalled.
       if (!ok) console.log(`       longest delay of the event loop: ${Math.round(delays.max / 1e6)} ms`)
       const lines = output.trimEnd().split('\n')
       for (const line of lines) if (!ok || line.startsWith('> ')) console.log(`       ${line}`)

@@ -16,8 +16,8 @@ export interface Client {
   mset(entries: [string, Buffer][]): Promise<unknown>
   getOrSet(key: string, value: Buffer, tags: string[]): Promise<unknown>
   /**
-   * Stores an entry with a tag. The Redis client omits this method, because Redis has no tags and its simulated
-   * invalidation needs no entries.
+   * Stores an entry with a tag. The Redis client omits this method, because it only imitates tag invalidations and
+   * needs no tagged entries for that.
    */
   setTagged?(key: string, tag: string): Promise<unknown>
   invalidateTag(tag: string): Promise<unknown>

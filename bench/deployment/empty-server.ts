@@ -12,8 +12,8 @@ export const ANSWER_BYTES = 1000
 const REQUEST = Buffer.alloc(30)
 const READ_BUFFER = Buffer.alloc(64 * 1024)
 /**
- * The source code of the server. Node.js offers `onread` only when a socket is constructed, so the server wraps the
- * handle of each accepted connection in a new socket.
+ * The source code of the server. The server reads through the socket option `onread`, which can be set only when a
+ * socket is constructed. It therefore wraps the handle of each accepted connection in a new socket.
  */
 const PROGRAM = `
   const net = require('node:net')

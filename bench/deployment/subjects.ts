@@ -120,8 +120,8 @@ export class Subjects implements AsyncDisposable {
   /**
    * Runs the workload on each system under test until the call rate stops rising, or for at most `secondsMax`.
    *
-   * A system that is already warm keeps running in short time slices, because V8 shrinks the heap and discards
-   * optimized code after some idle seconds. Idling would penalize the first system most.
+   * A system that is already warm keeps running in short time slices while the other systems warm up. If it sat idle
+   * for some seconds, V8 would shrink its heap and discard its optimized code, and the comparison would be unfair.
    */
   async warmUp(secondsMax: number): Promise<void> {
     const states = this.#active.map(({ application }) => ({ application, bestCalls: 0, steadyPeriods: 0 }))

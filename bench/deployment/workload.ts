@@ -10,7 +10,7 @@ import type { Client } from './clients.ts'
 export type Pace =
   /** Each client keeps `calls` calls in flight, and starts a new call whenever a call returns. */
   | { readonly kind: 'closed'; readonly calls: number }
-  /** Each client starts `calls` calls after every 1 ms timer, whether or not earlier calls have returned. */
+  /** Each client starts `calls` new calls on every tick of a 1 ms timer, without waiting for earlier calls. */
   | { readonly kind: 'arriving'; readonly calls: number }
   /**
    * Each client starts `calls` calls in every event-loop turn, and the application computes for the rest of that turn.
@@ -22,8 +22,9 @@ export interface Row {
   readonly call: 'get' | 'mget' | 'set' | 'mset' | 'miss' | 'taggedMiss' | 'invalidateTag'
   readonly valueBytes: number
   /**
-   * The number of keys. Single-key calls cycle through the keys, and a batch call uses all keys. The miss workloads
-   * instead use a new key for every call. In the invalidation workload, each entry is tagged with its own key.
+   * The number of keys. Single-key calls cycle through the keys, and a batch call uses all keys. Workloads that measure
+   * cache misses use a new key for every call instead. In the workload that measures invalidations, each entry is
+   * tagged with its own key.
    */
   readonly keys: number
   readonly pace: Pace
@@ -91,8 +92,8 @@ export class Workload {
   }
 
   /**
-   * Checks a value that was read. The check compares only the length and the last byte, because it is part of the
-   * measured time.
+   * Checks a value that was read. Only the length and the last byte are compared, because a full comparison would add
+   * to the measured time.
    */
   #check(found: Uint8Array | null | undefined): void {
     if (found?.length !== this.#value.length || found.at(-1) !== this.#value.at(-1))

@@ -36,8 +36,8 @@ export function findTests(root: string): Tests {
 }
 
 /**
- * Returns the suites with the longest path prefix that matches the file. If the suites are defined correctly, each test
- * file has exactly one such suite.
+ * Returns the suites to which a test file belongs, namely the suites with the longest matching path prefix. If the
+ * suites are defined correctly, the result is exactly one suite.
  */
 export function suitesOf(file: string, suites: readonly Suite[]): Suite[] {
   const lengths = suites.map(({ files = [] }) =>

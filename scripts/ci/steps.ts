@@ -10,7 +10,10 @@ export class Steps {
   readonly times: string[] = []
   readonly #root: string
   readonly #report: Report
-  /** The folder that keeps Vitest's JSON reports, with the duration of every test, until the next run. */
+  /**
+   * The folder for Vitest's JSON reports, which contain the duration of every test. The reports are kept until the next
+   * run.
+   */
   readonly #folder: string
 
   constructor(root: string, report: Report) {

@@ -30,8 +30,8 @@ export interface Suite {
 }
 
 /**
- * The time budget for the suites that `.ci/run` chooses when it gets no suite names. A run should take at most half an
- * hour, and the difference is a margin for slower machines.
+ * The time budget for the suites that `.ci/run` chooses by itself. A run should take at most 30 minutes, and this
+ * budget leaves a margin for slower machines.
  */
 export const RUN_MINUTES_MAX = 27
 
