@@ -25,7 +25,7 @@ import { SERVER_PROGRAM, startServers } from './peers/registry.ts'
 import { missingRingcache } from './peers/servers/ringcache.ts'
 
 const APPLICATION_PROCESS = fileURLToPath(new URL('./get-or-set/application-process.ts', import.meta.url))
-/** The phase that measures misses requests a new missing key at this interval. */
+/** While cache misses are measured, a new uncached key is requested at this interval. */
 const MISS_EVERY_MS = 50
 const START_MS = 500
 

@@ -31,8 +31,8 @@ type KnownHits = Readonly<
 >
 
 /**
- * The result for one trace, capacity and policy. `known` is the reference hit ratio in percent, and the other figures
- * are differences in percentage points.
+ * The result for one trace, capacity and policy. `known` is the reference hit ratio in percent. The other figures are
+ * the measured deviations from `known`, in percentage points.
  */
 interface Cell extends Omit<Replay, 'keys'> {
   readonly trace: string

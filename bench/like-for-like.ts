@@ -44,7 +44,10 @@ const REDIS: Record<string, Layout> = {
   'one Redis': { kind: 'redis', primaries: 1, copies: 1 },
 }
 
-/** The fixed warm-up time of the row `set-early`, which shows how fast the servers are soon after they start. */
+/**
+ * The warm-up time of the workload `set-early`. The time is fixed and short, because this workload measures how fast
+ * the servers are soon after they start.
+ */
 const EARLY_SECONDS = 7
 const ONE = { clients: 'one' } as const
 const BUSY = { clients: 'pipelined', pace: { kind: 'closed', calls: 256 } } as const

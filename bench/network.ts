@@ -42,7 +42,7 @@ export interface NetworkReport {
   /** The round-trip times measured before the first workload and after the last workload. */
   readonly roundTripsMs: readonly [number, number]
   readonly cells: readonly Cell[]
-  /** The geometric mean of the latency ratios to Redis, for each ringcache build. */
+  /** The latency of each ringcache build relative to Redis, as a geometric mean over all workloads. */
   readonly geometricMeans: Readonly<Record<string, number>>
 }
 
@@ -93,8 +93,8 @@ async function compare(options: Options): Promise<number> {
   await using subjects = new Subjects()
   await subjects.start(options, { Redis: { kind: 'redis', primaries: 1, copies: 3 } }, 1, (firstPort) => {
     const network = new ProxyNetwork(firstPort, timer)
-    // Apply the delay before any connection is made, because a stream that has seen one fast round trip treats its peer
-    // as nearby (src/kernel/round-trips.ts).
+    // Apply the delay before any connection is made. After a single undelayed round trip, ringcache would treat the
+    // other end as nearby (src/kernel/round-trips.ts).
     void network.delayAll(options.roundTripMs / 2)
     networks.push(network)
     return network

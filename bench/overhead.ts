@@ -38,7 +38,7 @@ interface Figures {
 }
 
 const TURN_MS: TurnRequestMs = 100
-/** The time that V8 needs to optimize the code of four processes on two cores. */
+/** The warm-up lasts long enough for V8 to optimize the code of four processes on two cores. */
 const WARMUP_SECONDS = 10
 const PORTS_APART = 10
 

@@ -131,8 +131,8 @@ async function measure(
 }
 
 /**
- * Warms up for a fixed number of calls rather than a fixed time. V8 optimizes a function after a number of calls, so a
- * workload with large values needs longer to warm up.
+ * Warms up for a fixed number of calls rather than a fixed time, because V8 optimizes a function only after enough
+ * calls. A workload with large values needs more time to make these calls.
  */
 async function warmUp(
   subjects: readonly Subject[],

@@ -18,8 +18,8 @@ const START_PAUSE_MS = 200
 const FILL_AT_ONCE = 4000
 const FILL_VALUE = 'v'.repeat(100)
 /**
- * The number of widely shared tags. Each entry has one such tag, and a second tag that it shares with only nine other
- * entries.
+ * The number of tags that are shared by many entries. Each entry has one of these tags, plus a rare tag that only ten
+ * entries share.
  */
 const WIDE_TAGS = 100
 

@@ -146,7 +146,10 @@ export class RedisTarget implements FailoverTarget {
     await until('the cluster is whole', () => this.isWhole())
   }
 
-  /** Returns the parsed CLUSTER NODES reply of the node `of`, or by default of the first node that answers. */
+  /**
+   * Sends CLUSTER NODES to the given node, and returns the parsed reply. If no node is given, the first node that
+   * answers is used.
+   */
   async #nodes(of?: End): Promise<readonly NodeLine[]> {
     for (const end of of === undefined ? this.ends : [of]) {
       const text = await this.#ask(end, 'cluster', 'nodes')

@@ -61,8 +61,8 @@ async function fill(
     const begunMs = performance.now()
     await concurrently(async () => {
       for (let nowMs = begunMs; nowMs < begunMs + TURN_MS; nowMs = performance.now()) {
-        // The key range is twice the number of cached entries, so half of the reads miss, whatever the capacity of the
-        // build.
+        // Draw from twice as many keys as the cache holds. Half of the reads then miss, even if the two builds hold
+        // different numbers of entries.
         const key = `page:${randomInt(2 * entries)}`
         if ((await cache.get(key)) === undefined) await cache.set(key, value)
         tally.calls++

@@ -31,8 +31,8 @@ export interface MissSamples {
 export interface ApplicationMethods {
   connect: { params: ApplicationSettings; result: null }
   /**
-   * Requests `misses` missing keys, each with `callers` concurrent calls. A new key is requested every `everyMs`,
-   * beginning at `startMs` on the machine's monotonic clock.
+   * Requests uncached keys, one key every `everyMs`, beginning at `startMs` on the machine's monotonic clock. `misses`
+   * is the number of keys, and `callers` is the number of concurrent calls per key.
    */
   misses: {
     params: { startMs: number; everyMs: number; misses: number; callers: number }

@@ -9,7 +9,7 @@ export interface GetOrSetBenchOptions {
   readonly keys: number
   /** How long each load takes. */
   readonly loadMs: number
-  /** The number of missing keys to request. In each process, `callers` callers ask for each of these keys. */
+  /** The number of uncached keys to request. `callers` is the number of concurrent calls per key in each process. */
   readonly misses: number
   readonly callers: number
   /** The number of calls that each process keeps in flight while hits are measured. */

@@ -52,8 +52,8 @@ serveMethods<Methods>({
 })
 
 /**
- * Makes calls for `ms`, and at least one call for every key. The length of each value read is checked, and the last
- * value is compared in full.
+ * Makes calls for `ms` milliseconds, but at least one call per key. Reads check only the length of each value, except
+ * that the last value is compared in full.
  */
 async function turn(value: Value, call: Call, ms: number): Promise<Turn> {
   const [startMs, cpu] = [nowMs(), process.cpuUsage()]

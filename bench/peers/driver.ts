@@ -17,7 +17,7 @@ import { TURN_SECONDS } from './turns.ts'
 import { BATCH_KEYS, makeOperations } from './workload.ts'
 
 const LOAD_BATCHES_AT_ONCE = 8
-/** The unmeasured time at the start of each time slice, during which the calls fill the pipelines. */
+/** The start of each time slice is not measured for this long, while the load ramps up. */
 const RAMP_SECONDS = 0.02
 
 process.once('message', (job: Job) => void answer(job))

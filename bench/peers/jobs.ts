@@ -79,7 +79,7 @@ const tsx = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
 
 export interface JobOptions {
   readonly timeoutMs: number
-  /** The time-slice scheduler that this driver shares with the other drivers that run concurrently. */
+  /** The scheduler that lets this load-generating process take turns with the other such processes. */
   readonly turns?: Turns
 }
 

@@ -132,8 +132,8 @@ export function joinMeasurements(parts: readonly Measurement[]): Measurement {
 }
 
 /**
- * Sleeps for `seconds`, and then until `hasResult` returns true. A slow machine may need the extra time to complete
- * even one call, without which per-call figures cannot be computed.
+ * Sleeps for `seconds`, and then until `hasResult` returns true. The extra wait lets a slow machine complete at least
+ * one call, so that per-call figures can be computed.
  */
 export async function sleepUntil(seconds: number, hasResult: () => boolean): Promise<void> {
   await sleep(seconds * 1000)

@@ -70,7 +70,7 @@ export const ringcacheNearCoherent: Peer = {
 }
 
 /**
- * The benchmark setup that measures what it costs the nodes to track which client caches which key. The client's near
+ * The benchmark setup that measures the nodes' overhead for tracking the contents of near caches. The client's near
  * cache holds only one entry, so the nodes do the tracking but still serve almost every read.
  */
 export const ringcacheTracked: Peer = {
