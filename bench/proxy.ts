@@ -179,7 +179,10 @@ async function inTurns(contenders: readonly Contender[], rounds: number, turnMs:
   return rates.map((all) => median(all.slice(-rounds)))
 }
 
-/** Returns a contender that runs redis-benchmark against `port`. redis-benchmark fails at the first error reply. */
+/**
+ * Returns a function that measures the server at `port` with redis-benchmark. The measurement fails at the first error
+ * reply.
+ */
 function overRedisProtocol(
   port: number,
   words: readonly string[],
@@ -195,7 +198,7 @@ function overRedisProtocol(
 }
 
 /**
- * Returns a contender that makes the calls through ringcache's own clients.
+ * Returns a function that measures the call rate of ringcache's own clients, without the proxy.
  * @param inFlight the number of concurrent calls per client
  */
 function ownClients(clients: readonly Cache[], call: Workload['own'], inFlight: number): Contender {

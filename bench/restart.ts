@@ -43,8 +43,8 @@ const SNAPSHOT_TIMEOUT_MS = 180_000
 const MEMORY_PER_ENTRY_BYTES = 300
 const MEMORY_BASE_BYTES = 512 * 2 ** 20
 /**
- * The limits for a restart from snapshots, as fractions of the network bytes and the time that a restart without
- * snapshots needs.
+ * A restart from snapshots may use at most these fractions of the network traffic and the time of a restart without
+ * snapshots.
  */
 const BYTES_SHARE_MAX = 0.05
 const TIME_SHARE_MAX = 0.25

@@ -62,9 +62,9 @@ export interface Peer {
   readonly servers: ServerKind
   /** The client's npm package in bench/peers/package.json, or undefined for ringcache's own client. */
   readonly library: string | undefined
-  /** The workloads that the peer supports. */
+  /** The workloads that this system under test supports. */
   readonly workloads: readonly WorkloadName[]
-  /** A one-line description of the peer, for the legend under the results table. */
+  /** A one-line description of this system under test, for the legend under the results table. */
   readonly about: string
   /** Resolves once every node is connected. `addresses` are `host:port`. */
   connect(addresses: readonly string[]): Promise<PeerClient>

@@ -63,7 +63,10 @@ function makeRecord(id: number, random: SeededRandom): UserRecord {
   }
 }
 
-/** V8 stores concatenated strings as ropes until their first use. This flattens them before the measurement. */
+/**
+ * Flattens a string before the measurement. V8 stores a concatenated string as a rope, and would otherwise flatten it
+ * on first use, during the measured time.
+ */
 function flat(text: string): string {
   return Buffer.from(text).toString('latin1')
 }

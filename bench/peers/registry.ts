@@ -34,8 +34,8 @@ export const PEERS: Readonly<Record<PeerName, Peer>> = {
 }
 
 /**
- * The first port of each kind of server, as an offset from `portBase`. Redis Cluster also uses the ports that are 50
- * higher, for its cluster bus.
+ * The first port of each kind of server, as an offset from `portBase`. Each Redis Cluster node also uses its port plus
+ * 50, for the cluster bus.
  */
 const PORT_OFFSET: Readonly<Record<ServerKind, number>> = {
   ringcache: 0,

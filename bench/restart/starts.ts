@@ -122,10 +122,7 @@ class Starts {
     await this.#cluster?.[Symbol.asyncDispose]()
   }
 
-  /**
-   * Starts a new cluster, and returns the seconds until its first write is acknowledged. The other methods return
-   * seconds too.
-   */
+  /** Starts a new cluster, and returns the number of seconds until its first write is acknowledged. */
   async found(): Promise<number> {
     const { firstPort, build, partitions } = this.#options
     const { connect } = await fromDist<{ connect: Connect }>(build, 'index.js')

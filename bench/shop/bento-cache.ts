@@ -14,8 +14,8 @@ import { REQUESTS_PER_MINUTE, type ShopCache } from '../../examples/shop/cache.t
 import { WaitingRedis } from './waiting-redis.ts'
 
 /**
- * The capacity of the memory layer, which matches the 10,000 pages and 64 MB of a ringcache near cache. Each page takes
- * two items, because its tag has a separate entry.
+ * The capacity of BentoCache's in-memory layer, chosen to match a ringcache near cache with 10,000 pages and 64 MB.
+ * Each page takes two items, because its tag has a separate entry.
  */
 const MEMORY_ITEMS = 20_000
 const LOCK_POLL_MS = 2

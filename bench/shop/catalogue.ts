@@ -15,8 +15,8 @@ export interface Catalogue {
   /** The product id of each page view, in order. The sequence repeats after its last element. */
   readonly views: Uint32Array
   /**
-   * The most recently viewed products, each listed once in the order of its last view. Requesting these products leaves
-   * an LRU cache in the same state as replaying all views.
+   * The products to request during the warm-up. These are the last products in `views`, each listed once in the order
+   * of its last view. Requesting them leaves an LRU cache in the same state as replaying all views.
    */
   readonly warmUp: readonly number[]
 }

@@ -32,8 +32,8 @@ const TURN_MS = 1000
 /** The share of `--minutes` for which each cache is measured. */
 const MEASURED_SHARE = 0.75
 /**
- * The number of initial rounds that are not measured. These rounds let V8 optimize the code for sessions, locks and
- * invalidations, which does not run while pages are loaded into the cache.
+ * The number of initial rounds that are not measured. They let V8 optimize the code for sessions, locks and
+ * invalidations, because filling the cache has not exercised that code.
  */
 const WARM_UP_ROUNDS = 20
 
@@ -107,8 +107,8 @@ async function start(
 }
 
 /**
- * Combines the figures of all time slices. Each figure is a mean weighted by requests, except `longestMs`, which is the
- * maximum. Medians would hide a pause that affects only a few slices.
+ * Combines the figures of all time slices. `longestMs` is the maximum, and every other figure is a mean weighted by
+ * requests. Means are used because medians would hide a pause that affects only a few slices.
  */
 function summaryOf(turns: readonly Figures[]): Figures {
   const sum = (of: (turn: Figures) => number): number => turns.reduce((total, turn) => total + of(turn), 0)

@@ -18,9 +18,11 @@ import { FaultDetector } from './witness.ts'
 export const BROWSERS = 32
 /** A round of the workload consists of 90 page views, 2 customer visits and 1 price change. */
 const STEPS_PER_ROUND = 93
-/** The base for changed prices, in cents, which is higher than every initial price in the shop. */
+/** Price changes start from this price, in cents. It is higher than every initial price, so prices only ever rise. */
 const FIRST_PRICE = 100_000
-/** This share of the customers fills a cart at the start and returns only at the end. */
+/**
+ * This fraction of the customers fills a cart at the start of the run, and does not visit the shop again until the end.
+ */
 const AWAY_SHARE = 0.2
 
 interface Customer {
@@ -95,7 +97,8 @@ export class Customers {
   #step(browser: Browser): Promise<void> {
     const step = this.#steps++ % STEPS_PER_ROUND
     if (step === 0) return this.#changePrice(browser)
-    // The two visits are consecutive steps, so that they run concurrently and compete for the product on offer.
+    // The two customer visits of each round start one right after the other, so that they overlap and compete for the
+    // same product.
     if (step === 46 || step === 47) return this.#visit(browser)
     return this.#view(browser, this.#nextProduct())
   }
@@ -164,8 +167,8 @@ export class Customers {
       customer.cookie = answer.cookie ?? customer.cookie
       return answer
     } catch (error) {
-      // Start a new session, because the cart's contents are unknown after an error. Otherwise the same error could
-      // also be counted as a lost session.
+      // After an error, the cart's contents are unknown, so the customer starts a new session. Otherwise, the next
+      // check of the cart could count the same error again, as a lost session.
       customer.cookie = ''
       customer.cart = []
       throw error

@@ -16,7 +16,10 @@ const MASTERS = 3
 const CLUSTER_PORT_STEP = 50
 const CLUSTER_TIMEOUT_MS = 20_000
 
-/** Starts the Redis servers on consecutive ports from `firstPort`. A cluster also uses the ports that are 50 higher. */
+/**
+ * Starts the Redis servers on consecutive ports from `firstPort`. In a cluster, each server also uses its port plus 50,
+ * for the cluster bus.
+ */
 export async function startRedis(
   kind: Extract<ServerKind, `redis-${string}`>,
   firstPort: number,

@@ -21,8 +21,8 @@ export interface RedisSettings {
    */
   readonly certificates?: string | undefined
   /**
-   * A network of TCP proxies through which the replicas reach the master. The network must still be empty, and its
-   * first port must be the master's port.
+   * A network of TCP proxies through which the replicas reach the master. No process may have been added to the network
+   * yet, and its port range must begin with the master's port.
    */
   readonly network?: ProxyNetwork | undefined
 }

@@ -33,8 +33,8 @@ export interface RingcacheSettings {
   /** Additional lines to append to cluster.yaml. */
   readonly sections?: readonly string[]
   /**
-   * A network of TCP proxies through which the nodes reach each other. The network must still be empty, and its first
-   * port must be the first node's port.
+   * A network of TCP proxies through which the nodes reach each other. No process may have been added to the network
+   * yet, and its port range must begin with the first node's port.
    */
   readonly network?: ProxyNetwork | undefined
 }
