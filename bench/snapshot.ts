@@ -161,7 +161,7 @@ async function measure(data: Data, engine: Engine, folder: string, control: Chil
   stored(plainRow, plainBytes)
   rmSync(plainFolder, { recursive: true })
 
-  // Import the compression from dist, because the script of its worker thread exists only there.
+  // Import the compression module from dist, because the script of its worker thread exists only there.
   const built = new URL('../dist/adapters/lz4/lz4-compression.js', import.meta.url).href
   const lz4 = (await import(built)) as { lz4Compression: typeof lz4Compression }
   const library = await SnapshotLibrary.open({

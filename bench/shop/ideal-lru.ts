@@ -3,8 +3,8 @@
 import { LRUCache } from 'lru-cache'
 
 /**
- * A section of the access history in which the cache has a constant capacity of `pages`. The section ends before the
- * index `end`.
+ * A period of the access history during which the cache's capacity is constant. `pages` is that capacity, and `end` is
+ * the index of the first access after the period.
  */
 export interface CapacityPeriod {
   readonly end: number

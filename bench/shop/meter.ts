@@ -1,4 +1,4 @@
-/** Measures the shop from the end of its warm-up, and shows the progress. */
+/** Measures the shop's performance after the warm-up, and prints the progress of the run. */
 
 import { cpuUsOf } from '../peers/process-usage.ts'
 import type { Customers } from './customers.ts'

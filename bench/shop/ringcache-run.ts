@@ -34,8 +34,8 @@ export interface RingcacheResult {
   readonly events: readonly string[]
   readonly samples: readonly Sample[]
   /**
-   * The cluster's capacity before (`three`) and after (`four`) the fourth node joined. Each value is the sample in
-   * which the most pages were cached.
+   * The cluster's capacity with three nodes and with four nodes. In each phase, the sample with the most cached pages
+   * is taken as the capacity.
    */
   readonly capacity: { readonly three: Sample; readonly four: Sample }
   /**

@@ -17,8 +17,8 @@ export interface Counts {
 }
 
 /**
- * The URL of the tsx loader, which must be absolute because the shop processes run outside the checkout. Outside the
- * checkout, tsx does not apply tsconfig.json, so importing `ringcache` loads dist, as it does for users.
+ * The URL of the tsx loader. It is absolute because the shop processes run outside the checkout. There, tsx does not
+ * apply tsconfig.json, so the shop imports the built package from dist, as a user's application would.
  */
 const TSX = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
 

@@ -15,8 +15,8 @@ const SLOW_DELAY_MS = 1_000
 const TURNS = 30
 const TURN_MS = 300
 /**
- * The lowest acceptable throughput ratio. The limit leaves a margin, because even two clusters of the same build differ
- * by several percent.
+ * The lowest acceptable ratio of the measured write throughput to the reference throughput. The limit leaves a margin,
+ * because even two clusters of the same build differ by several percent.
  */
 const RATIO_MIN = 0.9
 

@@ -95,8 +95,8 @@ async function measureRound(subject: Subject, plan: RatePlan, pool: pg.Pool): Pr
 }
 
 /**
- * Returns the CPU time of each PostgreSQL process, by process id. Totals could not be compared between two readings,
- * because processes start and exit with their sessions.
+ * Returns the CPU time of each PostgreSQL process, by process id. A single total would be misleading, because
+ * PostgreSQL starts and ends processes between two readings.
  */
 async function databaseCpuUs(pool: pg.Pool): Promise<Map<number, number>> {
   const { rows } = await pool.query<{ pid: number }>('select pid from pg_stat_activity')

@@ -40,7 +40,10 @@ export function ratesReport({ set, behind, upsert }: Rates, isJudged: boolean): 
   }
 }
 
-/** Reports the queries caused by concurrent misses. The goal for keys per query applies only to the first run. */
+/**
+ * Reports how many database queries the concurrent cache misses have caused. Only the first run is checked against the
+ * target number of keys per query.
+ */
 export function missesReport(runs: readonly [Misses, ...Misses[]]): Report {
   const [{ keys, queries, callers }] = runs
   const wrong = runs.reduce((sum, run) => sum + run.wrong, 0)

@@ -18,7 +18,8 @@ const TURNS = 8
 const TURN_MS = 400
 
 export async function measureCosts(cache: Cache): Promise<Cost[]> {
-  // Each tag covers two entries, and each key prefix for a cascade covers three entries.
+  // Each tag is shared by two entries. Each key prefix is shared by three entries, which a cascading invalidation
+  // removes together.
   const entry = (at: number): readonly [string, number, { tags: string }] => [
     `page:${Math.floor(at / 3)}:${at}`,
     at,

@@ -1,7 +1,8 @@
 /**
- * Compares several ways to fill an empty region on three nodes, in alternating runs. The rows are generated lazily. To
- * show memory use, each method also gets an untimed run, which forces a garbage collection and records the heap size
- * after every 10 % of the rows.
+ * Compares several ways to fill an empty region on three nodes, in alternating runs. The rows are generated lazily.
+ *
+ * Memory use is measured in an extra, untimed run of each method. After every 10 % of the rows, that run forces a
+ * garbage collection and records the heap size.
  */
 
 import { setFlagsFromString } from 'node:v8'

@@ -31,7 +31,7 @@ const FILLING = { region: FILLER, compression: false, durability: 'all' } as con
 
 export interface VirtualOptions extends TestClusterOptions {
   readonly client?: ConnectOptions
-  /** The options of the client `other`. The default is the value of `client`. */
+  /** The options of the second client, `other`. By default, both clients have the same options. */
   readonly otherClient?: ConnectOptions
 }
 

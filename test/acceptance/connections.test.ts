@@ -15,7 +15,7 @@ describe('a client', () => {
   )
 
   it(
-    'makes a thousand calls in one round trip, without a pool or a pipeline',
+    'batches a thousand concurrent calls into one round trip automatically',
     virtual({}, async ({ cluster, cache }) => {
       const keys = numbered('book', 1000)
       await cache.mset(entriesOf(keys))
@@ -36,7 +36,7 @@ describe('a client', () => {
     }),
   )
 
-  it('retries a call until the retry function of the application returns false', () => {
+  it("retries a call until the application's retry callback returns false", () => {
     const retry = vi.fn((attempt: number) => attempt < 3 && 10)
     return virtual({ nodes: 1, client: { retry } }, async ({ cluster, cache }) => {
       for (const node of cluster.nodes) cluster.killNode(node)

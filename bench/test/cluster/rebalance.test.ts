@@ -42,7 +42,7 @@ function broken(phases: readonly PhaseFigures[], move: Partial<MoveFigures> = {}
 }
 
 describe('the rebalance bench', () => {
-  it('computes the load imbalance, and how much data must move at least when nodes join or leave', () => {
+  it('computes the load imbalance and the minimum data transfer for nodes that join or leave', () => {
     expect(idealForJoin({ copies: 3 * 1024, bytes: 3000 }, 2, 5)).toEqual({ copies: 1228.8, bytes: 1200 })
     const loads = ['a', 'b', 'c'].map((nodeId, i) => ({
       nodeId,
@@ -54,7 +54,7 @@ describe('the rebalance bench', () => {
     expect(imbalanceOf(loads)).toEqual({ copies: 12 / 11, primaries: 1, bytes: 2 })
   })
 
-  it('reports a result only if it exceeds its limit, such as a p99 latency above both 10 ms and twice the baseline', () => {
+  it('flags only the results that exceed their limits', () => {
     expect(broken([phase('before', 1000), phase('start', 90_000), phase('grow', 9999)])).toEqual([])
     expect(broken([phase('before', 6000), phase('grow', 11_999)])).toEqual([])
     expect(broken([phase('before', 6000), phase('grow', 12_001)])).toHaveLength(1)

@@ -11,7 +11,7 @@ import { CommandLine } from '../../../test/harness/command-line.ts'
 import { parseOptions, USAGE } from '../../restart/options.ts'
 import { measureRestarts } from '../../restart.ts'
 
-it('a node that restarts from snapshots transfers under 5 % of the data if 1 % of the entries changed meanwhile', async () => {
+it('a node that restarts from a snapshot transfers under 5 % of the data if it has missed changes to 1 %', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-restart-'))
   try {
     const words =

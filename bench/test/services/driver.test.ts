@@ -112,7 +112,7 @@ describe('the generated user records', () => {
   })
 })
 
-describe('a measurement', () => {
+describe('measuring a client', () => {
   const byKey = new Map(data.keys.map((key, at) => [key, data.records[at]]))
 
   it('counts no mismatch when the client returns the correct values', async () => {
@@ -146,7 +146,7 @@ describe('a measurement', () => {
     await expect(measure(failing, makeOperations('C', data), data, options)).rejects.toThrow('went away')
   })
 
-  it('is combined with its repetitions, and yields the ratio of ringcache to each other client', () => {
+  it('combines repeated measurements, and computes the ratio of ringcache to each other client', () => {
     const histogram = new LatencyHistogram()
     histogram.record(1)
     const pass = {

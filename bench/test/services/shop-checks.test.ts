@@ -25,8 +25,8 @@ const BROKEN: Readonly<Record<Fault, (cache: ShopCache) => Partial<ShopCache>>> 
   'lost session': ({ sessions }) => {
     let reads = 0
     const get = sessions.get.bind(sessions)
-    // Lose only the session of the first customer, who stays away until the end, so that the final check of all carts
-    // has to detect the loss.
+    // Make the cache lose only the first customer's session. That customer does not return during the run, so only the
+    // final check of all carts can detect the loss.
     const set = vi.spyOn(sessions, 'set')
     sessions.get = (id, done) => (id === set.mock.calls[0]?.[0] && reads++ === 0 ? done(null) : get(id, done))
     return {}
@@ -76,7 +76,7 @@ it.each(FAULTS)(
   },
 )
 
-it('the simulated ideal LRU cache accounts for evictions, price changes and growing capacity in its hit ratio', () => {
+it('the hit ratio of the ideal LRU cache reflects evictions, price changes and a growing capacity', () => {
   const ratioOf = (history: number[], from: number): number =>
     idealHitRatio(history, from, [
       { end: 5, pages: 2 },

@@ -16,7 +16,7 @@ const hasRedis = spawnSync('redis-server', ['--version']).error === undefined
 
 afterAll(() => rmSync(folder, { recursive: true }))
 
-it('shop customers notice no fault when a node is killed and restarted and a new node joins, with the cache full', {
+it('shop customers notice no fault while the nodes of a full cache crash, restart and join', {
   timeout: TIMEOUT_MS,
 }, async () => {
   const file = join(folder, 'results.json')
