@@ -123,7 +123,8 @@ export class DirectoryStore implements BackupStore {
       await step('reading', 'open', file, name)
       const reading: { readonly length: number; readonly pieces: Promise<readonly Uint8Array[]> }[] = []
       let asked = from
-      // Most objects are small: reading ahead starts only after a first full piece.
+      // Read only one piece at first, because most objects are small. Start reading ahead if that piece comes back
+      // full.
       for (let ahead = 1; ; ahead = PIECES_AHEAD) {
         while (reading.length < ahead && asked < to) {
           const length = Math.min(PIECE_BYTES, to - asked)

@@ -157,8 +157,8 @@ export class FolderProcess {
 
   #answerTo(id: number, timeoutMs: number, what: string): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      // Defer the timeout with `setImmediate`, so that an answer which arrived while this process was busy is read
-      // first.
+      // Defer the timeout with `setImmediate`, so that pending input is read first. The child's answer may have arrived
+      // while the event loop was blocked.
       const timer = setTimeout(() => setImmediate(() => this.#onTimeout(id, timeoutMs, what)), timeoutMs)
       this.#waiting.set(id, { timer, resolve, reject })
     })

@@ -39,8 +39,8 @@ function end(): void {
 // process stops, because the node may still have work to finish.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const) process.on(signal, () => {})
 
-// Run a full garbage collection when buffers pile up, because a minor collection cannot free buffers that have already
-// survived two minor collections.
+// Collect garbage as buffers are allocated. If buffers pile up, run a full collection, because a minor collection
+// cannot free buffers that have moved to V8's old generation.
 allocationListeners.add(() => {
   if (process.memoryUsage().arrayBuffers > BUFFER_BYTES_MAX) globalThis.gc?.()
   else globalThis.gc?.({ type: 'minor' })
