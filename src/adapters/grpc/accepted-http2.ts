@@ -10,8 +10,8 @@ import { Status } from './status.ts'
 
 const RESPONSE_HEADERS = { ':status': 200, 'content-type': 'application/grpc' }
 /**
- * The interval at which the server sends unrequested pongs while data keeps arriving. The interval is much shorter than
- * the client's ping timeout.
+ * While the server is receiving data, it sends an unsolicited PONG at this interval to show that it is alive. The
+ * interval is much shorter than the client's ping timeout.
  */
 const PONG_AFTER_MS = 1_000
 

@@ -69,8 +69,8 @@ export class AcceptedStreams {
         this.#admission.closed(service, connection)
       },
     })
-    // Always give other nodes a wide window, so that their large values need no round trip per 64 KiB. Nodes are few,
-    // and are trusted not to abuse the buffer memory.
+    // Give every stream from another node a large flow-control window, so that large values need no round trip per 64
+    // KiB. The buffer memory is affordable, because nodes are few and trusted.
     if (service === 'cluster') carrier.widen(WINDOW_BYTES)
     stream.start(this.#accept(service, stream, remote))
   }

@@ -133,8 +133,8 @@ function errorOf(error: ServiceError | null, type: string, address: string): Cac
   const said = statusText(error?.details ?? 'no answer')
   const node = { node: address }
   if (named !== undefined) return new CacheError(named, said, node)
-  // Parse the HTTP status from the error message, because grpc-js converts it to a gRPC status and keeps the original
-  // only there.
+  // Parse the HTTP status from the error message. grpc-js replaces the HTTP status by a gRPC status, so the message is
+  // the only place that still has the original.
   const [, httpStatus] = HTTP_STATUS.exec(said) ?? []
   if (httpStatus !== undefined) return errorOfHttp(Number(httpStatus), type, address)
   if (type !== '' && !isGrpc(type)) return errorOfHttp(200, type, address)

@@ -38,11 +38,12 @@ export interface AdmissionOptions {
 const CONNECTIONS_MAX = 4096
 const CONNECTIONS_PER_STREAM = 4
 /**
- * The limit on concurrent streams per connection that the node announces. A proxy may carry the streams of many clients
- * on one connection, up to this limit.
+ * The HTTP/2 limit on concurrent streams per connection. A proxy may carry the streams of many clients on one
+ * connection, up to this limit.
  *
- * A gRPC client queues its calls beyond the limit, even a call that would release a lock. The limit therefore exceeds
- * the sum of the node's limits on calls that wait for locks, on other unary calls, and on Subscribe and Watch streams.
+ * At this limit, a gRPC client queues all further calls, even a call that would release a lock. To avoid that, the
+ * limit is higher than the total number of calls that the node admits: lock requests, other unary calls, and Subscribe
+ * and Watch streams.
  */
 export const STREAMS_PER_CONNECTION_MAX = 4096
 

@@ -47,8 +47,8 @@ export interface Outlet {
 export interface Carrier extends Outlet {
   /**
    * Handles pings that are sent as messages inside the stream, so that they pass through proxies. The field is
-   * undefined if ringcache's own HTTP/2 implementation (direct/) is used, or if the peer of an accepted stream does not
-   * support such pings.
+   * undefined in two cases: the connection uses ringcache's own HTTP/2 implementation (direct/), or the peer that
+   * opened the stream does not support such pings.
    */
   readonly pings?: StreamPings | undefined
   /** Starts reporting to `events`. Data that has already arrived may be delivered during this call. */
@@ -76,9 +76,9 @@ export interface DialledCarrier extends Carrier {
   onAnswer: (refusal?: CacheError) => void
   /**
    * Sends an HTTP/2 PING to the next hop, which may be a proxy. With ringcache's own HTTP/2 implementation (direct/),
-   * any incoming data counts as the answer.
-   * @param mustReturn whether to wait for this PING's acknowledgement instead. Other data may have arrived long ago,
-   * and then does not prove that the peer is still alive.
+   * any incoming data normally counts as the answer.
+   * @param mustReturn if true, only this PING's acknowledgement counts as the answer. Use this if old data may be
+   * waiting in the socket, because such data does not prove that the peer is still alive.
    */
   ping(answered: () => void, mustReturn?: boolean): void
   /** Returns the error that ended the stream, or undefined if the node ended the stream normally. */

@@ -25,9 +25,11 @@ export const EXCHANGE_PATHS: Readonly<Record<StreamService, string>> = {
 export const MESSAGE_BYTES_MAX: number = FRAME_BYTES_MAX + FRAME_HEADROOM
 export const ANSWER_BYTES_MAX: number = RESPONSE_BYTES_MAX + FRAME_HEADROOM
 /**
- * The size of the enlarged HTTP/2 flow-control window, which limits the bytes that are in flight or unread. The size is
- * chosen so that 1 MiB of values and their keys fit into half the window, because nghttp2 renews a window only after
- * half of it is used. A larger window is slower on loopback, because buffered data costs memory and garbage collection.
+ * The size of the enlarged HTTP/2 flow-control window, which limits the bytes that are in flight or unread.
+ *
+ * nghttp2 renews a window only after half of it is used, so the size is chosen to fit 1 MiB of values and their keys
+ * into one half. An even larger window is slower on loopback, because buffered data costs memory and garbage
+ * collection.
  */
 export const WINDOW_BYTES: number = 2304 * 1024
 /**

@@ -18,8 +18,8 @@ import type { Watched } from './keepalive.ts'
 
 const CONNECT_TIMEOUT_MS = 1_000
 /**
- * The ping timeout after the process was frozen. The timeout is short, so that the first call after the freeze can
- * still reconnect within its default timeout.
+ * The timeout of the ping that checks a connection after the process was frozen, as a serverless function is between
+ * requests. The timeout is short, so that a lost connection is replaced before the next cache call times out.
  */
 const THAWED_PING_MS = 500
 const PINGS_UNTIL_REST = 2
@@ -70,8 +70,8 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
   }
 
   /**
-   * Whether activity from the peer is expected. An active client may receive data at any time. A node expects activity
-   * only while it awaits an answer or has data queued.
+   * Whether this end expects to hear from the peer. This is the case while a sent frame is unanswered or outgoing data
+   * is queued. An active client always expects data, because the node may send at any time.
    */
   get expectsData(): boolean {
     return (this.#isOfClient && !this.isResting) || this.isUnanswered || this.queuedBytes > 0
@@ -81,8 +81,8 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
    * Pings a client's connection after the process was frozen, because the connection may have been lost in the
    * meantime.
    *
-   * An HTTP/2 ping to the next hop is enough, because a proxy ends the stream when the node drops it. A ping through
-   * the proxy to a busy node could miss the short timeout.
+   * Behind a proxy, only the proxy is pinged, because a busy node could miss the short timeout. That check is enough:
+   * if the node had dropped the stream, the proxy would have ended the stream too.
    *
    * Connections between nodes are not checked here. Nodes monitor each other by gossip, which takes such freezes into
    * account.
@@ -141,8 +141,8 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
 
   #opened(carrier: DialledCarrier, early: EarlyFrames): void {
     this.#carrier = carrier
-    // An aborted stream needs no cleanup here. The handler is about to be notified, and `released` destroys the carrier
-    // at that point.
+    // Do not use the connection if the stream was aborted while connecting. `released` will be called shortly, and
+    // closes the connection.
     if (this.state === 'aborted') return
     carrier.onAnswer = (refusal) => {
       if (this.state !== 'connecting') return

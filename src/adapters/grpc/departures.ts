@@ -58,8 +58,8 @@ export class Departures {
       if (handle) handle.onread = () => {}
       this.#releases.enqueue(() => destroy.call(socket, error, done))
     }
-    // Queue the call of `end` too. Without `allowHalfOpen`, Node.js would make that system call in the same event-loop
-    // turn in which the peer ends its side.
+    // When the peer ends its side of the socket, end this side through the queue too. Without `allowHalfOpen`, Node.js
+    // would call `end` at once and bypass the queue.
     socket.allowHalfOpen = true
     socket.once('end', () => this.#releases.enqueue(() => socket.destroyed || socket.end()))
   }

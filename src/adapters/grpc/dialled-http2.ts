@@ -16,8 +16,8 @@ import { errorOfStatus, Status } from './status.ts'
 import { PINGS_HEADER } from './stream-pings.ts'
 
 /**
- * How long after receiving data this end sends a PONG as a sign of life, unless it has sent something else. The
- * keepalive (keepalive.ts) normally sends a PING before this delay is over, so no PONG is needed.
+ * After receiving data, this end sends a PONG as a sign of life if it has sent nothing else within this time. That is
+ * rare, because the keepalive (keepalive.ts) normally sends a PING sooner.
  */
 const PONG_AFTER_MS = 2_500
 

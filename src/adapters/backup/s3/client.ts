@@ -64,15 +64,15 @@ export async function createClient(options: ClientOptions): Promise<sdk.S3> {
   // Suppress the SDK's warning about the Node.js version. The warning concerns future versions of the SDK, and users
   // cannot change the bundled version.
   sdk.nodeVersionCheck.warningEmitted = true
-  // Reading with `ignoreCache` also refreshes the SDK's cache of the AWS configuration files, which would otherwise
-  // last as long as the process.
+  // Read the AWS configuration files with `ignoreCache`, which also refreshes the SDK's cached copy of them. The SDK
+  // would otherwise keep the old contents until the process ends.
   const { configFile } = await sdk.loadSharedConfigFiles({ ignoreCache: true })
   const { AWS_REGION, AWS_DEFAULT_REGION } = process.env
   const ambientRegion = AWS_REGION || AWS_DEFAULT_REGION || configFile[sdk.getProfileName({})]?.['region']
   const learned = { region: options.region || ambientRegion || 'us-east-1', needsMd5: false }
   const requestHandler = { connectionTimeout: connectTimeoutMs, socketTimeout: silenceTimeoutMs }
-  // Detect region names of non-Amazon servers, such as `eu_1`, that are not valid host labels. The SDK refuses such a
-  // name as its region, but can still sign requests with it.
+  // Detect a region name that is not allowed in a host name, such as `eu_1` on a non-Amazon server. The SDK refuses
+  // such a name as its region, but can still sign requests with it.
   const hasOwnRegionName = (): boolean =>
     endpoint !== undefined && /^[\w.-]+$/.test(learned.region) && !HOST_LABEL.test(learned.region)
   const client = new sdk.S3({
@@ -104,9 +104,9 @@ export async function createClient(options: ClientOptions): Promise<sdk.S3> {
 type CredentialSource = ReturnType<typeof sdk.defaultProvider>
 
 /**
- * Wraps a credential source to limit how often it is asked, and to keep using unexpired credentials if it fails. In the
- * last minutes before credentials expire, the SDK would otherwise ask the source for each request, and fail whenever
- * the source fails.
+ * Wraps a credential source. The wrapper limits how often new credentials are fetched, and keeps using unexpired
+ * credentials if a fetch fails. Without the wrapper, the SDK would fetch new credentials for every request in the last
+ * minutes before expiry, and each failed fetch would fail a request.
  */
 function withThrottledRenewal(source: CredentialSource): CredentialSource {
   let last: Awaited<ReturnType<CredentialSource>> | undefined
@@ -119,11 +119,15 @@ function withThrottledRenewal(source: CredentialSource): CredentialSource {
     last = await source(options).catch((error) => usable ?? Promise.reject<never>(error))
     return last
   }
-  // Mark the source as memoized. Otherwise the SDK adds a second cache, which would hide the source's own renewals.
+  // Tell the SDK that the credentials are already cached (`memoized`). Otherwise the SDK adds a second cache, and would
+  // not notice when the source renews the credentials.
   return Object.assign(paused, { memoized: true } as const)
 }
 
-/** Repeats a request that was refused for its region, for lack of Content-MD5, or for expired credentials. */
+/**
+ * Adds middleware that corrects and resends a refused request. The middleware handles a wrong region, a missing
+ * Content-MD5 header and expired credentials.
+ */
 function addCorrections(client: sdk.S3, learned: Learned, credentialsTimeoutMs: number): void {
   // Fetch the credentials with a timeout, because the SDK would wait forever for a `credential_process`.
   const accessKeyId = async (forceRefresh: boolean): Promise<string> => {
@@ -140,8 +144,8 @@ function addCorrections(client: sdk.S3, learned: Learned, credentialsTimeoutMs: 
   }
   client.middlewareStack.add((next) => async (args) => {
     for (let corrections = 0; ; corrections++) {
-      // Record the settings that this attempt uses. A failed attempt is retried if the settings have changed since,
-      // even if a concurrent request changed them.
+      // Remember the credentials and settings that this attempt uses. If the attempt fails and they have been corrected
+      // since, by this request or a concurrent one, the request is sent again.
       const used = { accessKeyId: await accessKeyId(false), ...learned }
       try {
         return await next(args)

@@ -103,8 +103,8 @@ function unreadable(error: unknown): never {
 }
 
 /**
- * Splits `content` into upload parts. Yields each full part, and returns the last part. A part's buffer is overwritten
- * CONCURRENT_PARTS parts later.
+ * Splits `content` into upload parts. Yields each full part, and returns the last part. The generator cycles through
+ * CONCURRENT_PARTS buffers, so a part is valid only until its buffer is reused.
  */
 async function* partsOf(
   content: AsyncIterable<Uint8Array>,

@@ -123,7 +123,7 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     else this.#pings.listen(answered)
   }
 
-  /** Whether anything has arrived since the last call. */
+  /** Returns whether any data has arrived since this method was last called. */
   takeActivity(): boolean {
     const hasActivity = this.#hasActivity
     this.#hasActivity = false

@@ -1,19 +1,19 @@
 /**
- * Manages the pings of a direct connection. A PING cannot overtake bytes that TCP has already buffered, so on a slow
- * link the PING waits behind data. Any incoming bytes therefore count as the answer.
+ * Manages the pings of a connection that uses ringcache's own HTTP/2 implementation. Any incoming bytes count as the
+ * answer to a PING, because on a slow link the PING may wait for a long time behind data that TCP has already buffered.
  *
- * An end that keeps receiving but has nothing to send shows that it is alive by sending a PING of its own. An
- * unsolicited acknowledgement would not work, because released versions reject it.
+ * If this side keeps receiving but has nothing to send, it shows that it is alive by sending a PING of its own. An
+ * unsolicited acknowledgement would not work, because existing releases of ringcache reject it.
  */
 
 /**
- * The interval at which an end that is receiving data checks whether it has sent anything. If not, the end sends a PING
- * as a sign of life. Its silence thus lasts at most two intervals, which is less than the peer's ping timeout.
+ * While data is arriving, this side checks at this interval whether it has sent anything. If not, it sends a PING as a
+ * sign of life. The peer thus hears something at least every two intervals, which is within its ping timeout.
  */
 const CHECK_MS = 1000
 /**
- * The maximum number of unanswered PINGs. The acknowledgements queue up behind the peer's data, and the peer closes the
- * connection once 64 are queued.
+ * The maximum number of unanswered PINGs. The limit stays below 64, because the peer closes the connection once 64
+ * acknowledgements are waiting in its send queue.
  */
 const UNANSWERED_MAX = 56
 

@@ -82,8 +82,8 @@ export abstract class FrameParser {
 }
 
 /**
- * Returns the payload length from the frame header at `at`, or 0 unless the frame is a DATA frame of this stream
- * without flags.
+ * Reads the frame header at `at`. Returns the payload length if the frame is a DATA frame of this stream and has no
+ * flags. Returns 0 for any other frame.
  */
 function lengthOfData(bytes: Uint8Array, at: number): number {
   const isData = bytes[at + 3] === Type.data && bytes[at + 4] === 0 && bigEndianAt(bytes, at + 5) === STREAM

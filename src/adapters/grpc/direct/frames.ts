@@ -1,7 +1,7 @@
 /**
- * The HTTP/2 frames of the direct path (RFC 9113). A connection has only one stream, so its header blocks are
- * constants, which the receiver compares without decoding them. Released versions depend on these exact bytes, so any
- * change requires a new value for `Setting.direct`.
+ * The frames of ringcache's own minimal HTTP/2 implementation (RFC 9113). A connection has only one stream, so the
+ * header blocks are constants, which the receiver compares without decoding them. Existing releases depend on these
+ * exact bytes, so any change requires a new value for `Setting.direct`.
  */
 
 import type { StreamService } from '../../../wire/transport.ts'

@@ -7,8 +7,8 @@
  *     dialler   the acknowledgement, HEADERS with the path of the service, and DATA
  *     node      the acknowledgement, HEADERS with the status 200, and DATA
  *
- * The dialler opens no stream until the node has answered with the same SETTINGS. A proxy or a node of an earlier
- * release therefore never sees a request on the abandoned connection, and no operation can run twice.
+ * A proxy or a node of an earlier release answers with different SETTINGS. The dialler then abandons the connection and
+ * reconnects with node:http2. It has not sent a request at that point, so no operation can run twice.
  */
 
 import type { Socket } from 'node:net'
@@ -29,8 +29,8 @@ export function isDirectPathOn({
 }
 
 /**
- * Offers the direct path to the peer.
- * @returns whether the peer accepts the offer. If the peer does not, the connection cannot be used any further.
+ * Proposes to the peer that the connection use ringcache's own HTTP/2 implementation (the direct path).
+ * @returns whether the peer agrees. If the peer does not, the connection cannot be used any further.
  * @throws if the connection ends before the peer answers
  */
 export async function offerDirect(socket: Socket): Promise<boolean> {
@@ -39,10 +39,10 @@ export async function offerDirect(socket: Socket): Promise<boolean> {
 }
 
 /**
- * Accepts the peer's offer of the direct path.
+ * Accepts the peer's offer to use ringcache's own HTTP/2 implementation (the direct path).
  * @returns the service that the peer requests, or undefined if the peer makes no offer. In that case, the received
  * bytes can be read from the socket again.
- * @throws if the connection ends during the handshake, or if the peer offers the direct path and then requests no known
+ * @throws if the connection ends during the handshake, or if the peer makes the offer and then requests no known
  * service
  */
 export async function acceptDirect(socket: Socket): Promise<StreamService | undefined> {
