@@ -46,7 +46,10 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
    * itself causes.
    */
   protected failure: CacheError | undefined
-  /** The destination of outgoing frames: the carrier, or a buffer that holds the frames until a carrier is attached. */
+  /**
+   * The destination of outgoing frames: the HTTP/2 transport, or a buffer that holds the frames until the connection is
+   * ready.
+   */
   #outlet: Outlet
   #carrier: Carrier | undefined
   #timer: NodeJS.Timeout | undefined
@@ -171,8 +174,8 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   }
 
   /**
-   * Attaches the carrier. From now on, the stream sends through the carrier and delivers incoming frames to the
-   * handler.
+   * Attaches the HTTP/2 transport (`carrier`). From now on, the stream sends through this transport and delivers
+   * incoming frames to the handler.
    */
   protected attach(carrier: Carrier): void {
     this.#outlet = carrier

@@ -1,11 +1,11 @@
 /**
- * Errors for responses that do not come from a ringcache node: a proxy whose node is down, or a web server at a wrong
- * address.
+ * Errors for responses that do not come from a ringcache node, but from a proxy whose node is down or from a web server
+ * at a wrong address.
  *
- * The HTTP status is mapped as gRPC specifies
- * (https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md), and only if there is no `grpc-status`.
- * Temporary errors of a proxy become UNAVAILABLE and are retried. Such a response says nothing about the node's
- * process, so none of these errors has a `failure`.
+ * If the response has no `grpc-status`, its HTTP status is mapped as gRPC specifies
+ * (https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md). Temporary errors of a proxy become
+ * UNAVAILABLE and are retried. These errors never set the `failure` field, which is taken as evidence that a node is
+ * dead, because such a response says nothing about the node's process.
  */
 
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'

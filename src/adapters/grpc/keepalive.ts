@@ -15,7 +15,7 @@
 import { KEEPALIVE_TIME_MS } from './channel-options.ts'
 
 export interface Watched {
-  /** Whether data has arrived since the last call. */
+  /** Returns whether any data has arrived since this method was last called. */
   takeActivity(): boolean
   /** Whether data is expected from the peer, so that silence may mean that the peer hangs. */
   readonly expectsData: boolean
@@ -30,13 +30,15 @@ const CHECKS = 4
 /** A connection on which no data is expected is pinged after this many consecutive checks without activity. */
 const UNUSED_CHECKS = 60
 const RESTING_CHECKS = 11
-/** Checks that are further apart than this, in milliseconds, show that the process was frozen. */
+/**
+ * If more than this many milliseconds pass between two keepalive checks, the process is assumed to have been frozen.
+ */
 const FROZEN_MS = 5_000
 
 export class Keepalive {
   /**
-   * Two counters per connection: the number of consecutive checks without activity, and the number of these checks at
-   * which data was expected.
+   * Tracks how long each connection has been silent. `checks` counts the consecutive keepalive checks without activity,
+   * and `expected` counts those at which data was expected.
    */
   readonly #silent = new Map<Watched, { checks: number; expected: number }>()
   #timer: NodeJS.Timeout | undefined
@@ -66,8 +68,8 @@ export class Keepalive {
       silent.expected = hasActivity || !connection.expectsData ? 0 : silent.expected + 1
       if (wasFrozen) connection.thawed()
       const checksMax = connection.isResting === true ? RESTING_CHECKS : UNUSED_CHECKS
-      // Ping one check early, because the last data may have arrived right after a check, almost a whole interval
-      // before it was noticed.
+      // Ping after CHECKS - 1 silent checks instead of CHECKS. Activity is noticed only at the next check, so the
+      // silence may have lasted almost one interval longer than counted.
       if (silent.expected === CHECKS - 1 || silent.checks === checksMax) connection.ping()
     }
   }

@@ -6,9 +6,9 @@
 export const PREFIX_BYTES: number = 5
 
 /**
- * The initial size of a write buffer. When a message does not fit, the next buffer is up to twice as large, until a
- * buffer holds MESSAGES_PER_BUFFER such messages. Buffers grow gradually so that a single large message, such as the
- * topology sent to an idle client, does not leave a large buffer behind.
+ * The initial size of a write buffer. Whenever a message does not fit, the size is at most doubled, until a buffer
+ * holds MESSAGES_PER_BUFFER such messages. Growth is gradual so that a single large message, such as the topology, does
+ * not leave an idle stream with a large buffer.
  */
 const BUFFER_BYTES_MIN = 4 * 1024
 const BUFFER_BYTES_MAX = 128 * 1024
@@ -42,7 +42,7 @@ class OutBufferPool {
 
 /**
  * The shared buffer pools. A BURSTS buffer holds many small frames that are sent in quick succession. A RESPONSES
- * buffer holds one full response frame, including the last value that filled the frame.
+ * buffer holds one full response frame, with room for a last value that takes the frame over its target size.
  */
 const BURSTS = new OutBufferPool(BUFFER_BYTES_MAX, 16)
 const RESPONSES = new OutBufferPool(336 * 1024, 8)

@@ -20,8 +20,8 @@ export function loadProtos(): PackageDefinition {
 }
 
 /**
- * Loads the Admin service for clients, without the option `oneofs`. An optional field counts as a `oneof`, so with
- * `loadProtos` the replies would have extra fields such as `_sites`.
+ * Loads the Admin service for clients. The loader option `oneofs` is left off, because it would add an extra field such
+ * as `_sites` to the replies for each optional field.
  */
 export function loadAdminService(): ServiceDefinition {
   return adminServiceOf(loadSync('admin.proto', { ...PLAIN, includeDirs: [protoFolder()] }))

@@ -16,8 +16,8 @@ import { bigEndianAt, PREFIX_BYTES } from './message-framing.ts'
  */
 const UNREAD_BYTES_MAX = 128 * 1024
 /**
- * The idle time after which a stream is destroyed, so that a stalled caller does not keep the memory reserved for its
- * call. The time is longer than a request can wait for such a reservation.
+ * A stream that is idle for this long is destroyed, which frees the memory reserved for a stalled caller. A request
+ * that is only waiting for memory is not affected, because that wait has a shorter time limit.
  */
 const STALL_MS = 45_000
 

@@ -54,9 +54,8 @@ export interface GrpcServerOptions extends AdmissionOptions {
 export type GrpcService = (server: Pick<Server, 'addService'>) => void
 
 /**
- * A gRPC service that is loaded asynchronously. Commonly used services are loaded before the server listens. Loading
- * blocks the event loop, so if the node were already serving, the cluster could consider it unresponsive and replace
- * it.
+ * A gRPC service that is loaded asynchronously. Commonly used services are loaded before the server listens, because
+ * loading blocks the event loop. The cluster could mistake such a pause in a running node for a failure.
  */
 export interface LateService {
   /** Whether to load the service before the server listens. Otherwise the service is loaded on its first call. */

@@ -16,7 +16,7 @@ export const Status = {
   UNAUTHENTICATED: 16,
 } as const
 
-/** The error code for a status that ended a stream. A status not listed means that the stream broke. */
+/** Maps the gRPC status that ended a stream to an error code. Any other status is treated as a broken stream. */
 const CODE_OF_STATUS: Readonly<Partial<Record<number, ErrorCode>>> = {
   [Status.RESOURCE_EXHAUSTED]: 'OVERLOADED',
   [Status.UNIMPLEMENTED]: 'UNSUPPORTED',

@@ -40,7 +40,10 @@ export class KeySet {
     this.#log = ports.log
   }
 
-  /** Loads the keys for the first time. A key file must be readable at startup, whereas a key server may be down. */
+  /**
+   * Loads the keys for the first time. An unreadable key file makes this call fail, but an unreachable key server does
+   * not.
+   */
   async open(): Promise<void> {
     const source = this.#source
     if (source.type !== 'jwksUrl' && (await readKeys(source)).length === 0)

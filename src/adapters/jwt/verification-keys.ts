@@ -1,6 +1,6 @@
 /**
- * The keys that signed tokens are checked with. A public key never serves as a shared secret, so nobody can "sign" a
- * token with it.
+ * Loads the keys that verify signed tokens. A public key is never used as an HMAC secret, because anyone who knows the
+ * key could then forge a token.
  */
 
 import { createPublicKey, type JsonWebKey, type KeyObject, X509Certificate } from 'node:crypto'
@@ -105,10 +105,7 @@ function publicKeys(path: string, text: string): JWK[] {
   )
 }
 
-/**
- * Returns whether the certificate at `index` has issued another certificate in `blocks`, and so is present only as an
- * authority.
- */
+/** Returns whether the certificate at `index` is a CA certificate that has issued another certificate in `blocks`. */
 function issuesAnother(blocks: readonly PemBlock[], index: number): boolean {
   const all = blocks.map(({ label, text }) =>
     label === 'CERTIFICATE' ? new X509Certificate(text) : undefined,

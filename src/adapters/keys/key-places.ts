@@ -21,7 +21,8 @@ async function keysOfFile(file: string): Promise<string> {
 }
 
 async function keysOfModule(path: string): Promise<GivenKeys> {
-  // Check the path first, because an error from `import` would print the path unredacted.
+  // Check that the file exists before importing it. An error from `import` would print the path unredacted, even if it
+  // contains a secret.
   await access(path).catch((cause: unknown) => {
     throw new CacheError('CONFIGURATION', `the module for encryption keys ${unreadable(path, cause)}`)
   })

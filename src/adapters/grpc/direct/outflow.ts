@@ -22,9 +22,9 @@ const SHARED_BYTES = 64 * 1024
 const NOTHING = Buffer.alloc(0)
 
 /**
- * The total write size that is divided evenly among the accepted TLS sockets of a process. A response larger than a
- * socket's share is split into several writes. This bounds memory, because a TLS socket permanently keeps buffers as
- * large as its largest write.
+ * Limits the size of writes to accepted TLS sockets, because a TLS socket permanently keeps buffers as large as its
+ * largest write. Each socket gets an equal share of this many bytes, and a response that exceeds the share is split
+ * into several writes.
  */
 const TLS_SHARED_BYTES = 4 * 1024 * 1024
 const TLS_PORTION_BYTES_MIN = 32 * 1024

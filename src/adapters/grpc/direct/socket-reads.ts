@@ -39,8 +39,8 @@ export function copyOfRead(view: Uint8Array): Uint8Array {
   let copy: Uint8Array
   if (length > IN_SLAB_BYTES_MAX) copy = new Uint8Array(Buffer.allocUnsafeSlow(length).buffer, 0, length)
   else {
-    // Start a new slab if the copy does not fit. This also replaces a transferred (detached) slab, whose `byteLength`
-    // is 0.
+    // Start a new slab if the copy does not fit. A slab that was detached by a transfer has a `byteLength` of 0, so
+    // this check replaces it too.
     if (slabBytes + length > slab.byteLength) {
       slab = Buffer.allocUnsafeSlow(SLAB_BYTES).buffer
       slabBytes = 0
