@@ -1,11 +1,11 @@
 /**
- * A small LevelDB database with no protection against failed writes: after a failed write, data that was reported as
- * written may be lost. `LevelStore` adds that protection.
+ * A small LevelDB database. A failed write can leave a gap in LevelDB's write-ahead log, after which data that was
+ * reported as written may be lost. `LevelStore` wraps this class to protect against that loss.
  *
  * - Opening reads the write-ahead log, writes its content to a synced table, and begins a new log. Everything read from
  *   an open database is therefore durable, and new writes never follow a gap in an earlier log.
- * - LevelDB syncs only the current log, so it must not switch logs by itself. This class moves all data to tables
- *   before the log is full.
+ * - This class moves all data to tables before the log is full. LevelDB would otherwise switch logs by itself, and a
+ *   later sync would cover only the new log.
  * - The data after a gap in a log is recovered (log-salvage.ts). A hard link preserves the log file until the recovery
  *   is done.
  */
@@ -68,8 +68,8 @@ export class LevelDatabase implements DurableStore {
       if (log !== undefined) {
         await database.write(log.changes, { sync: true })
         await rm(log.path, { force: true })
-        // Make the removal durable. If the link reappeared after a power loss, its old changes would overwrite newer
-        // changes.
+        // Make the removal of the hard link to the damaged log durable. If the link reappeared after a power loss, the
+        // old log would be replayed over newer data.
         await syncFolders(resolve(folder), resolve(folder))
       }
     } catch (error) {
@@ -147,15 +147,16 @@ async function holedLog(folder: string): Promise<HoledLog | undefined> {
   const changes = changesBehindHole(await readFile(join(folder, name)))
   if (changes === undefined) return undefined
   const path = join(folder, name.replace(/\.log$/, HOLED))
-  // Preserve the log with a hard link. Otherwise a crash between opening the database and rewriting the changes would
-  // lose the data.
+  // Preserve the damaged log with a hard link, because LevelDB deletes the log when it opens the database. Without the
+  // link, the recovered changes would be lost if the process crashed before storing them again.
   if (name === last) await link(join(folder, name), path).catch(() => {})
   return { path, changes }
 }
 
 /**
- * Removes the hard link after the database failed to open, provided that the original log still exists. As long as that
- * log exists, it is the more complete source.
+ * Removes the hard link that preserves a damaged write-ahead log, after the database has failed to open. The link is
+ * kept if the original log is gone. Otherwise the next attempt should read the original, which is the more complete
+ * source.
  */
 async function removeSalvageLink({ path }: HoledLog): Promise<void> {
   const log = path.replace(HOLED, '.log')

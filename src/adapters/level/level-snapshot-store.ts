@@ -36,16 +36,16 @@ const COMPACTION_TIMEOUT_MS = 600_000
 const MIB = 1024 * 1024
 const RESERVED_BYTES = 256 * MIB
 /**
- * These values reduce the disk space that is kept free on small disks. At most a tenth of the disk is kept free, plus
- * MEMORY_BYTES for flushing LevelDB's write buffers. The total never exceeds RESERVED_SHARE_MAX of the disk.
+ * On a small disk, the store leaves less space free than configured: only RESERVED_SHARE of the disk, plus MEMORY_BYTES
+ * for flushing LevelDB's write buffers. The sum is capped at RESERVED_SHARE_MAX of the disk.
  */
 const RESERVED_SHARE = 0.1
 const MEMORY_BYTES = 32 * MIB
 const RESERVED_SHARE_MAX = 0.4
 const READ_AHEAD_BYTES = 256 * 1024
 /**
- * The maximum number of entries per read. With records of the usual size, this is more than enough to fill
- * READ_AHEAD_BYTES.
+ * The maximum number of entries per LevelDB read. With entries of the usual size, a read reaches READ_AHEAD_BYTES
+ * before this limit.
  */
 const ENTRIES_PER_READ = 64
 /** The number of keys that `clear` deletes per batch. */
@@ -58,8 +58,8 @@ const WRITE_BUFFER_BYTES = 2 * MIB
 /** The size of LevelDB's block cache. Records are read once and in order, so a larger cache would not help. */
 const CACHE_BYTES = 1024 * 1024
 /**
- * LevelDB's block size. A block is smaller than a partition's summary record, so that no summary shares a block with
- * the large records of the next partition.
+ * LevelDB's block size. LevelDB reads whole blocks, so blocks are kept smaller than a partition's summary record.
+ * Reading a summary then does not also load the large records of the next partition.
  */
 const BLOCK_BYTES = 1024
 const FILE_BYTES = 32 * 1024 * 1024
@@ -103,7 +103,8 @@ export class LevelSnapshotStore implements SnapshotStore {
     try {
       await store.#database.open()
     } catch (error) {
-      // Close the store, because the database may still finish opening later, and would then block another attempt.
+      // Close the store even though opening failed. After a timeout, the database may still open later, and its lock
+      // would block the next attempt.
       store.close().catch(() => {})
       throw openError(error, {
         what: 'snapshot directory',
@@ -185,8 +186,8 @@ export class LevelSnapshotStore implements SnapshotStore {
   }
 
   async clear(from: string, to: string): Promise<void> {
-    // Delete in batches that are small enough to meet the deadline, because LevelDB also reads the value of every key
-    // that it lists.
+    // Delete in small batches, so that each batch meets its deadline. Listing the keys to delete is slow, because
+    // LevelDB also reads their values.
     const clearPart = (start: string) => async (db: Database) => {
       const keys = await db.keys({ gte: start, lt: to, limit: KEYS_PER_PART, fillCache: false }).all()
       await db.batch(keys.map((key) => ({ type: 'del' as const, key })))
@@ -215,7 +216,7 @@ async function openDatabase(folder: string): Promise<Database> {
   const db = new Level<string, Uint8Array>(folder, {
     keyEncoding: 'utf8',
     valueEncoding: 'view',
-    // Records are already compressed.
+    // Disable LevelDB's compression, because snapshot records are already compressed.
     compression: false,
     writeBufferSize: WRITE_BUFFER_BYTES,
     cacheSize: CACHE_BYTES,

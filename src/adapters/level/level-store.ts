@@ -44,7 +44,8 @@ export class LevelStore implements DurableStore {
     try {
       await store.open()
     } catch (error) {
-      // Close the store, because the database may still finish opening later, and would then block another attempt.
+      // Close the store even though opening failed. After a timeout, the database may still open later, and its lock
+      // would block the next attempt.
       store.close().catch(() => {})
       throw openError(error, { what: 'data directory', folder, option: 'dataDir', ifDamaged: IF_DAMAGED })
     }

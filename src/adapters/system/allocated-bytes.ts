@@ -21,8 +21,8 @@ export function noteAllocated(bytes: number): void {
 }
 
 /**
- * Counts network traffic towards the next memory measurement. Such traffic usually passes through reused buffers and
- * allocates little, so only an eighth of the bytes is counted. This avoids needless measurements.
+ * Counts network traffic as allocated memory, so that heavy traffic triggers memory measurements. Only an eighth of the
+ * bytes is counted, because traffic usually passes through reused buffers and allocates little.
  */
 export function noteTraffic(bytes: number): void {
   noteAllocated(bytes >>> 3)

@@ -24,9 +24,9 @@ const OLD_GARBAGE_BYTES = 10 * MIB
 const OLD_GARBAGE_SHARE_OF_LIMIT = 1 / 80
 const OLD_GARBAGE_SHARE_OF_HEAP = 1 / 4
 /**
- * Near the memory limit, a full garbage collection is forced once memory has grown by this many bytes, or this much
- * time has passed, since the last full collection. Both thresholds double after each forced collection while memory
- * stays near the limit.
+ * Near the memory limit, a full garbage collection is forced after every URGENT_GARBAGE_BYTES of growth, or after
+ * URGENT_REPEAT_MS without a full collection. Both thresholds double after each forced collection while memory stays
+ * near the limit.
  */
 const URGENT_GARBAGE_BYTES = 8 * MIB
 const URGENT_REPEAT_MS = 5000
@@ -37,8 +37,8 @@ export class GarbageLimit {
   /** The lowest total size of buffers seen since this class last started a young-generation collection. */
   #leastBufferBytes = 0
   /**
-   * An estimate of the live memory in the old generation and in buffers. The estimate drops at once whenever a sample
-   * is lower.
+   * An estimate of the live memory in V8's old generation and in buffers. Whenever a measurement is lower than the
+   * estimate, the measurement replaces it.
    */
   #leastOldBytes = Number.POSITIVE_INFINITY
   /**

@@ -81,7 +81,10 @@ function ignore(): void {}
 /** A line to write. */
 interface Piece {
   readonly text: string
-  /** The number of log lines that count as missing if this piece is not written. */
+  /**
+   * The number of log lines that this text represents: 1 for a regular line, or the reported count for a notice about
+   * dropped lines.
+   */
   readonly lines: number
   /** True for a regular log line, and false for a notice about dropped lines. */
   readonly isLogged: boolean

@@ -14,8 +14,8 @@ import { collect, limitCompilerQueue } from './v8-tuning.ts'
 /** An estimate of the memory outside V8, for systems that do not report anonymous memory. */
 const NATIVE_BYTES = 24 * 1024 * 1024
 /**
- * The margin above `processFullBytes` at which memory use counts as an emergency. A margin is needed because a node
- * with a full cache may stay at `processFullBytes` in normal operation.
+ * Memory use counts as an emergency when it is this far above `processFullBytes`, the level at which the cache stops
+ * growing. The margin is needed because a full cache may stay at that level in normal operation.
  */
 const URGENT_EXCESS_BYTES = 2 * 1024 * 1024
 /** While at least this much memory is free, the memory use of V8's compiler is not limited. */
@@ -70,8 +70,8 @@ export class SystemMemory implements ProcessMemory {
     const isUrgent = bytes > this.#urgentBytes
     if (this.#trimIfDue(isUrgent)) bytes = residentBytes() ?? bytes
     this.#listener?.(bytes)
-    // Measure again before forcing a collection, because the listener may have released spare memory, which is cheaper
-    // than collecting.
+    // Measure the memory again before forcing an expensive garbage collection. The listener may just have released
+    // enough spare memory to make the collection unnecessary.
     this.#garbage?.enforce(isUrgent && ((this.#native && residentBytes()) ?? bytes) > this.#urgentBytes)
   }
 

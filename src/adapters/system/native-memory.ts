@@ -52,8 +52,8 @@ const mappings = new FinalizationRegistry<{ readonly bytes: number; unmap(): voi
 let totalMappedBytes = 0
 
 /**
- * Returns the total size of the mapped buffers. V8 counts these bytes as external memory, although they are freed
- * without garbage collection.
+ * Returns the total size of the buffers allocated with `mmap`. V8 includes these bytes in its external memory, so
+ * subtract them to get the memory that depends on garbage collection.
  */
 export function mappedBytes(): number {
   return totalMappedBytes
@@ -82,8 +82,8 @@ export function loadNativeMemory(): NativeMemory {
       const buffer = new Uint8Array(koffi.view(BigInt(address), bytes))
       mappings.register(buffer.buffer, { bytes, unmap: munmap.bind(undefined, address, bytes) })
       totalMappedBytes += bytes
-      // Exclude the mapping from forks, because starting a child process would copy its page tables. Disable huge
-      // pages, which would make freed buffers resident again.
+      // MADV_DONTFORK avoids copying the buffer's page tables when a child process starts. MADV_NOHUGEPAGE disables
+      // huge pages, which would make freed buffers resident again.
       for (const advice of [MADV_DONTFORK, MADV_NOHUGEPAGE]) madvise(buffer, bytes, advice)
       mapped.add(buffer)
       return buffer

@@ -13,8 +13,9 @@
  */
 const SAMPLE_INTERVAL = { min: 11, max: 17 } as const
 /**
- * `tryAdd` accepts tasks only while a score is at least ACCEPTING_SCORE_MIN. Each sampled event-loop turn adds 1 to the
- * score, and each further socket read in that turn subtracts this penalty.
+ * These constants define a score that is high when an event-loop turn usually reads only one socket. Each sampled turn
+ * adds 1, and each further socket read in that turn subtracts OTHER_READ_PENALTY. `tryAdd` accepts tasks only while the
+ * score is at least ACCEPTING_SCORE_MIN.
  */
 const OTHER_READ_PENALTY = 4
 const SCORE_MAX = 16

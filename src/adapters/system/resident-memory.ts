@@ -1,6 +1,6 @@
 /**
- * Reads the anonymous memory of this process and of its children from Linux. The kernel can drop the pages of files, so
- * anonymous memory decides whether a container's limit is exceeded.
+ * Reads the anonymous (not file-backed) memory of this process and its children on Linux. Only anonymous memory can
+ * push a container over its limit, because the kernel can always drop file-backed pages.
  */
 
 import type { ChildProcess } from 'node:child_process'

@@ -1,6 +1,6 @@
 /**
- * Tunes V8 for a process that runs nothing but a node or a proxy. V8's settings are changed permanently only by the
- * `ringcache` commands.
+ * Tunes V8 for a process that runs nothing but a node or a proxy. Only the `ringcache` commands change V8's settings
+ * permanently, so an application that embeds a node keeps its own settings.
  */
 
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
@@ -8,8 +8,9 @@ import { runInNewContext } from 'node:vm'
 import { IS_NODE } from './runtime.ts'
 
 /**
- * The percentage by which V8 may grow the heap before it starts a collection of its own. This headroom must exceed the
- * young generation and the bytes allocated between two collections, or V8 starts marking anyway.
+ * The percentage by which V8 may grow the heap before it starts a full collection by itself. V8 starts one early if
+ * this headroom is smaller than the young generation and the bytes allocated between two collections, so the value must
+ * be generous.
  */
 const HEADROOM_PERCENT = 150
 
@@ -18,9 +19,9 @@ const calls = (maglev: number, turbofan: number, afterNewType = 500): string =>
   `--invocation-count-for-maglev=${maglev} --invocation-count-for-turbofan=${turbofan} --minimum-invocations-after-ic-update=${afterNewType}`
 
 /**
- * The V8 flags that set the optimization thresholds, for each major version of Node.js. V8 prints an error for an
- * unknown flag, so versions that were not measured keep their defaults. `node --print-flag-values` shows the standard
- * values, which can differ from `--v8-options`.
+ * The V8 flags that set the optimization thresholds, for each major version of Node.js. Versions that are not listed
+ * keep their defaults, because V8 prints an error for an unknown flag. To find the `standard` values, run `node
+ * --print-flag-values`; `--v8-options` may show different values.
  */
 const THRESHOLDS: Readonly<Record<number, Readonly<Record<'standard' | 'starting' | 'settled', string>>>> = {
   20: { standard: budget(67_584), starting: budget(16_000), settled: budget(16_000) },
@@ -29,8 +30,8 @@ const THRESHOLDS: Readonly<Record<number, Readonly<Record<'standard' | 'starting
 }
 const IS_MEASURED = Number.parseInt(process.versions.node, 10) in THRESHOLDS
 /**
- * The time after which `delayOptimization` switches to V8's optimization thresholds for steady operation (`settled`).
- * The time is longer than the pause between two steps of a failover or rebalance.
+ * How long a call of `delayOptimization` stays in effect. The time is longer than the pause between two steps of a
+ * failover or rebalance, so V8 does not resume eager optimization between the steps.
  */
 const SETTLED_AFTER_MS = 3000
 /**
@@ -85,9 +86,9 @@ export function pauseOptimization(): void {
 }
 
 /**
- * Briefly stops new optimizations if the compile queue takes too much memory, so that the compilers can catch up. For
- * example, the first detached buffer makes V8 discard most of its optimized code. V8 then queues hundreds of functions,
- * which take up to 50 MB.
+ * Briefly stops new optimizations if V8's compile queue takes too much memory, so that the compilers can catch up. This
+ * happens, for example, when the process first detaches an ArrayBuffer. V8 then discards most of its optimized code and
+ * queues hundreds of functions, which take up to 50 MB.
  */
 export function limitCompilerQueue(): void {
   if (pause === undefined && getHeapStatistics().malloced_memory > COMPILER_BYTES_MAX) pauseFor(CATCH_UP_MS)
@@ -95,8 +96,8 @@ export function limitCompilerQueue(): void {
 
 function pauseFor(ms: number): void {
   if (thresholds === undefined) return
-  // Pause with the filter `~`, which matches no function, and resume with the filter `*`. Unlike `--turbofan`, a filter
-  // cannot enable a compiler that the user has disabled.
+  // Pause the optimizing compilers with the filter `~`, which matches no function, and resume them with the filter `*`.
+  // Toggling `--turbofan` instead could enable a compiler that the user has disabled.
   setFlagsFromString('--turbo-filter=~ --maglev-filter=~')
   clearTimeout(pause)
   pause = setTimeout(() => {

@@ -52,7 +52,10 @@ export interface Certificates {
 
 export const TLS_VERSION_MIN = 'TLSv1.2'
 const FILE_BYTES_MAX = 1024 * 1024
-/** The minimum time between two checks of the files, so that connections opened in quick succession share one check. */
+/**
+ * The minimum time between two checks for changed certificate files, so that connections opened in quick succession
+ * share one check.
+ */
 const LOOK_AGAIN_MS = 500
 /**
  * The time allowed for replacing a certificate file and its key file one after the other. If the files are unusable but
