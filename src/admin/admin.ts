@@ -278,8 +278,8 @@ export class Admin {
   }
 
   /**
-   * Moves data back to where it was before the last change to the set of nodes. This happens even if that change's
-   * rebalance ended long ago, so the call may drain the node that joined last. `getStatus` shows whether a rebalance is
+   * Moves data back to where it was before the last change to the set of nodes. The call does so even if that rebalance
+   * ended long ago, and may then drain the node that joined last. Use `getStatus` first to check whether a rebalance is
    * running.
    */
   cancelRebalance(): Promise<RebalanceReply> {

@@ -1,6 +1,7 @@
 /**
- * Checks the arguments of admin calls before anything is sent. Protocol Buffers convert whatever they are given, so a
- * node could not see the mistake: a promise would arrive as the name "[object Promise]", or as `force: true`.
+ * Checks the argument types of admin calls before anything is sent. A node could not detect a wrong type, because
+ * protobuf encoding coerces every value. For example, a promise would arrive as the name "[object Promise]", or as
+ * `force: true`.
  */
 
 import { invalidArgument } from '../kernel/errors.ts'

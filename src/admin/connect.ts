@@ -18,7 +18,10 @@ import { Admin } from './admin.ts'
 import { AdminTokens } from './admin-tokens.ts'
 import { EveryNode } from './every-node.ts'
 
-/** `nodes`, `tls`, `auth` and `connectTimeout` mean the same as for `connect`, and have the same defaults. */
+/**
+ * The options of `connectAdmin`. `nodes`, `tls`, `auth` and `connectTimeout` have the same meanings and defaults as in
+ * `connect`.
+ */
 export interface AdminOptions extends Pick<ConnectOptions, 'nodes' | 'tls' | 'auth' | 'connectTimeout'> {
   /** How long to wait for each answer of a node. Default 5 s, at most 30 s. */
   readonly timeout?: Duration

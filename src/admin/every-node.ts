@@ -1,9 +1,9 @@
 /**
- * Queries all nodes of a cluster in parallel, for data that only each node itself has. One reachable node supplies the
- * list of nodes. Unresponsive nodes are reported alongside the answers of the other nodes.
+ * Queries all nodes of a cluster in parallel, to collect data that is local to each node. One reachable node supplies
+ * the list of nodes. Unresponsive nodes are reported alongside the answers of the other nodes.
  *
- * If a node does not answer at its advertised address, but a user-supplied address leads to the same node, that address
- * is used instead.
+ * If a node does not answer at its advertised address, the client falls back to any user-supplied address that leads to
+ * the same node.
  */
 
 import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'

@@ -29,8 +29,8 @@ export class NodeTls {
   #failed: FailedConnections | undefined
   #timer: Timer | undefined
   /**
-   * The reason why the new files were unusable at the last check, and the number of consecutive checks with that
-   * reason.
+   * `#problem` says why the new certificate files were unusable at the last check. `#looks` counts the consecutive
+   * checks that have found this problem.
    */
   #problem: string | undefined
   #looks = 0

@@ -16,7 +16,7 @@ export function allows(certificate: X509Certificate, usage: string): boolean {
   return (certificate.keyUsage as readonly string[] | undefined)?.includes(usage) ?? true
 }
 
-/** The first name in `subjectAltName`, for a certificate without a subject. */
+/** Returns the first name in `subjectAltName`, which identifies a certificate that has no subject. */
 export function alternativeName({ subjectAltName = '' }: X509Certificate): string {
   return /^[^:]*:([^,]*)/.exec(subjectAltName)?.[1] ?? ''
 }
@@ -35,7 +35,8 @@ export function remoteTls(socket: Pick<TLSSocket, TlsFacts>, nowMs: number): Rem
 type TlsFacts = 'getPeerX509Certificate' | 'authorized' | 'authorizationError'
 
 export function remoteCertificate(certificate: X509Certificate): RemoteCertificate {
-  // An attribute that occurs several times is an array, and any attribute may be missing.
+  // Widen the type of the certificate's subject. An attribute may be missing, or be an array if it occurs several
+  // times.
   const subject: Record<string, string | string[] | undefined> = (certificate.toLegacyObject().subject ??
     {}) as never
   return {

@@ -75,7 +75,7 @@ export class TlsConnector {
       ...(isIP(host) === 0 ? { servername: host } : {}),
       ...(isUsable ? { session: former.ticket } : {}),
     })
-    // On Node.js 20, `connect` ignores the option `noDelay`.
+    // Call `setNoDelay` explicitly, because `connect` ignores the option `noDelay` on Node.js 20.
     socket.setNoDelay()
     socket.on('session', (ticket: Buffer) => {
       if (socket.destroyed) return

@@ -122,8 +122,8 @@ export class TlsPort {
   }
 
   /**
-   * Starts the TLS handshake, unless the client has already disconnected. When many clients connect at once, handshakes
-   * for clients that have given up would make the waiting clients time out too.
+   * Starts the TLS handshake, unless the client has already disconnected. When many clients connect at once, wasted
+   * handshakes would delay the remaining clients until they time out too.
    */
   #shakeHands(socket: Socket, first: Buffer): void {
     if (socket.readableEnded) return

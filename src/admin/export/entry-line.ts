@@ -97,8 +97,9 @@ export class EntryLines {
   }
 
   /**
-   * @param nowMs the time from which `ttl` counts
-   * @throws CacheError SERIALIZATION naming the mistake and what is allowed
+   * Parses one line of an export.
+   * @param nowMs the time from which the line's `ttl` counts
+   * @throws CacheError SERIALIZATION if the line is invalid. The message says what is wrong and what is allowed.
    */
   read(text: string, nowMs: number): Line {
     const { line, isConverted } = parse(text, this.#largeIntegers)
@@ -139,7 +140,7 @@ export function headLine(cluster: string, wallMs: number, regions: readonly Regi
   return `${JSON.stringify({ ringcache: 'export', format: FORMAT, cluster, exportedAt, regions })}\n`
 }
 
-/** The last line, which distinguishes a complete file from a truncated one. */
+/** Returns the closing line of an export, which distinguishes a complete file from a truncated file. */
 export function endLine(entries: number): string {
   return `${JSON.stringify({ ringcache: 'end', entries })}\n`
 }

@@ -1,8 +1,10 @@
 /**
- * Parses JSON without changing numbers. JSON.parse rounds integers beyond 2^53 to the nearest double, so that an id
- * written by another program becomes a different one. Such numbers are refused with their column, or converted.
+ * Parses JSON without silently changing numbers. JSON.parse rounds integers beyond 2^53 to the nearest double, which
+ * can corrupt an id that another program has written. This module either rejects such a number and reports its
+ * position, or converts it to a BigInt or a string.
  *
- * A double that JavaScript itself printed (100000000000000000000 for 1e20) reads as the same double, and is accepted.
+ * A large number that JavaScript itself printed, such as 100000000000000000000 for 1e20, is accepted, because it parses
+ * back to the same double.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -75,8 +77,8 @@ function inexactNumberError(token: string, at: number, remedy: string): CacheErr
 }
 
 /**
- * Returns whether parsing would change the number. Losing a fraction's digits after the 16th does not count, because no
- * JSON parser keeps them.
+ * Returns whether parsing would change the number. Rounding a fraction to 16 digits does not count as a change, because
+ * no JSON parser keeps more digits.
  */
 function isChanged(token: string): boolean {
   const number = Number(token)
