@@ -80,7 +80,8 @@ export class AdminJobs {
     // The loop below needs no deadline, because the job has its own time limit.
     const patience = new WaitMonitor(this.#link, signal)
     for (;;) {
-      // Read the open runs before the history, so that a run that ends between the two calls is still found.
+      // Read the runs in progress first, and the job history second. In the opposite order, a run that ends between the
+      // two calls would be missed.
       const open = (await patience.ask(() => api.listJobs({}))).runs.find((run) => run.job === name)
       const { runs } = await patience.ask(() => api.jobHistory({ name }))
       const ended = runs.find((run) => run.manual && run.atMs === atMs)

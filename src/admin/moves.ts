@@ -37,8 +37,8 @@ export interface FailoverResult extends FailoverReply {
 const POLL_MS = 1000
 const FAILOVER_POLL_MS = 500
 /**
- * A wait for a drain or decommission is aborted once this many consecutive polls show that the operation was undone.
- * One poll is not enough, because the answering node may not know yet that the operation has started.
+ * The client stops waiting for a drain or decommission once this many consecutive polls show it as undone. One poll is
+ * not enough, because the answering node may not know yet that the operation has started.
  */
 const UNDONE_COUNT = 3
 

@@ -53,7 +53,8 @@ export class NodeWatch {
     const registration = { event, listener }
     this.#listeners.add(registration)
     if (this.#timer === undefined) {
-      // Starts from the last list of members, so that a node that dies before the first poll is not missed.
+      // Initialize the node states from the last known list of members, so that `nodeDown` is also emitted for a node
+      // that dies before the first poll.
       this.#states.clear()
       this.#observe([{ nodes: this.#link.nodes.members }])
       this.#pollAfter(0)
@@ -87,8 +88,8 @@ export class NodeWatch {
   async #ask(): Promise<readonly ListNodesReply[]> {
     const { nodes } = this.#link
     const listed = await nodes.list(ANSWER_MS)
-    // Fall back to the first answer if asking every node fails, because this process may be able to reach only the
-    // user-supplied addresses.
+    // Ask every node for its list of members, and fall back to `listed` if that fails. This process may be able to
+    // reach only the addresses that the user has supplied.
     const all = await nodes.ask('listNodes', () => ({}), ANSWER_MS).catch(() => undefined)
     return all?.answers ?? [{ nodes: listed }]
   }

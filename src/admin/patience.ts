@@ -17,14 +17,20 @@ import type { AdminLink } from './link.ts'
 
 const STUCK_MS = 60_000
 /**
- * The longest wait without progress. The time is longer than the cluster waits before it recreates a failed node's
- * copies on other nodes.
+ * The longest time that the client waits without progress. The time is long enough for the cluster to give up on a
+ * failed node and start recreating its copies on other nodes.
  */
 const STALLED_MS = 15 * 60_000
-/** The time that a process manager is given to restart a crashed node (decision 0041). */
+/**
+ * How long the client waits for a process manager to restart a crashed node (decision 0041 in
+ * docs/internals/decisions).
+ */
 const RESTART_MS = 10_000
 const RETRY_MS = 500
-/** The cluster check findings that may resolve without an operator. For example, a missing node may be restarting. */
+/**
+ * The codes of cluster health problems that may resolve without an operator. For example, a missing node may be
+ * restarting.
+ */
 const TRANSIENT_FINDINGS: readonly string[] = [
   'partitions-blocked',
   'partitions-learning',

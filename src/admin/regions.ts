@@ -111,8 +111,8 @@ export class AdminRegions {
   }
 
   /**
-   * Warns about wrong settings that nodes still accept for compatibility with earlier releases. This method must not
-   * reject, because the change has already been made.
+   * Warns about invalid region settings that nodes still accept for compatibility with earlier releases. This method
+   * must never throw, because the region has already been changed.
    */
   async #warnOfMistakes(
     given: Partial<RegionSettings>,

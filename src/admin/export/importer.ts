@@ -89,9 +89,11 @@ export interface ImportCounts {
 const PROBLEMS_MAX = 20
 
 /**
- * Ensures that a region exists. Resolves to false in a dry run if the region is missing. If the file's header line
- * comes after the region's entries, as in a sorted file, the function is called again with the settings from the
- * header.
+ * Ensures that a region exists before entries are imported into it. In a dry run, the promise resolves to false if the
+ * region is missing.
+ *
+ * The file's header line holds the region's settings. If that line comes after the entries, as in a sorted file, the
+ * importer calls this function a second time to pass the settings.
  * @throws CacheError UNKNOWN_REGION, with advice on what to do
  */
 export type RequireRegion = (name: string, exported: RegionMessage | undefined) => Promise<boolean>

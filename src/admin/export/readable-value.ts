@@ -30,7 +30,7 @@ export interface WrittenValue {
    * `counter` for a counter.
    */
   readonly form?: 'json' | 'counter'
-  /** The stored bytes, compressed or not, with their codec byte. */
+  /** The value's bytes as the cache stores them, possibly compressed. `codec` identifies their format. */
   readonly stored?: { readonly codec: number; readonly base64: string }
 }
 
@@ -53,7 +53,10 @@ export class ReadableValues {
     return readable ?? `"stored":{"codec":${raw.codec},"base64":"${bufferOf(raw.bytes).toString('base64')}"}`
   }
 
-  /** @throws CacheError SERIALIZATION naming the mistake */
+  /**
+   * Converts a value from an export file back to its stored form.
+   * @throws CacheError SERIALIZATION if the value is malformed
+   */
   read(written: WrittenValue): RawValue {
     const { stored } = written
     if (stored !== undefined) {

@@ -25,7 +25,10 @@ import { parseTimeMs } from './times.ts'
 /** The result of `toTaggedJson` for a value that tagged JSON cannot represent. */
 export const NO_FORM: unique symbol = Symbol('no form')
 
-/** The maximum nesting depth of containers when writing. Each container may take three levels of JSON. */
+/**
+ * The maximum nesting depth of a value that is converted to JSON. The limit for reading is higher, because one
+ * container, such as a Map, may take three levels of JSON.
+ */
 const DEPTH_MAX = 64
 const READ_DEPTH_MAX = 4 * DEPTH_MAX
 
@@ -54,7 +57,10 @@ export function toTaggedJson(value: unknown): unknown {
   }
 }
 
-/** @throws CacheError SERIALIZATION naming the mistake */
+/**
+ * Restores a value from the output of `toTaggedJson`.
+ * @throws CacheError SERIALIZATION if the JSON does not represent a valid value
+ */
 export function fromTaggedJson(json: unknown): unknown {
   return read(json, 0)
 }

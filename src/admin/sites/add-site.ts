@@ -1,8 +1,8 @@
 /**
  * Adds a site (another cluster) to the sites that replicate a region. Each site stores its own copy of the region's
- * site list, and the site with the newest copy is called the anchor. The new site must join, and so must any site whose
- * copy differs from the anchor's because it missed a change. A joining site loses its entries in the region and gets a
- * new member id.
+ * site list, and the site with the newest copy is called the anchor. A site whose copy differs from the anchor's has
+ * missed a change, and must join again along with the new site. A joining site loses its entries in the region and gets
+ * a new member id.
  *
  * The steps for each region are:
  * 1. Unlink the joining sites.
@@ -96,7 +96,7 @@ interface AddPlan extends RegionPlan {
   readonly order: number
 }
 
-/** @param given the region in each site, with the newcomer's region last */
+/** @param given each site's view of the region, with the site that is being added last */
 async function planRegion(
   given: readonly SiteRegion[],
   options: AddSiteOptions,
@@ -206,10 +206,11 @@ function wantedList(
     )
   // Skip one version number of the site list, because unlinking the joining sites uses up that number.
   const lastVersion = Math.max(...all.map(({ sites }) => sites.version)) + 1
-  // Joining sites get new member ids. If only one site (`anchor`) is not joining, it gets a new id too, so that it does
-  // not send changes made before the sites were linked.
+  // Joining sites get new member ids. If `anchor` is the only site that is already a member, it gets a new id too. The
+  // new id keeps it from sending changes that it made before the sites were linked.
   const renewed = joining.length === all.length - 1 ? [anchor, ...joining] : joining
-  // The version must exceed all member ids, because `isJoining` treats a version equal to an id as an unfinished join.
+  // Give the site list a version above all member ids. A version that equals a member id has a special meaning: it
+  // marks an unfinished join (see `isJoining`).
   const version = lastVersion + renewed.length + 1
   const order = (one: SiteRegion): number => {
     const at = present.members.findIndex(({ name }) => name === one.site.name)

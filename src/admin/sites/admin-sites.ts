@@ -31,8 +31,8 @@ export class AdminSites {
   }
 
   /**
-   * Returns how many partitions the cluster has emptied automatically, for each cause and each region that is linked to
-   * other sites. Each node counts from its last start.
+   * Returns how many partitions the cluster has emptied automatically in regions that are linked to other sites. The
+   * counts are grouped by region and cause, and cover the time since each node last started.
    */
   async emptied(): Promise<Listing<SiteEmptying>> {
     const { answers, missing } = await this.#link.nodes.askAll('getMetrics', {})

@@ -107,8 +107,8 @@ function planRemoval(name: string, given: readonly SiteRegion[], keep: boolean):
   const losing = staying.filter(
     ({ sites }) => !keep && isSender(sites, name) && sites.members.some((member) => member.name === name),
   )
-  // Change the site that is being removed only if its cluster id is in the site list. If that site was lost, a
-  // different cluster may now answer at its address.
+  // Unlink the leaving site only if its cluster id is in the site list. If the original cluster was lost, an unrelated
+  // cluster may now answer at its address, and must not be changed.
   const left = leaving && (leaving.isIn(present) || leaving.isIn(leaving.sites)) ? [leaving] : []
   const cutOff = keep || present.source === name || members.length === 0 ? [] : left
   return {
@@ -120,7 +120,8 @@ function planRemoval(name: string, given: readonly SiteRegion[], keep: boolean):
     ],
     async run() {
       for (const one of left) await one.unlink()
-      // Clear the regions before the lists change, so that a rerun after an interruption cannot skip the clearing.
+      // Clear the regions before updating the site lists. If the lists were updated first and the call were
+      // interrupted, a rerun would consider the removal finished and skip the clearing.
       for (const one of [...cutOff, ...losing]) await one.clear()
       for (const one of staying) await one.write(wanted)
     },

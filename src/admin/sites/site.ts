@@ -114,8 +114,8 @@ export class SiteRegion {
   }
 
   /**
-   * Adds this site to the region's sites, and clears the region here. The last clearing comes after the site has begun
-   * to record changes for replication, because a value written before then would never reach the other sites.
+   * Adds this site to the region's sites, and clears the region here. The region must be cleared after replication has
+   * been switched on, because values written before that point would never reach the other sites.
    */
   async join(wanted: SitesMessage): Promise<void> {
     if (isJoining(this.#sites)) await this.#store(this.#sites)
