@@ -46,7 +46,8 @@ export interface BackupPart {
   /** The checksum of the part's JSON metadata file. */
   readonly crc: number
   /**
-   * The partitions to read from this part. Any other partition that the part contains is read from a different part.
+   * The partitions to read from this part of the backup. The part may also contain older copies of other partitions,
+   * which readers ignore.
    */
   readonly partitions: readonly number[]
 }
@@ -81,8 +82,8 @@ export interface BackupManifest {
   /** The total stored size of the parts listed in `parts`. */
   readonly storedBytes: number
   /**
-   * One element for each master key with which parts are encrypted, so that a reader can check in advance that it has
-   * all the keys.
+   * Identifies the master keys with which the backup is encrypted, so that a reader can check in advance that it has
+   * them all.
    */
   readonly sealedWith?: readonly SealedWith[]
 }
@@ -96,8 +97,8 @@ export interface BackupBeginning {
   readonly startedMs: number
   readonly epoch: number
   /**
-   * The epoch of each partition when the backup began. A partition that was saved in an older epoch is not accepted,
-   * because it may lack writes that were acknowledged before the backup began.
+   * The epoch of each partition when the backup began. The backup rejects partition data from an older epoch, because
+   * that data may lack acknowledged writes.
    */
   readonly partitionEpochs: readonly number[]
 }

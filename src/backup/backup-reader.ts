@@ -193,7 +193,10 @@ export function callOptions(signal: AbortSignal | undefined): { readonly signal?
   return signal === undefined ? {} : { signal }
 }
 
-/** Builds a snapshot manifest for a part, so that the part can be read like a full snapshot of its partitions. */
+/**
+ * Builds a snapshot manifest for one data file (part) of a backup, so that the snapshot reader can read the file as a
+ * full snapshot.
+ */
 function snapshotManifestOf({
   name,
   node,

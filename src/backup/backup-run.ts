@@ -211,7 +211,7 @@ export class BackupRun {
     }
   }
 
-  /** Finds the parts that are already stored. */
+  /** Finds the parts of this backup that are already in the backup location, and reads their metadata. */
   async #findParts(beginning: BackupBeginning): Promise<void> {
     const { signal } = this.#options
     const prefix = partsPrefix(beginning.name)
@@ -304,8 +304,8 @@ export class BackupRun {
   async #finish(beginning: BackupBeginning): Promise<BackupManifest> {
     const { signal } = this.#options
     const { name } = this.#spec
-    // Refresh the topology if another node has saved a partition with a newer epoch than this node knows. That
-    // partition may have lost its replicas, which the manifest must record.
+    // Refresh the topology if the backup contains a partition epoch that this node does not know yet. The new epoch may
+    // mean that the partition has lost its replicas, and the manifest must record such a loss.
     if (this.#hasUnknownEpochs()) await this.#confirm()
     const topology = this.#ports.topology()
     const parts = this.#chosen()
@@ -340,16 +340,17 @@ export class BackupRun {
         if (!partitions.includes(summary.partition)) continue
         sums.entries += summary.entries
         sums.rawBytes += summary.rawBytes
-        // Count the partition as possibly missing writes if it lost its replicas during the backup, and was saved in a
-        // later epoch than it had when the backup began. An exact check is impossible, because the topology records
-        // only the latest loss.
+        // Count the partitions that may have lost their replicas before they were saved. The topology records only the
+        // latest loss, so the check is conservative. A partition counts if it had a loss during the backup, and its
+        // epoch had already changed when it was saved.
         const recoveredAt = topology.partitions[summary.partition]?.recoveredAt ?? 0
         const begunAt = beginning.partitionEpochs[summary.partition] ?? 0
         if (recoveredAt > begunAt && summary.partitionEpoch > begunAt) lostPartitions++
       }
     }
     const { clusterId, clusterName, startedMs, epoch, partitionEpochs } = beginning
-    // Save only the rules and revocations, and leave out the secret key with which nodes vouch for callers.
+    // Save only the access rules and revoked credentials. The cluster's security settings also hold a secret key, which
+    // must stay out of the backup.
     const { rules = [], revoked = [] } = topology.security ?? {}
     const manifest: BackupManifest = {
       format,
@@ -381,7 +382,10 @@ export class BackupRun {
     )
   }
 
-  /** Assigns each partition to the newest part that contains it. */
+  /**
+   * Chooses where each partition will be restored from. If several parts of the backup contain a partition, the newest
+   * part is used.
+   */
   #chosen(): BackupPart[] {
     const owner = new Map<number, FoundPart>()
     for (const found of this.#parts.values()) {

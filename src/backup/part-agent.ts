@@ -34,7 +34,7 @@ export interface PartAgentPorts {
   /** Opens a location of backups. @throws CacheError if it cannot be used */
   open(place: string, signal: AbortSignal): Promise<BackupStore>
   /**
-   * Returns a data source for the requested partitions of which this node is primary.
+   * Returns a source for reading the given partitions. Partitions of which this node is not primary are left out.
    * @throws CacheError NOT_READY while the node holds no data
    */
   source(partitions: readonly number[]): PartSource

@@ -153,8 +153,8 @@ export class PartStream implements SnapshotStore {
 }
 
 /**
- * Removes the tags and hashes from a partition's summary before it goes into the unencrypted metadata file, where they
- * would reveal information about encrypted entries. The encrypted copy of the summary in the data file keeps them.
+ * Returns a partition's summary without its tags and hashes, for the unencrypted metadata file. Tags and hashes would
+ * reveal information about encrypted entries, so only the encrypted data file keeps them.
  */
 function withoutTagsAndHashes({ invalidations: _, ...rest }: PartitionSummary): PartitionSummary {
   return { ...rest, digest: [], described: [] }

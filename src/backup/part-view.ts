@@ -37,7 +37,7 @@ export class PartView implements SnapshotStore {
   readonly #byPartition = new Map<number, PartPartition>()
   #window: Window | undefined
   #next: Window | undefined
-  /** The buffer of a window that has been read, for reuse. */
+  /** A read buffer that is no longer in use, and is kept for the next read. */
   #spare: Uint8Array | undefined
 
   constructor(store: BackupStore, backup: string, record: PartRecord, signal: AbortSignal | undefined) {
@@ -52,8 +52,8 @@ export class PartView implements SnapshotStore {
       const key = (number: number): string => recordKey(record.name, partition, number)
       this.#byPartition.set(partition, one)
       this.#byKey.set(partitionKey(record.name, partition), [at, end])
-      // Register the byte ranges of the partition's entry hashes (`terms`) and of its entries. In a partition without
-      // entries, the hashes begin at record 0.
+      // A partition is stored as its entries followed by their hashes (`terms`). Index each of these two byte ranges by
+      // the key of its first record. If `termsFrom` is 0, the partition has no entries.
       this.#byKey.set(key(termsFrom), [terms, at])
       if (termsFrom > 0) this.#byKey.set(key(0), [begin, terms])
       this.#byKey.set(key(records), [at, at])
@@ -68,8 +68,8 @@ export class PartView implements SnapshotStore {
   }
 
   /**
-   * Yields the records from the key `from` up to the key `to`. A partition's records are its entries followed by their
-   * hashes, and the range must cover exactly one of these two sections, or both.
+   * Yields the records from the key `from` up to the key `to`. A partition is stored as its entries followed by their
+   * hashes. The range must cover all the entries, all the hashes, or both.
    */
   async *read(from: string, to: string): AsyncIterable<readonly [string, Uint8Array]> {
     const begin = this.#byKey.get(from)?.[0]
@@ -138,7 +138,8 @@ export class PartView implements SnapshotStore {
     }
     const { to } = this.#window
     if (this.#next === undefined && to < this.#record.bytes) {
-      // Prefetch the next window, starting at the first partition that the current window does not fully cover.
+      // Prefetch the next byte range of the file, starting at the first partition that the current range does not fully
+      // cover.
       const following = this.#record.partitions.find(({ offsets }) => offsets[3] > to)?.offsets
       if (following !== undefined && following[3] - following[0] <= WINDOW_BYTES)
         this.#next = this.#fetch(following[0])

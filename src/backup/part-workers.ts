@@ -71,7 +71,10 @@ export class PartWorkers {
     this.#options = options
   }
 
-  /** The entries and bytes processed so far. Data that had to be read again is counted again. */
+  /**
+   * The entries and bytes that the nodes have processed so far. Data that was read twice because of a retry counts
+   * twice.
+   */
   get moved(): { readonly entries: number; readonly rawBytes: number; readonly partitions: number } {
     let { entries, rawBytes } = { entries: this.#entries, rawBytes: this.#rawBytes }
     let partitions = 0

@@ -254,14 +254,15 @@ export class RestoreRun {
       large: async (entry, pieces) => {
         const region = this.#wanted(entry)
         if (region === undefined) return
-        // Copy the entry first, because reading the value's pieces from later records overwrites the fields of `entry`.
+        // Copy the entry's key and metadata first, because the reader overwrites `entry` while it reads the value's
+        // pieces.
         const kept = ownCopy(entry)
         const bytes = entry.largeBytes ?? 0
         const transfer = new AbortController()
         try {
-          // Reserve memory for a value of IN_FLIGHT_BYTES_MAX or more. Smaller values need no reservation, because that
-          // limit already bounds their total size. `#waitIfFull` below waits for the write, so the memory stays
-          // reserved until the write ends.
+          // Reserve memory for a large value. The reservation lasts until the value is written, because `#waitIfFull`
+          // below waits for that write. Values below IN_FLIGHT_BYTES_MAX need no reservation, because that limit
+          // already bounds their total size.
           if (bytes >= IN_FLIGHT_BYTES_MAX) await this.#target.awaitMemory?.(transfer.signal, bytes)
           const value = new Uint8Array(bytes)
           let at = 0

@@ -111,7 +111,7 @@ export class WatchedStore implements BackupStore {
       }
     } finally {
       watch.close()
-      // Close the iterator without awaiting it, because a hanging iterator would hang here too.
+      // Do not await `iterator.return`, because it would never resolve if the underlying store hangs.
       if (!isDone) iterator.return?.()?.catch(() => {})
     }
   }

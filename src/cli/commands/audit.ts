@@ -132,7 +132,7 @@ function showCommand(): Command {
 }
 
 interface PlacedLine extends FileLine {
-  /** Name of the file and number of the line. */
+  /** The file name and line number of the audit entry. */
   readonly place: string
 }
 

@@ -30,7 +30,7 @@ export function readingCommand(name: string): ClusterCommand {
 }
 
 /**
- * Runs a backup operation with progress output, and cancels it on Ctrl-C.
+ * Runs a backup operation with progress output, and cancels the operation on Ctrl-C.
  * @param text formats the progress line
  */
 export function withRun<T>(
