@@ -9,7 +9,7 @@ export const EXIT = {
   /** No node answered, or the cluster is still starting. */
   unreachable: 2,
   failed: 3,
-  /** The cluster is not safe, or the check found a problem. */
+  /** It is not safe to stop a node, or a check found a problem. */
   unsafe: 4,
 } as const
 

@@ -37,15 +37,15 @@ export function cancelCommand(): Command {
 export async function mayBeOver(api: AdminApi): Promise<boolean> {
   try {
     const { progress, changeRunning } = await api.rebalance({ action: 'SHOW', includeDrained: false })
-    // Nodes of earlier releases omit `changeRunning`. For these nodes, assume that a rebalance is running if there are
-    // copies left to remove. `progress.state` cannot be used, because it is also `running` during a repair, which
-    // removes no copies.
+    // Nodes of earlier releases omit `changeRunning`, so fall back to checking whether partition copies remain to be
+    // removed. A rebalance removes copies, whereas a repair does not. `progress.state` cannot tell the two apart.
     const isRunning = changeRunning ?? progress.removalsLeft > 0
-    // No warning is needed if nothing has ever moved, because the node then refuses to cancel.
+    // Return false if no data has ever moved. The node then refuses the cancellation anyway, so the user needs no
+    // warning.
     return !isRunning && progress.copiesTotal > 0
   } catch (error) {
-    // If the caller may not query the rebalance, assume that it may have finished. Such a caller may still cancel,
-    // because cancelling needs the permission `admin`, whereas the query needs `monitor`.
+    // If the caller may not query the rebalance, assume that the rebalance may have finished, and continue. Querying
+    // needs the permission `monitor`, but cancelling needs only `admin`.
     if (toCacheError(error).code === 'PERMISSION_DENIED') return true
     throw error
   }

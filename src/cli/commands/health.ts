@@ -63,8 +63,9 @@ async function healthOf(address: string, { live, member, timeout }: HealthOption
 }
 
 /**
- * Returns whether the node has formed a single-node cluster, while most configured nodes belong to another cluster. A
- * node that was started with a file that lists no other nodes cannot detect this mistake itself.
+ * Returns whether the node has formed a single-node cluster, while most configured nodes belong to another cluster.
+ * This happens if the node was started with a configuration that lists no other nodes, and the node itself cannot
+ * detect it.
  *
  * The check is skipped if the addresses do not come from a configuration file, because such addresses may belong to
  * different clusters on purpose.

@@ -78,7 +78,9 @@ async function statusText(admin: Admin, status: ClusterStatus): Promise<string> 
   return [overview, nodeTable(status.members), ...problem].join('\n\n')
 }
 
-/** Returns the lines that say whether a node can safely stop, with one line for each reason why not. */
+/**
+ * Returns output lines that say whether a node can safely stop. If stopping is unsafe, each reason gets its own line.
+ */
 async function safetyLines(admin: Admin, { safe, problem }: ClusterStatus): Promise<string[]> {
   if (safe) return ['yes: any one node may stop']
   if (problem !== '') return ['no: see the critical problem below']

@@ -30,8 +30,8 @@ export interface CacheAccess {
 }
 
 /**
- * Returns the region's statistics, and the unresponsive nodes whose entries are missing from them. A failed node is not
- * listed, because it is not the primary of any partition.
+ * Returns the region's statistics. `uncounted` lists the nodes that did not answer, whose entries are missing from the
+ * totals. Nodes that the cluster has declared failed are not listed, because they are not primary of any partition.
  */
 export async function countedStats(
   { client, topology }: CacheAccess,

@@ -14,8 +14,8 @@ export interface ExpectedCluster {
 }
 
 /**
- * The errors that the name check ignores: the node has no cluster yet, or the caller may not read the status. The
- * actual call is then sent anyway.
+ * If the check of the cluster's name fails with one of these codes, the command proceeds without the check. The codes
+ * mean that the node has no cluster yet, or that the caller may not read the status.
  */
 const TOLERATED_CODES: readonly ErrorCode[] = ['NOT_READY', 'PERMISSION_DENIED']
 

@@ -42,8 +42,8 @@ export async function runInForeground(cluster: LocalCluster, options: Foreground
   } catch (error) {
     if (!signal.aborted || toCacheError(error).code !== 'ABORTED') throw error
   }
-  // Stop the nodes only if a signal has arrived. Without a signal, this point is reached only when all nodes started
-  // here have exited, so any running nodes belong to another `ringcache up`.
+  // Stop the cluster only after a signal. Otherwise the nodes that this command started have already exited, and any
+  // running nodes belong to another `ringcache up`.
   if (signal.aborted) await stopCluster(options.file)
   console.log('stopped')
 }

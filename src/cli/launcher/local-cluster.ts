@@ -30,8 +30,8 @@ export interface LocalNode extends NodeConfig {
 /** The time limit for stopping a node that takes no snapshots. */
 const STOP_MS = 10_000
 /**
- * The extra time that a node gets to shut down, on top of the time limit for its final snapshot. After that, the node
- * is killed once its snapshot has made no progress for this same length of time.
+ * The extra time that a node gets to shut down, on top of the time limit for its final snapshot. An overdue node is
+ * killed only once its snapshot has also made no progress for STOP_MARGIN_MS.
  */
 const STOP_MARGIN_MS = 30_000
 /** The snapshot time limit that is assumed if the configuration cannot be read. */
@@ -71,11 +71,11 @@ export class LocalCluster {
 
   /**
    * Starts the stopped nodes, and waits until all nodes serve. If the start fails, the newly started nodes are stopped
-   * again.
+   * again, except as noted below.
    * @param isTied whether the nodes stop when this process ends
    * @throws CacheError CONFIGURATION if a port is in use, INTERNAL if a node never begins to serve, or ABORTED
-   * @throws CacheError NOT_READY if the cluster needs a recovery, or CLOSED if the cluster has removed a node. The
-   * nodes then keep running, except after CLOSED with `isTied`.
+   * @throws CacheError NOT_READY if the cluster needs a recovery. The nodes keep running.
+   * @throws CacheError CLOSED if the cluster has removed a node. The nodes keep running unless `isTied` is true.
    */
   async start(
     isTied: boolean,
@@ -181,7 +181,8 @@ async function probe({ address, process }: LocalNode, timeoutMs: number): Promis
   if (member === 'unreachable') return 'starting'
   if (member === 'not serving') return (await ask(MAJORITY)) === 'serving' ? 'joining' : 'waiting'
   const isReady = (await ask(READINESS)) === 'serving'
-  // Test for an explicit `not serving`, because nodes of earlier releases do not have the INTACT health check.
+  // Report `blocked` only for an explicit `not serving`. Nodes of earlier releases lack the INTACT health check, and
+  // must not count as blocked.
   if ((await ask(INTACT)) === 'not serving') return 'blocked'
   return isReady ? 'serving' : 'warming'
 }

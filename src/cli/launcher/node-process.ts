@@ -104,8 +104,9 @@ export class NodeProcess {
     }
     const command = (Number.isInteger(pid) && pid > 0 && commandOf(pid)) || ''
     const [, file = '', id] = STARTED.exec(command) ?? []
-    // The process is this node if it was started with this node's id and configuration file. Also accept any file in
-    // the launcher's folder, where the launcher writes copies of the configuration with a different number of nodes.
+    // Check that the process was started with this node's id and configuration file. A file in the launcher's folder
+    // also counts, because the launcher writes a copy of the configuration there when the user overrides the number of
+    // nodes.
     const isOwn = id === this.id && (file === this.#home.file || dirname(file) === this.#home.folder)
     return isOwn ? pid : undefined
   }
@@ -122,7 +123,7 @@ export class NodeProcess {
     return pid === undefined ? '' : cpuTimeOf(pid)
   }
 
-  /** Returns the last `info` line of the log. Such lines report progress, not problems. */
+  /** Returns the last `info` line of the node's log, which shows the latest progress that the node has made. */
   lastStep(): string {
     return this.#linesFrom(this.#earlierLogBytes).findLast((line) => line.includes('"level":"info"')) ?? ''
   }
@@ -136,7 +137,7 @@ export class NodeProcess {
       const { msg, pid, kind, reason } = JSON.parse(line ?? '{}')
       return msg === OBSTRUCTED && pid === this.pid() ? { kind, reason } : undefined
     } catch {
-      // The line may be truncated, because only the end of the log is read.
+      // Ignore a line that is not valid JSON. The line may be truncated, because only the end of the log is read.
       return undefined
     }
   }

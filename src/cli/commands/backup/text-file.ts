@@ -40,7 +40,8 @@ export async function openTarget(file: string, replace: boolean): Promise<TextTa
   if (existing?.isDirectory() === true) throw configuration(`${file} is a folder; pass the path of a file`)
   if (existing?.isFile() === true && !replace)
     throw configuration(`${file} already exists; choose another name or use --replace`)
-  // Use a temporary file only for a regular file, because a device or a pipe cannot be replaced by renaming.
+  // Write to a temporary file only if the target is new or a regular file. A device or a pipe is written directly,
+  // because it cannot be replaced by renaming.
   const isOrdinary = existing === undefined || existing.isFile()
   if (existing?.isFile() === true) await access(file, constants.W_OK).catch((cause) => fail(file, cause))
   const path = isOrdinary ? `${file}.partial` : file

@@ -39,7 +39,7 @@ export class CertificateStore {
 
   /**
    * @param replaces whether existing files may be overwritten
-   * @throws CacheError CONFIGURATION when the configuration has PEM in place of a path
+   * @throws CacheError CONFIGURATION if the configuration contains PEM text instead of a file path
    */
   constructor(tls: TlsConfig, replaces: boolean) {
     const inPlace = (['ca', 'cert', 'key'] as const).find((name) => isPemInPlace(tls[name]))

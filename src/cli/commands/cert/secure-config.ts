@@ -33,7 +33,8 @@ export async function secureConfig(path: string, mode: Mode = 'required'): Promi
     if (tls === undefined) throw new CacheError('CONFIGURATION', `${path} has no \`tls\` section`)
     return { config: { ...config, tls } }
   }
-  // Parse the file as if it already had the `tls` section, because addresses of other machines are refused without TLS.
+  // Parse the file as if it already had the `tls` section. Without TLS, validation would reject any node whose address
+  // is on another machine.
   const { tls, ...config } = parseClusterConfigAt(configuredWithTls(text, mode), path)
   return {
     config: { ...config, tls: tls as TlsConfig },

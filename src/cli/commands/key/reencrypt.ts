@@ -55,8 +55,8 @@ async function run(pattern: string, options: Options): Promise<void> {
       await cache.reencrypt({ pattern, encryptPlain, rate, signal: stop.signal, onProgress, ...from }),
     )
   } catch (error) {
-    // Suggest resuming only if no entry has failed, because a resumed run would not report the failures before the
-    // cursor.
+    // Suggest resuming only if no entry has failed. A resumed run would start after the failed entries, and would not
+    // report them.
     if (last !== undefined && last.scanned > 0 && last.failed === 0)
       report(`to continue, add --cursor ${last.cursor}`)
     throw error

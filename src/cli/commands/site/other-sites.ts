@@ -35,9 +35,8 @@ export interface SilentSite {
 /** Time limit for clearing one partition, retries included. */
 const CLEAR_MS = 30_000
 /**
- * The groups of credential variables that can be overridden for each remote site. If one variable of a group is set for
- * a site, such as RINGCACHE_SITE_US_CA, all general variables of that group, such as RINGCACHE_CERT, are ignored for
- * that site.
+ * The environment variables for credentials, in groups that are overridden as a whole for a remote site. For example,
+ * setting RINGCACHE_SITE_US_CA makes the site `us` ignore RINGCACHE_CA, RINGCACHE_CERT and RINGCACHE_KEY.
  */
 const VARIABLES = [
   ['TOKEN', 'TOKEN_FILE'],

@@ -73,8 +73,9 @@ async function run({ client, topology }: CacheAccess, bus: Bus, options: SyncOpt
     const onError = (error: unknown): void => log.failure(name, error)
     try {
       const sync = running.get(name)
-      // Start a synchronizer, which sends the region's changes to the other sites, if none is running here yet. Do not
-      // log its state until the next poll, because the site's synchronizers must first elect the active one.
+      // Start the region's synchronizer if it is not running yet. A synchronizer sends the region's changes to the
+      // other sites. Its state is logged only from the next poll on, because this site's synchronizers must first elect
+      // a leader.
       if (sync === undefined)
         return void running.set(name, await synchronizer(client.region(name), { bus, onError }))
       if (!isLinked(sites)) return log.state(name, '', 'waits for `ringcache site add`')
@@ -155,8 +156,8 @@ class SyncLog {
   }
 
   /**
-   * Logs `message` if it differs from the last state of this region and subject.
-   * @param isUsual whether `message` describes the healthy state, which is logged only after a different state
+   * Logs a state message, unless it repeats the previous message with the same `region` and `subject`.
+   * @param isUsual whether `message` describes the healthy state, which is logged only on recovery from another state
    */
   state(region: string, subject: string, message: string, isUsual = false): void {
     const key = `${region} ${subject}`
