@@ -31,8 +31,8 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
 
 const terminate = (): boolean => process.emit('SIGTERM', 'SIGTERM')
 
-// Also stop a node gracefully on a closed terminal, Ctrl-\, Ctrl-Break and a nodemon restart. Signals that already have
-// a listener are skipped, because Node.js may use them to write a diagnostic report.
+// Also stop a node gracefully on a closed terminal, Ctrl-\, Ctrl-Break and a nodemon restart. Skip a signal that
+// already has a listener, because Node.js may be configured to write a diagnostic report on that signal.
 if (isNode)
   for (const signal of ['SIGHUP', 'SIGQUIT', 'SIGBREAK', 'SIGUSR2'])
     if (process.listenerCount(signal) === 0) process.on(signal, terminate)

@@ -23,7 +23,7 @@ export interface NodeRunPorts {
   readonly scheduler: Scheduler
   /** Ends the process. */
   exit(code: number): void
-  /** Prints the reason for the operator. */
+  /** Prints an error for the operator. */
   report(error: unknown): void
 }
 
@@ -63,8 +63,8 @@ export class NodeRun {
   }
 
   /**
-   * Stops the node gracefully. Further signals are ignored, because they do not mean that the user wants to skip the
-   * snapshot: npm forwards Ctrl-C, and a closing terminal sends several signals.
+   * Stops the node gracefully. A second signal does not cut the shutdown or its snapshot short, because one user action
+   * can cause several signals. For example, npm forwards Ctrl-C, and a closing terminal sends more than one signal.
    */
   readonly stop = (): void => {
     const { exit, report } = this.#ports

@@ -1,4 +1,4 @@
-/** The section `audit` of cluster.yaml: where the audit log is kept, and how much of it. */
+/** The `audit` section of cluster.yaml, which sets the location and the size limits of the audit log. */
 
 import { join } from 'node:path'
 import { type AuthSection, needsTokens } from './auth.ts'
@@ -13,7 +13,7 @@ export interface AuditOptions {
   files: number
 }
 
-/** The sections that decide whether there is an audit log. */
+/** The sections of cluster.yaml that determine whether the audit log is enabled. */
 interface ProtectedFile {
   readonly audit?: AuditOptions | undefined
   readonly auth: AuthSection

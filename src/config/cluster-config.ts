@@ -166,7 +166,9 @@ const DEFAULT_NAME = 'ringcache'
 /** The region used when none is named. It always exists. */
 const DEFAULT_REGION = 'default'
 const NO_FOLDER = 'none'
-/** By default, `limits.streams` allows one stream for this much of the memory limit, within the bounds below. */
+/**
+ * By default, `limits.streams` is the memory limit divided by this size, clamped between STREAMS_MIN and STREAMS_MAX.
+ */
 const MEMORY_PER_STREAM_BYTES = 256 * 1024
 const STREAMS_MIN = 1000
 const STREAMS_MAX = 50_000
@@ -232,8 +234,8 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
 }
 
 /**
- * Returns the default of `limits.streams` for a memory limit. An idle stream uses a fifth of MEMORY_PER_STREAM_BYTES,
- * or half of it with TLS.
+ * Returns the default of `limits.streams`: one stream per MEMORY_PER_STREAM_BYTES of the memory limit. An idle stream
+ * needs only a fifth of that allowance, or half with TLS.
  */
 export function streamsFor(memoryLimitBytes: number): number {
   return Math.min(STREAMS_MAX, Math.max(STREAMS_MIN, Math.floor(memoryLimitBytes / MEMORY_PER_STREAM_BYTES)))

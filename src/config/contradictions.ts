@@ -183,8 +183,8 @@ function regionContradictions(file: ClusterFile): Problem[] {
     }
     const { group = 'default', minInSync } = region
     const factor = factorOf(file, group)
-    // Skip `ttl` here. Earlier releases accepted `ttl: none` together with `write`, so that mistake is only a warning
-    // (warnings.ts).
+    // Do not report an invalid `ttl` as an error. Earlier releases accepted `ttl: none` in a region with the `write`
+    // setting, so that combination causes only a warning (warnings.ts).
     for (const { setting, found, message } of mistakesIn(givenIn(region, name), region.write, factor))
       if (setting !== 'ttlMs') problems.push({ path: [...path, SETTINGS[setting].option], found, message })
     if (group !== 'default' && minInSync === undefined && file.replication.minInSync > factor) {

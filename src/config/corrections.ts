@@ -41,8 +41,8 @@ export function correctionOf(kind: Kind<unknown>, value: unknown): string | unde
 }
 
 /**
- * Returns a hint for an option whose value should be a map or a list, but is something else. The option's `name` is
- * examined too, because the typo may have ended up in the name, such as a no-break space after the colon.
+ * Returns a hint about a typo that may explain why an option's value is not the expected map or list. The option's
+ * `name` is searched too, because YAML reads some typos as part of the name, such as a no-break space after the colon.
  */
 export function structureCorrection(value: unknown, name: string | number | undefined): string | undefined {
   const isText = typeof value === 'string'

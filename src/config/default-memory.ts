@@ -1,9 +1,10 @@
 /**
  * Chooses the default of `memory.limit`, which is 1 GB, or less if the node's machine or container has less memory.
  *
- * Validation always assumes the default of 1 GB, so that a file's validity does not depend on the machine. Only a
- * node's own process lowers the default, and then also caps the replication backlog at half of the lowered limit. The
- * capped backlog can still hold any value, because `limits.value` is never more than half of the smallest memory limit.
+ * Validation always assumes the default of 1 GB, so that a file's validity does not depend on the machine. The default
+ * is lowered only when a node starts in its own process. The replication backlog is then capped at half of the lowered
+ * limit. The largest allowed value still fits into the backlog, because `limits.value` never exceeds half of the
+ * smallest memory limit.
  */
 
 import type { ClusterFile } from './schema.ts'

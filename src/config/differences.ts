@@ -31,7 +31,7 @@ export interface Difference extends Pick<FindingMessage, 'severity'> {
   readonly text: string
 }
 
-/** Sections that a node reads when it starts. */
+/** The sections of cluster.yaml that a node reads at startup, so that edits need a restart. */
 const READ_AT_START = [
   'insecure',
   'httpHosts',
@@ -71,8 +71,8 @@ export function differences(
 }
 
 /**
- * Reports the sections that were edited since the node started with the configuration `started`. Values are left out,
- * because some are secrets.
+ * Reports the sections of cluster.yaml that were edited since the node started. `started` is the configuration at that
+ * time. The report omits the values, because some are secrets.
  */
 export function edits(config: ClusterConfig, started: ClusterConfig, nodeId: string): Difference[] {
   const own = ({ nodes }: ClusterConfig): unknown => nodes.find(({ id }) => id === nodeId)
@@ -222,8 +222,9 @@ function fixedFlags({ group = DEFAULT_GROUP, ...region }: RegionConfig): string[
 }
 
 /**
- * Compares jobs, access rules and alerts. Missing jobs are not reported, because the cluster creates them itself. A
- * cluster without stored access rules is not reported either, because it uses the file's rules.
+ * Compares the file's jobs, access rules and alerts with the cluster's. A job that the cluster lacks is not a
+ * difference, because the cluster creates it automatically. If the cluster has no stored access rules, it uses the
+ * file's rules, so that is not a difference either.
  */
 function ruleDifferences({ jobs, access, alerts }: ClusterConfig, topology: Topology): Difference[] {
   const found: Difference[] = []

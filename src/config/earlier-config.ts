@@ -15,8 +15,8 @@ export async function loadEarlierConfig(path: string, current: ClusterConfig): P
   try {
     const { text } = decodeText(await readBytes(path))
     const { nodes, replication, groups, regions, access } = parse(text, { merge: true })
-    // Include the current nodes too. Region defaults depend on the number of nodes, and adding a node must not look
-    // like an edit of a region.
+    // Add the current nodes to the earlier configuration. Region defaults depend on the number of nodes, so adding a
+    // node would otherwise look like an edit of a region.
     const ids = new Set([...nodes, ...current.nodes].map(({ id }) => String(id)))
     const kept = {
       nodes: [...ids].map((id, i) => ({ id, address: `127.0.0.1:${i + 1}` })),

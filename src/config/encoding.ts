@@ -1,12 +1,15 @@
 /**
- * Decodes a file that an editor saved as UTF-8 or UTF-16, with or without a byte-order mark. Any other bytes are
- * assumed to be in a legacy code page. Code pages cannot be distinguished reliably, so source.ts refuses such
- * characters outside comments instead of guessing.
+ * Decodes a file that an editor saved as UTF-8 or UTF-16, with or without a byte-order mark. Bytes that cannot be
+ * decoded probably come from a legacy code page. The code page cannot be identified reliably, so source.ts rejects such
+ * bytes unless they are in a comment.
  */
 
 export interface DecodedText {
   readonly text: string
-  /** The probable encoding if bytes could not be decoded. `text` has U+FFFD in their place. */
+  /**
+   * The file's probable legacy encoding, if some bytes could not be decoded. In `text`, these bytes are replaced by
+   * U+FFFD.
+   */
   readonly legacy?: string
 }
 

@@ -14,7 +14,7 @@ export interface GroupSection {
   partitions?: number | undefined
 }
 
-/** The parts of a file that groups depend on. */
+/** The options of cluster.yaml from which the placement groups are built. */
 interface GroupedFile {
   readonly nodes: readonly { readonly id: string }[]
   readonly replication: { readonly factor?: number | undefined; readonly partitions: number }
@@ -104,8 +104,8 @@ function contradictionsOf(file: GroupedFile, { name, nodes, replicationFactor }:
       problems.push(conflict([...path, option], value, `for the group default, set replication.${option}`))
   }
   const count = nodes?.length ?? file.nodes.length
-  // Check only groups with their own nodes or factor. contradictions.ts checks `replication.factor` against the total
-  // number of nodes.
+  // Check the replication factor only if the group sets its own nodes or factor. Other groups use `replication.factor`
+  // and all nodes, which contradictions.ts already checks.
   const isOwn = nodes !== undefined || file.groups[name]?.factor !== undefined
   if (isOwn && replicationFactor > count)
     problems.push({

@@ -200,8 +200,8 @@ function numberOf(value: unknown): number | undefined {
 export const AMBIGUOUS_NUMBER: RegExp = /^[1-9]\d{0,2}\.\d{3}$/
 
 /**
- * Wraps a parser to refuse a number such as `10.000` if reading the point as a thousands separator also gives an
- * allowed value.
+ * Wraps a parser to refuse ambiguous numbers. For example, `10.000` is refused if the option would also allow ten
+ * thousand, because the point may be meant as a thousands separator.
  */
 function unambiguous(parse: Kind<number>['parse']): Kind<number>['parse'] {
   return (value) => {

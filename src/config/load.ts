@@ -1,5 +1,6 @@
 /**
- * Loads the configuration of a cluster. All mistakes are reported at once, one per line, with file, line and column.
+ * Loads the configuration of a cluster. All validation errors are reported at once, one per line, with file, line and
+ * column.
  */
 
 import { createReadStream } from 'node:fs'
@@ -35,7 +36,7 @@ export interface Surroundings {
   readonly nodeCount?: number | undefined
 }
 
-/** The maximum number of mistakes that an error message lists. */
+/** The maximum number of configuration errors that one message lists. */
 const PROBLEMS_MAX = 20
 /** The maximum size of a configuration file. The size is limited because the whole file is read into memory. */
 const FILE_BYTES_MAX = 1024 * 1024
@@ -53,7 +54,7 @@ export async function loadClusterConfig(
 
 /**
  * Works like `loadClusterConfig`, but parses `text` as if it were the content of the file at `path`.
- * @throws CacheError CONFIGURATION that names each mistake
+ * @throws CacheError CONFIGURATION that lists every error in the text
  */
 export function parseClusterConfigAt(text: string, path: string): ClusterConfig {
   return resolvePathsAgainst(path, parse({ text }, basename(path), currentSurroundings()))
@@ -65,8 +66,8 @@ function resolvePathsAgainst(path: string, config: ClusterConfig): ClusterConfig
 }
 
 /**
- * Parses the text of a file; `fileName` appears in messages.
- * @throws CacheError CONFIGURATION naming each mistake.
+ * Parses the text of a configuration file. `fileName` is used in error messages.
+ * @throws CacheError CONFIGURATION that lists every error in the text
  */
 export function parseClusterConfig(
   text: string,

@@ -34,8 +34,8 @@ export function shownJson(value: unknown, indent?: number): string {
 
 /** Escapes the hidden characters in a JSON text. */
 export function withoutHidden(json: string): string {
-  // Keep line breaks, which can only be part of the layout, because JSON.stringify has already escaped line breaks
-  // inside strings.
+  // Do not escape line breaks, because they belong to the JSON's indentation. JSON.stringify has already escaped the
+  // line breaks inside strings.
   return json.replace(HIDDEN_ALL, (char) => (char === '\n' ? char : escapedCharacter(char)))
 }
 
