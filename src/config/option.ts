@@ -19,7 +19,10 @@ export interface OptionDoc {
 
 export interface Schema<out T> {
   readonly form: Form
-  /** Converts a value from the file. Mistakes are added to `problems`, in which case the result must not be used. */
+  /**
+   * Parses a value from the configuration file. If the value is invalid, the errors are added to `problems`, and the
+   * result must not be used.
+   */
   read(value: unknown, path: OptionPath, problems: Problem[]): T | undefined
 }
 
@@ -164,7 +167,7 @@ function parse<T>(kind: Kind<T>, value: unknown, path: OptionPath, problems: Pro
   return undefined
 }
 
-/** Builds the problem for a value with the wrong structure, such as a string where a map is expected. */
+/** Builds the validation error for a value with the wrong structure, such as a string where a map is expected. */
 function misplaced(path: OptionPath, found: unknown, allowed: string): Problem {
   return { ...notAllowed(path, found, allowed), hint: structureCorrection(found, path.at(-1)) }
 }

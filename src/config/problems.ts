@@ -1,4 +1,4 @@
-/** Mistakes in a configuration, and the messages that name them. */
+/** Represents the errors in a configuration, and formats their messages. */
 
 import { shownPath } from '../kernel/secret-places.ts'
 import { misleadingCharacter, visible } from './characters.ts'
@@ -13,14 +13,14 @@ export type OptionPath = readonly (string | number)[]
  */
 export interface Problem {
   readonly path: OptionPath
-  /** Whether the mistake is the key itself, not its value. */
+  /** Whether the error is in the option's name instead of its value. */
   readonly atKey?: boolean
   /**
    * The other option involved in a conflict between two options. If `path` does not occur in the file, the error points
    * at this option instead.
    */
   readonly related?: OptionPath
-  /** The value, if the message needs it. */
+  /** The invalid value, if the error message should show it. */
   readonly found?: unknown
   /** The text that is printed after the path and the value. The text must begin with a space or a punctuation mark. */
   readonly message: string
@@ -29,8 +29,8 @@ export interface Problem {
   /** Whether the value is a string that YAML took for a number or a boolean. */
   readonly needsQuotes?: boolean
   /**
-   * Replaces `message` when the value comes from an environment variable, which may be a secret. Needed only if
-   * `message` repeats the value.
+   * A variant of `message` that does not quote the value. It is used if the value comes from an environment variable,
+   * and so may be a secret. Omit this field if `message` does not quote the value.
    */
   readonly concealed?: string
 }
@@ -51,14 +51,15 @@ const FOUND_LENGTH_MAX = 60
 const PART_LENGTH = 8
 const PARTS_END = 1024
 /**
- * Matches an unknown key that is probably the rest of a cron expression. Inside YAML braces, a comma ends an unquoted
- * value, so the rest becomes a key. No real option begins with a digit or `*`.
+ * Matches an unknown option name that is probably the tail of an unquoted cron expression. Inside braces, YAML splits
+ * such an expression at a comma, and reads the tail as a new key. No real option begins with a digit or `*`.
  */
 const REST_OF_VALUE = /^[\d*]/
 /** A user name and password, as in `http://me:secret@host`. */
 const CREDENTIALS = /^((?:[a-z][a-z\d+.-]*:\/\/)?).*:.*@/i
 /**
- * The configuration sections in which an invalid string may be a misplaced secret, which error messages must not show.
+ * The configuration sections whose invalid strings are hidden in error messages, because such a string may be a
+ * misplaced secret.
  */
 const WITH_SECRETS: readonly unknown[] = ['auth', 'encryption', 'tls']
 

@@ -297,7 +297,7 @@ const snapshots = section({
   }),
 })
 
-/** The schedule options of a section with jobs. */
+/** The options that say when a job runs, which are shared by the sections of cluster.yaml that define jobs. */
 const timing = {
   schedule: inherited(cron, {
     description:

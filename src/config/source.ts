@@ -36,7 +36,10 @@ const REPLACEMENT_CHARACTER = '\ufffd'
 /** Captures the value of a secret option in a line, unless the value is a reference to an environment variable. */
 const SECRET_VALUE = /\b(?:secret|previousSecret|secretFile|hash)["']?:(?!\s*["']?\$\{\w+[}:])(.*)/
 
-/** Creates a source for a configuration object that a program has built. Every position is reported as just `name`. */
+/**
+ * Wraps a configuration object that a program has built. An object has no lines or columns, so error messages give only
+ * `name` as the location.
+ */
 export function objectSource(value: unknown, name: string): Source {
   return { value, locate: () => name, written: () => ({ plain: undefined, variable: undefined }) }
 }

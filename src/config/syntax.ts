@@ -1,7 +1,7 @@
 /**
  * Explains the causes of YAML syntax errors. A single wrong character makes the parser report many errors, mostly far
- * from that character. Each line therefore gets at most one explanation, and after the first mistake, errors without a
- * known cause are left out.
+ * from that character. To limit this noise, at most one error is reported per line. After the first error, further
+ * errors are reported only if their cause is recognized.
  */
 
 import { type Document, visit, type YAMLError } from 'yaml'
@@ -76,7 +76,8 @@ export function syntaxMistakes(document: Document.Parsed, text: string): SyntaxM
 
 /**
  * Returns the line that contains an offset.
- * @param at the offset, which must not be past the last line. The parser reports some errors beyond that line.
+ * @param at an offset that is not past the last line. Clamp offsets from the YAML parser first, because they can lie
+ * further on.
  */
 function lineAt(text: string, at: number): Line {
   const start = text.lastIndexOf('\n', at - 1) + 1

@@ -2,15 +2,15 @@
  * A voter's acceptor in single-decree Paxos (Lamport, "Paxos Made Simple", 2001), with one instance (slot) per topology
  * epoch.
  *
- * The only open slot is the slot after the newest known epoch. Earlier slots are decided. A later slot waits until this
- * node has learned the preceding epochs, since the node may no longer be a voter by then. The acceptor therefore keeps
- * at most one promise and one accepted value.
+ * The acceptor votes only in the slot after the newest known epoch, so it keeps at most one promise and one accepted
+ * value. Earlier slots are decided. A later slot waits until this node has learned the preceding epochs, which may
+ * remove the node from the voters.
  *
  * Invariants:
  * - The acceptor accepts no ballot below its promise.
- * - Every answer is on disk before it is sent. The caller ensures this: if `persist` is set, the caller must write
- *   `state` durably before it sends `vote`. An answer that changes nothing repeats an earlier answer whose write may
- *   still be in progress, so the caller must wait for earlier writes too.
+ * - Every answer is on disk before it is sent. If `persist` is set, the caller must write `state` durably before it
+ *   sends `vote`. Even without `persist`, the caller must wait for earlier writes, because the answer may repeat a vote
+ *   that is still being written.
  */
 
 import type { AcceptedValue, Ballot, Vote } from '../wire/control-frames.ts'

@@ -12,8 +12,8 @@ import type { PartitionAt, TopologyChange } from '../topology/changes.ts'
 import type { Topology } from '../topology/topology.ts'
 
 /**
- * How long the topology changes that are part of copying a partition may wait to be committed together. The delay grows
- * with the number of partitions, up to a maximum.
+ * Copying a partition takes several topology changes. These constants set how long such a change may wait to be batched
+ * with others. The delay grows with the number of partitions, up to a maximum.
  */
 const STEP_PAUSE_PER_PARTITION_MS = 0.2
 const STEP_PAUSE_MAX_MS = 200
@@ -30,19 +30,19 @@ const HANDOVER_PAUSE_MAX_MS = 40
  */
 export function pauseMs(topology: Topology, change: TopologyChange): number {
   const { length } = topology.partitions
-  // Delay a change of primary only if the current replicas are known to have all acknowledged writes (`isSettled`).
-  // Otherwise the change is part of a failover, which ends an outage and must not wait.
+  // Delay a change of primary only if it is a planned handover, where the replicas are known to hold every acknowledged
+  // write (`isSettled`). Any other change of primary is part of a failover, and must not wait.
   if (change.kind === 'PrimaryMoved' && change.moves.every((move) => isSettled(topology, move)))
     return Math.min(HANDOVER_PAUSE_MAX_MS, HANDOVER_PAUSE_PER_PARTITION_MS * length)
   return isStep(change) ? Math.min(STEP_PAUSE_MAX_MS, STEP_PAUSE_PER_PARTITION_MS * length) : 0
 }
 
 /**
- * Returns whether the nodes may apply the change at different times instead of all at once. Such a change must not be
- * urgent, and requests that reach a node before it has applied the change must be retried.
+ * Returns whether the nodes may apply the change at different times instead of all at once. A change qualifies if it is
+ * not urgent, and if requests that reach a lagging node are simply retried.
  *
- * A handover of the primary role does not qualify, because the partition is unavailable from when the old primary
- * applies the change until the new primary does.
+ * A handover of the primary role does not qualify. The partition would be unavailable while the old primary has applied
+ * the change and the new primary has not.
  */
 export function canApplyGradually(change: TopologyChange): boolean {
   return change.kind === 'RingChanged' || isStep(change)

@@ -33,7 +33,7 @@ const SLOT_KEY = 'register/slot'
 const TRIAL_KEY = 'node/trial'
 const CHANGE_PREFIX = 'register/change/'
 const FORMAT = 1
-/** The maximum number of deltas that are stored before a full record is written again. */
+/** The maximum number of topology deltas that are stored before the whole topology is written again. */
 const CHANGES_MAX = 64
 /** Epochs in keys are zero-padded to this many digits, so that the keys sort in epoch order. */
 const EPOCH_DIGITS = 16
@@ -47,7 +47,7 @@ export class ConsensusStore {
   readonly #pending = new Map<string, DurableChange>()
   /** The most recently saved topology, against which the next delta is computed. */
   #last: Topology | undefined
-  /** The keys of the deltas that were saved since the last full record. */
+  /** The keys of the deltas that were saved since the whole topology was last written. */
   #changes: string[]
   /** Whether the next write must be synced, because an earlier synced write failed. */
   #owesSync = false
@@ -129,17 +129,19 @@ export class ConsensusStore {
   }
 
   /**
-   * Marks the deltas up to `epoch` for removal, because the full record now includes them. The next write removes them.
+   * Schedules the removal of the deltas up to `epoch`, which are obsolete now that the whole topology has been stored.
+   * The next write removes them.
    */
   async #dropChanges(epoch: number): Promise<void> {
-    // Ignore a failure to list the old deltas. They do no harm, and are removed after the next full record.
+    // Ignore a failure to list the old deltas. They do no harm, and are removed the next time that the whole topology
+    // is written.
     const kept = await this.#store.entries(CHANGE_PREFIX).catch(() => [])
     for (const [key] of kept) if (key <= changeKey(epoch)) this.#pending.set(key, { key, value: undefined })
   }
 
   /**
-   * Encodes the topology as a delta against the previously saved topology. Returns undefined if a full record must be
-   * written.
+   * Encodes the topology as a delta against the previously saved topology. Returns undefined if the whole topology must
+   * be written instead.
    */
   #changeTo(topology: Topology): DurableChange | undefined {
     const last = this.#last

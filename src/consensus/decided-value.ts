@@ -41,9 +41,9 @@ export function draftValue(
   hash: (record: Topology) => string = (record) => new RecordHasher().hash(record),
 ): Draft {
   const first = changes.slice(0, CHANGE_LIST_MAX)
-  // Filter out the voter removals that `mayLoseVote` forbids, before they are proposed. This check cannot be in
-  // `applyChange`: nodes of earlier releases may commit such a removal, and every node must then apply it to reach the
-  // same topology.
+  // Do not propose a voter's removal if too few voters would remain (`mayLoseVote`). This check cannot be in
+  // `applyChange`, because a node of an earlier release may still commit such a removal, and all nodes must apply what
+  // is committed.
   const refused: TopologyChange[] = first.filter(
     (change) => change.kind === 'VoterRemoved' && !mayLoseVote(topology, change),
   )
@@ -63,8 +63,8 @@ export function draftValue(
 }
 
 /**
- * Returns whether the change would be refused even without the other changes of its commit. If not, the change only
- * conflicts with one of those changes, and is tried again after the commit.
+ * Returns whether `topology` refuses the change when it is applied alone. A change that is valid alone but conflicts
+ * with another change in the same commit is retried after that commit.
  */
 function isRefusedAlone(topology: Topology, change: TopologyChange): boolean {
   return isRefused(applyChange(topology, change))

@@ -25,7 +25,7 @@ interface Proposal {
   readonly untilMs: number
   /** The time at which the proposal is next sent. */
   dueMs: number
-  /** Extra time that the proposal may take to be decided before it is resent. */
+  /** Extra time to wait for a decision before the proposal is sent to another voter. */
   readonly patienceMs: number
   attempts: number
   readonly ended: ((end: ProposalEnd) => void)[]

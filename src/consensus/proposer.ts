@@ -45,10 +45,7 @@ export class Proposer {
   /** Whether a voter has promised a higher ballot to another proposer. */
   #contested = false
   #answered = new Set<string>()
-  /**
-   * Among the previously accepted values that the voters have reported in their promises, the value with the highest
-   * ballot.
-   */
+  /** The accepted value with the highest ballot that any voter has reported in its promise. */
   #found: AcceptedValue | undefined
   #value: Uint8Array | undefined
 
@@ -123,7 +120,8 @@ export class Proposer {
         this.#contested = true
         return undefined
       default:
-        // The voter is at an earlier or later epoch than this node. The caller handles the catch-up.
+        // Ignore the vote, because the voter is at an earlier or later epoch than this node. The caller brings the
+        // lagging node up to date.
         return undefined
     }
   }

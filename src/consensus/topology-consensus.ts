@@ -71,8 +71,8 @@ export class TopologyConsensus {
   #diskRetry: Timer | undefined
   #patience: Timer | undefined
   /**
-   * The delay for which the `#patience` timer is set, counted from the latest commit. That timer postpones the next
-   * proposal, so that more changes can be batched into it.
+   * The delay of the `#patience` timer, counted from the latest commit. The timer postpones the next proposal, so that
+   * more changes can be batched together.
    */
   #patienceMs = 0
   #adoptedMs = Number.NEGATIVE_INFINITY
@@ -102,8 +102,8 @@ export class TopologyConsensus {
   }
 
   /**
-   * The next topology record, if this voter has accepted a value for it. Other nodes may already know that the value is
-   * decided.
+   * The topology that results from the value that this voter has accepted for the next epoch, if any. That topology may
+   * already be in effect on other nodes.
    */
   get acceptedRecord(): Topology | undefined {
     const { accepted } = this.#acceptor.state
@@ -154,7 +154,7 @@ export class TopologyConsensus {
     }
   }
 
-  /** Sends the current message again to a voter that may have missed it. */
+  /** Resends the proposer's current `prepare` or `accept` message to a voter that may have missed it. */
   repeat(voter: string): void {
     const step = this.#proposer?.current()
     if (step?.kind === 'prepare' || step?.kind === 'accept') this.#send(voter, step)
@@ -169,8 +169,8 @@ export class TopologyConsensus {
       this.#agenda.set(changeKey(change), change)
       if (topology !== undefined) leastMs = Math.min(leastMs, pauseMs(topology, change))
     }
-    // If the next proposal is being delayed to batch changes, reschedule it only if a new change needs a shorter delay.
-    // This is rare during a rebalance, where most new changes can wait as long as the queued changes.
+    // Schedule a proposal. If a batching timer is already running, reschedule only if a new change cannot wait that
+    // long. During a rebalance, this leaves the timer alone for most changes.
     if (this.#patience === undefined || leastMs < this.#patienceMs) this.#schedule()
   }
 
@@ -243,7 +243,8 @@ export class TopologyConsensus {
 
   /**
    * Starts a proposer for the next epoch, unless a proposer is already running.
-   * @param completing whether to start even without a pending change, in order to complete an accepted value
+   * @param completing whether to start even without a pending change, so that a value which this voter has already
+   * accepted gets decided
    */
   #begin(completing: boolean): void {
     const { topologyLog: chain } = this.#ports

@@ -79,7 +79,7 @@ export class TopologyLog {
     return this.#last
   }
 
-  /** Returns the hash of a topology record that succeeds the current record. */
+  /** Returns the hash of a topology for a later epoch than the current one. */
   hashOf(topology: Topology): string {
     return this.#hasher.hash(topology)
   }
