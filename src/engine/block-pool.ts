@@ -77,8 +77,8 @@ export class BlockPool<B extends Buffered> implements BufferSource<Block<B>> {
   }
 
   /**
-   * Stops allocating from the slab. `isSurplus` is then true for the slab's used blocks, so compaction moves them to
-   * other slabs.
+   * Stops allocating from the slab, so that it can be emptied. Compaction then moves the slab's used blocks to other
+   * slabs (see `isSurplus`).
    */
   retire(slab: Slab<B>): void {
     if (slab.at === Number.POSITIVE_INFINITY) return

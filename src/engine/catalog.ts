@@ -20,8 +20,8 @@ export class Catalog {
   /** The partitions, indexed by slot. A discarded partition keeps its slot until its entries are removed. */
   readonly partitions: (Partition | undefined)[] = []
   /**
-   * Whether any partition ever had an entry with a grace period, an invalidated tag or a pending clear. While this is
-   * false, reads check only the expiry time.
+   * Whether any partition ever had an entry with a grace period, an invalidated tag or an unfinished clear operation.
+   * While this is false, reads check only the expiry time.
    */
   mayBeStale = false
   readonly #log: MemoryLog
@@ -75,12 +75,18 @@ export class Catalog {
     this.#partitionByNumber[partition] = added
   }
 
-  /** Unregisters the partition's number, so that the number can be added again. The slot stays in use. */
+  /**
+   * Unregisters the partition, so that a new partition with the same number can be added. The old partition keeps its
+   * place in `partitions` until `freeSlot` is called.
+   */
   unregisterPartition(p: Partition): void {
     this.#partitionByNumber[p.number] = undefined
   }
 
-  /** Releases the partition's slot for reuse. No record may refer to the slot any more. */
+  /**
+   * Releases the partition's slot (its index in `partitions`) for reuse. The caller must have removed all entries of
+   * the partition.
+   */
   freeSlot(p: Partition): void {
     this.partitions[p.slot] = undefined
     this.#freeSlots.push(p.slot)

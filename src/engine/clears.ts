@@ -65,14 +65,15 @@ export class Clears {
     return isAll ? this.#catalog.region(clear.regionId).storedEntries(p.slot) : 0
   }
 
-  /** Returns the partition's unfinished clears, oldest first. */
+  /** Returns the partition's unfinished clear operations, oldest first. */
   pending(partition: number): readonly PendingClear[] {
     return this.#catalog.partition(partition).invalidations?.clears ?? NO_CLEARS
   }
 
   /**
-   * Scans about `entriesMax` entries, starting at `hash`, for entries that the clear covers.
-   * @returns the scanned hash range if it contains such entries, and otherwise an empty range at the end of the scan
+   * Searches for entries that a clear operation must remove. One call examines about `entriesMax` entries, starting at
+   * the key hash `hash`.
+   * @returns the examined range of hashes. If the range holds nothing to remove, `fromHash` is set to `nextHash`.
    */
   find(
     partition: number,
@@ -93,8 +94,8 @@ export class Clears {
   }
 
   /**
-   * Removes the entries that the clear covers in the hash range [fromHash, nextHash). If `nextHash` is HASH_END, the
-   * oldest pending clear is finished.
+   * Carries out a clear operation for the key hashes in [fromHash, nextHash). If `nextHash` is HASH_END, this call also
+   * marks the oldest pending clear operation as finished.
    * @returns the number of removed entries
    */
   remove(partition: number, clear: PendingClear, fromHash: number, nextHash: number): number {

@@ -115,12 +115,14 @@ export class Engine extends EntryReader {
   /** The regions whose eviction policy is being changed. */
   readonly #changing: Set<Region> = new Set()
   /**
-   * Whether a value keeps its version when only the entry's expiry changes. The entry itself always gets a new version.
-   * False until all nodes of the cluster support this feature.
+   * Whether the engine tracks a value's version separately from its entry's version. Changing only the expiry then
+   * gives the entry a new version, but not the value. The flag is false until all nodes of the cluster support this
+   * feature.
    */
   keepsValueVersions = false
   /**
-   * The size of a large value for which the node is freeing memory. Reset to 0 once a value of that size is allocated.
+   * The size of a large value that is waiting for the node to free memory. The field is reset to 0 once a value of that
+   * size is allocated.
    */
   awaitedValueBytes = 0
 
@@ -280,8 +282,8 @@ export class Engine extends EntryReader {
   }
 
   /**
-   * Runs one bounded step of updating the eviction, expiry and tag indexes. A partition's entries are added to them
-   * after this node becomes its primary, and removed after this node stops being its primary.
+   * Runs one bounded step of updating the eviction, expiry and tag indexes. These indexes cover only the partitions of
+   * which this node is primary, so they must be updated whenever the node gains or loses that role.
    * @returns whether work remains
    */
   buildIndexes(): boolean {
@@ -322,7 +324,10 @@ export class Engine extends EntryReader {
     return e === NIL ? NO_ENTRY : e
   }
 
-  /** Reports a read of the entry to the eviction policy. Does nothing if the entry is not in an eviction order. */
+  /**
+   * Reports a read of the entry to the eviction policy. Does nothing if the policy does not track the entry, as on a
+   * follower.
+   */
   touch(e: EntryIndex): void {
     const slots = this.log.field(e, RECORD_SLOTS)
     if (!(this.catalog.partitions[slots >>> 16] as Partition).primary || this.table.next(e) === UNLINKED)
@@ -334,7 +339,8 @@ export class Engine extends EntryReader {
   // The following methods write and remove entries.
 
   /**
-   * Stores the draft. An existing entry with the same key is overwritten and keeps its entry number.
+   * Stores the entry that `draft` describes. An existing entry with the same key is overwritten and keeps its entry
+   * number.
    * @throws CacheError OVERLOADED if there is not enough memory, in which case nothing has changed
    */
   put(draft: EntryDraft): EntryIndex {
@@ -394,8 +400,9 @@ export class Engine extends EntryReader {
   }
 
   /**
-   * Returns the id of the region that has the most bytes in primary partitions, among the regions that match
-   * `isBudgeted` and `isWanted`. Returns undefined if all these regions are empty.
+   * Returns the id of the largest evictable region that `isWanted` accepts, or undefined if all such regions are empty.
+   * Only the bytes in this node's primary partitions count.
+   * @param isBudgeted true to consider only regions with a size limit, and false to consider only regions without one
    */
   fullestRegion(isBudgeted: boolean, isWanted: (regionId: number) => boolean): number | undefined {
     let fullest: Region | undefined
@@ -444,9 +451,9 @@ export class Engine extends EntryReader {
   }
 
   /**
-   * Collects entries from the page of the key index that covers `hash`. `into` receives the entries with that hash or a
-   * higher hash. Pages are ordered by hash, so repeated calls scan the whole partition.
-   * @returns the first hash after the page, or 2^32 after the last page
+   * Collects the next batch of a partition's entries, for a scan in the order of key hashes. `into` receives the
+   * entries from `hash` to the end of one index page.
+   * @returns the hash at which the scan continues, or 2^32 after the last page
    */
   collectFrom(partition: number, hash: number, into: EntryIndex[]): number {
     return this.index.collectFrom(this.catalog.partition(partition).directory, hash, into)

@@ -27,16 +27,17 @@ export class EntryDraft {
   /** The sequence number of the entry's version, which must be below 2^48. */
   versionSequence = 0
   /**
-   * `valueEpoch` and `valueSequence` are the version at which the value was written, if a later change of the expiry
-   * gave the entry a newer version. An epoch of 0 means that the value has the same version as the entry.
+   * The version that the entry had when its value was written. This differs from the entry's current version if the
+   * expiry has been changed since. A `valueEpoch` of 0 means that the two versions are the same.
    */
   valueEpoch = 0
   valueSequence = 0
   /** The creation time. All times here are whole milliseconds since the Unix epoch, below 2^48. */
   createdAtMs = 0
   /**
-   * The logical timestamp of the latest tag invalidation that the primary knew when it wrote the entry. Only
-   * invalidations with a higher timestamp affect the entry, and 0 precedes all of them (invalidation-stamps.ts).
+   * A logical timestamp that orders this write relative to tag invalidations (invalidation-stamps.ts). Only
+   * invalidations with a higher timestamp affect the entry. The primary sets it to the timestamp of the latest
+   * invalidation that it knows, or to 0 if there is none.
    */
   stamp = 0
   /** The expiry time, or 0 if the entry never expires. */

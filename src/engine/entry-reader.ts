@@ -37,8 +37,8 @@ import {
 import { isClearedBy, type PendingClear } from './tag-invalidations.ts'
 
 /**
- * The memory that an entry needs besides its record: its table row and its share of the key index. This overhead counts
- * towards budgets.
+ * The memory that an entry needs outside the log: its row in the entry table and its share of the key index. This
+ * overhead counts towards the region's size limit.
  */
 const ENTRY_OVERHEAD_BYTES = 24
 /**
@@ -211,7 +211,7 @@ export class EntryReader {
   }
 
   /**
-   * Returns the logical timestamp of the latest tag invalidation that the primary knew when it wrote the value
+   * Returns the logical timestamp of the entry's write. Only tag invalidations with a higher timestamp affect the entry
    * (invalidation-stamps.ts).
    */
   stamp(e: EntryIndex): number {
@@ -321,7 +321,10 @@ export class EntryReader {
   }
 }
 
-/** Returns the bytes that the entry whose record starts at word `at` counts towards budgets. */
+/**
+ * Returns an entry's size in bytes, as counted towards its region's size limit. The entry's log record starts at
+ * `words[at]`.
+ */
 export function recordCost(largeValues: LargeValues, words: Uint32Array, at: number): number {
   const cost = recordWords(words, at) * 4 + ENTRY_OVERHEAD_BYTES
   if (!((words[at + RECORD_LENGTHS] as number) & FLAG_LARGE)) return cost

@@ -27,7 +27,10 @@ export type EntryIndex = number
 export const NIL = 0
 /** The location of an entry that does not exist. */
 export const NO_LOCATION: number = 0xffff_ffff
-/** The width of an entry number. The key index uses the other 5 bits of a word for part of the key's hash. */
+/**
+ * The number of bits in an entry number. The key index stores part of the key's hash in the remaining 5 bits of a
+ * 32-bit word.
+ */
 export const ENTRY_BITS = 27
 export const ENTRIES_MAX: number = 2 ** ENTRY_BITS - 1
 
@@ -51,7 +54,10 @@ interface ExpiryChunk {
 }
 
 interface ValueVersionChunk {
-  /** The epoch of each value's version, or 0 if the value has the same version as its entry. */
+  /**
+   * The epoch of the version at which each entry's value was written, or 0 if that is still the entry's current
+   * version.
+   */
   readonly epochs: Uint32Array
   readonly sequences: Float64Array
 }
@@ -182,7 +188,10 @@ export class EntryTable {
     }
   }
 
-  /** Returns the epoch of the value's version, or 0 if the value has the same version as its entry. */
+  /**
+   * Returns the epoch of the version at which the entry's value was written, or 0 if that is still the entry's current
+   * version.
+   */
   valueEpoch(e: EntryIndex): number {
     const chunk = this.#valueVersions[e >>> CHUNK_SHIFT]
     return chunk === undefined ? 0 : (chunk.epochs[e & CHUNK_MASK] as number)

@@ -198,7 +198,10 @@ export class EntryWriter {
       this.#largeValues.release(largeIndexOf(words, at))
   }
 
-  /** Removes the old value of `e` from all statistics and gives `e` a record of `count` words. */
+  /**
+   * Prepares entry `e` for a new value. Subtracts the old value from all statistics, and provides `count` words of log
+   * space for the new value.
+   */
   #replace(p: Partition, region: Region, e: EntryIndex, count: number): void {
     const location = this.#table.location(e)
     const words = this.#log.wordsAt(location)
@@ -242,7 +245,10 @@ export class EntryWriter {
   }
 }
 
-/** Adds the record at `at` to its partition's digest, or removes it. */
+/**
+ * XORs an entry into its partition's digest, which adds the entry or removes it again. The entry's log record starts at
+ * `words[at]`.
+ */
 function toggle(p: Partition, hash: number, words: Uint32Array, at: number): void {
   toggleDigest(
     p.digest,
@@ -251,6 +257,6 @@ function toggle(p: Partition, hash: number, words: Uint32Array, at: number): voi
     words[at + RECORD_SEQUENCE] as number,
     (words[at + RECORD_HIGHS] as number) & 0xffff,
   )
-  // Watchers are notified here because every change to a partition also changes its digest.
+  // Notify the partition's watchers here, because every change to an entry passes through this digest update.
   if (p.watchers !== undefined) for (const watcher of p.watchers) watcher.changed(hash)
 }

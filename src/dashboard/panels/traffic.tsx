@@ -17,7 +17,7 @@ import { Chart, type ChartProps } from '../parts/chart.tsx'
 import { Gaps, Meter, Panel, Swatch, Table } from '../parts/elements.tsx'
 
 const RANGES_MS = [5 * 60_000, 15 * 60_000, HISTORY_STEPS * STEP_MS]
-/** The number of newest history steps that each poll fetches again, because slow nodes may add their data late. */
+/** Each poll fetches this many of the newest data points again, because slow nodes may add their data late. */
 const OVERLAP_STEPS = 3
 
 type Figure = (load: RegionLoad) => number | null
@@ -157,8 +157,8 @@ export function Traffic({ overview: { regions } }: { overview: Overview }): JSX.
 }
 
 /**
- * Fetches only the new time steps and appends them to the known history. An open page therefore keeps the data that a
- * node reported before it died.
+ * Fetches only the new data points and appends them to the known history. Old points are not reloaded, so an open page
+ * keeps showing the past traffic of a node that has since died.
  */
 async function extend(known: History | undefined, regions: readonly string[]): Promise<Polled<History>> {
   const kept = known?.steps.slice(0, -OVERLAP_STEPS) ?? []

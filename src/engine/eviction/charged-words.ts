@@ -1,7 +1,7 @@
 import type { MemoryAccount } from '../../kernel/memory-account.ts'
 
 export const NO_WORDS: Uint32Array = new Uint32Array(0)
-/** The number of new entries after which an eviction policy retries a failed memory allocation. */
+/** If an eviction policy fails to allocate memory, it tries again after this many new entries. */
 export const RETRY_ENTRIES = 1024
 
 /**

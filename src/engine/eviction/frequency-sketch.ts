@@ -28,7 +28,10 @@ export class FrequencySketch {
   #hasAged = false
   #uses = 0
   #usesMax = 0
-  /** The words below this index are still to be halved. */
+  /**
+   * The progress of the incremental halving of all counters. The counters in the words below this index have not been
+   * halved yet.
+   */
   #unhalvedWords = 0
 
   constructor(memory: MemoryAccount) {
