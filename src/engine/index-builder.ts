@@ -32,7 +32,9 @@ export interface IndexBuilderParts {
   readonly reader: EntryReader
 }
 
-/** The number of entries that one slice of work visits. A slice may exceed this number by one page of the key index. */
+/**
+ * The number of entries that one step of reindexing visits. A step may exceed this number by one page of the key index.
+ */
 export const LINKED_PER_SLICE: number = 2048
 /**
  * A search for an eviction victim skips entries of partitions for which this node is no longer primary. One search
@@ -50,8 +52,8 @@ export class IndexBuilder {
   /** The partitions that are reindexed first, because a caller is waiting for their indexes. */
   readonly #urgent = new Set<Partition>()
   /**
-   * Whether `victim` has already indexed a batch of entries since the last call of `proceed`. The flag limits `victim`
-   * to one such batch between two calls.
+   * Whether a search for an eviction victim has already indexed a batch of entries itself. Only one such extra batch is
+   * allowed between two regular indexing steps (`proceed`).
    */
   #hasVictimLinked = false
 
@@ -83,7 +85,7 @@ export class IndexBuilder {
     if (this.#walks.has(p)) this.#urgent.add(p)
   }
 
-  /** Runs the slice of work for one event-loop turn. Returns whether work remains. */
+  /** Runs one event-loop turn's share of the reindexing. Returns whether work remains. */
   proceed(): boolean {
     this.#hasVictimLinked = false
     this.slice()
@@ -108,8 +110,8 @@ export class IndexBuilder {
   /** Returns the entry that the region's policy would evict next from this node's primary partitions, or NIL. */
   victim(region: Region, helps: IsUsefulVictim | undefined): EntryIndex {
     if (!this.isIdle && !region.hasInherited && !this.#hasVictimLinked) {
-      // After a takeover, first add some of the existing entries to the eviction order. Otherwise the policy might have
-      // only the newest entries to choose from.
+      // This node has just become primary, so first add some of the existing entries to the eviction policy. Otherwise
+      // the policy might know only newly written entries, and would evict those.
       this.#hasVictimLinked = true
       this.slice((p) => p.primary && region.storedEntries(p.slot) > 0)
     }
@@ -184,7 +186,8 @@ export class IndexBuilder {
       sequences[i] = reader.versionSequence(entries[i] as number)
       order[i] = i
     }
-    // The entries of a batch share a version. Breaking ties by hash gives them the same order on every node.
+    // Sort the entries by version. Entries that were written in one batch share a version, so break ties by key hash to
+    // get the same order on every node.
     order.sort(
       (a, b) =>
         (epochs[a] as number) - (epochs[b] as number) ||

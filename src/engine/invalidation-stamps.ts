@@ -1,18 +1,18 @@
 /**
- * Records when each tag was last invalidated. The table handles the cases that a partition's log cannot decide: loads
- * in progress, and reads that name tags which the entry does not carry (docs/internals/replication/tags.md,
- * "Invalidation stamps").
+ * Records when each tag was last invalidated. A partition's log invalidates only stored entries that carry the tag.
+ * This table covers the remaining cases: values that are still being loaded, and reads that name tags which the entry
+ * does not carry (docs/internals/replication/tags.md, "Invalidation stamps").
  *
- * When a tag is invalidated, the node gives it an *invalidation stamp* higher than all stamps that the node knows. Each
- * entry has a *write stamp*: the highest invalidation stamp that its primary knew at the time of the write. An entry
- * counts as invalidated if the tag's invalidation stamp is above the entry's write stamp. The stamps are Lamport
- * timestamps, so no clock times are compared.
+ * Times are Lamport timestamps, called stamps, so no clocks are compared. When a tag is invalidated, the node gives it
+ * an *invalidation stamp* higher than all stamps that the node knows. Each entry has a *write stamp*: the highest
+ * invalidation stamp that its primary knew at the time of the write. An entry counts as invalidated if the tag's
+ * invalidation stamp is above the entry's write stamp.
  *
  * Invariants:
  * - `highest` is at least as high as every invalidation stamp and every write stamp that this node holds.
- * - The table's verdict on a tag only gets stricter. A full bucket evicts its lowest invalidation stamp into a *floor*,
- *   which applies to all tags of the bucket. A valid entry may therefore be read as a miss, but an invalidated entry is
- *   never returned (R122).
+ * - An invalidation is never forgotten. When a full hash bucket drops its oldest row, that row's stamp becomes the
+ *   bucket's *floor*, which applies to all tags of the bucket. A valid entry may therefore be read as a miss, but an
+ *   invalidated entry is never returned (R122).
  * - Tables are merged by taking the maximum, so merges can happen in any order and any number of times.
  *
  * The table takes 28 bytes per row and at most 7 MiB. It doubles in size when a bucket is full.
@@ -28,7 +28,7 @@ import { Freshness } from './freshness.ts'
 
 /** The exclusive upper bound of stamps, the logical timestamps that order writes and tag invalidations. */
 export const STAMP_END: number = 2 ** 48
-/** The value of `since` that makes `sections` encode all rows instead of only the recent changes. */
+/** Pass this value to the method `sections` to encode the whole table instead of only its recent changes. */
 export const WHOLE_TABLE = -1
 
 /** Restricts a tag invalidation to the keys that begin with `bytes` (if `isPrefix`), or to the single key `bytes`. */
@@ -65,18 +65,19 @@ export class InvalidationStamps {
   #bucketBits = 0
   #hashes = new Uint32Array(0)
   /**
-   * The rows, with `COLUMNS` numbers each. A row can be reused if its LAST column does not exceed its bucket's value in
-   * `#floors`.
+   * The rows, with `COLUMNS` numbers each. A row can be reused once its latest invalidation (LAST) is covered by the
+   * bucket-wide invalidation in `#floors`.
    */
   #rows = new Float64Array(0)
   /**
-   * One logical timestamp per bucket, at which all tags of the bucket count as invalidated. This timestamp covers the
-   * rows that a full bucket has dropped. The array is empty until the table reaches its maximum size.
+   * The logical timestamp of a bucket-wide invalidation, for each hash bucket. When a full bucket drops a tag's row,
+   * that tag's invalidation is applied to all tags of the bucket, so that it is not lost. The array is empty until the
+   * table reaches its maximum size.
    */
   #floors = new Float64Array(0)
   /**
-   * The lengths, in bytes, of all key prefixes to which an invalidation was ever restricted. A read looks up its key's
-   * prefix of each length.
+   * The lengths, in bytes, of all key prefixes to which an invalidation was ever restricted. To find the invalidations
+   * that apply to a key, a read cuts the key to each of these lengths and looks up the result.
    */
   readonly #scopeLengths = new Set<number>()
   /** The hashes of the most recently changed rows, in the order of the changes. */
@@ -103,7 +104,10 @@ export class InvalidationStamps {
     return this.#highest
   }
 
-  /** The number of changes so far. Passing this number to `sections` later selects the changes made in between. */
+  /**
+   * The number of changes to the table so far. Pass this number to the method `sections` later to encode only the rows
+   * that have changed since.
+   */
   get changes(): number {
     return this.#changes
   }
@@ -133,8 +137,8 @@ export class InvalidationStamps {
   ): void {
     const stamp = this.#highest + 1
     const scopeHashes = scopes?.map(({ bytes, isPrefix }) => {
-      // Treat an exact key as a prefix whose length is one byte more than the key's. Longer keys that begin with the
-      // same bytes then hash differently and do not match.
+      // For an exact key, use a length of one byte more than the key has. The hash of any longer key then includes an
+      // extra byte, so only the exact key matches.
       const length = isPrefix ? bytes.length : bytes.length + 1
       this.#scopeLengths.add(length)
       return this.#scopeHash(length, bytes, 0, bytes.length)
@@ -182,14 +186,16 @@ export class InvalidationStamps {
   }
 
   /**
-   * Encodes the rows that changed after position `since`, in sections that `merge` reads. Each section is valid only
-   * until the next section is requested. With WHOLE_TABLE, the table may change between sections.
+   * Encodes the table's rows for another node, in chunks (sections) that `merge` reads. Each chunk is valid only until
+   * the next chunk is requested.
    *
    * ```
    * section := count:varint scopeLength:varint* row*
    * row     := hash:u32 floor:varint last:varint gone:varint staleMs:varint
    * ```
    * The end of the stale period is sent as a duration, because the clocks of nodes differ.
+   * @param since an earlier value of `changes`, which selects the rows that have changed since. WHOLE_TABLE selects all
+   * rows, and allows the table to change between chunks.
    */
   *sections(since: number, nowMs: () => number): Generator<Uint8Array> {
     const journalStart = this.#changes - this.#journal.length
@@ -208,9 +214,9 @@ export class InvalidationStamps {
   }
 
   /**
-   * Merges a section of another table into this table.
-   * @param ageMs how long ago the section was encoded
-   * @throws CacheError PROTOCOL_ERROR if the section is malformed
+   * Merges a chunk of rows from another table into this table. The method `sections` produces such chunks.
+   * @param ageMs how long ago the chunk was encoded
+   * @throws CacheError PROTOCOL_ERROR if the chunk is malformed
    */
   merge(r: ByteReader, nowMs: number, ageMs = 0): void {
     for (let left = r.varint(); left > 0; left--) {
@@ -254,7 +260,8 @@ export class InvalidationStamps {
     const newGone = Math.max(ownGone, endMs <= nowMs ? last : gone)
     const ownEndMs = ownLast > newGone ? this.#column(row, END) : NEVER
     const otherEndMs = last > newGone ? endMs : NEVER
-    // A row has one end time for all stale entries of the tag, so keep the earliest end time (R128).
+    // Two invalidations of the tag may allow stale reads until different times. The row can store only one time, so
+    // keep the earlier one (R128).
     const newEndMs = this.#endsEarliest ? Math.min(ownEndMs, otherEndMs) : otherEndMs
     if (last <= ownLast && newGone === ownGone && newEndMs === ownEndMs) return isHigherFloor
     if (row < 0) row = this.#freeRow(hash)
@@ -266,7 +273,8 @@ export class InvalidationStamps {
   }
 
   /**
-   * Returns a logical timestamp for the tag. Entries written before that timestamp cannot be read, not even as stale.
+   * Returns the logical timestamp of the tag's latest invalidation that does not allow stale reads now. Entries written
+   * before that timestamp cannot be read at all.
    */
   #gone(hash: number, row: number, nowMs: number): number {
     return Math.max(this.#floor(hash), this.#column(row, this.#column(row, END) <= nowMs ? LAST : GONE))
@@ -348,8 +356,8 @@ export class InvalidationStamps {
       const hashes: number[] = []
       for (let row = first; row < first + WAYS; row++)
         if (this.#column(row, LAST) > floor) hashes.push(this.#hashes[row] as number)
-      // A bucket's value in `#floors` is transmitted only inside rows, so add a placeholder row if the bucket has such
-      // a value but no rows.
+      // Add a placeholder row if the bucket has a bucket-wide invalidation (`floor`) but no rows. That invalidation is
+      // encoded only as a field of a row, so other nodes would otherwise not receive it.
       if (hashes.length === 0 && floor > 0) hashes.push(from)
       from += HASHES / 2 ** this.#bucketBits
       yield* hashes

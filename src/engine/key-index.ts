@@ -163,7 +163,8 @@ export class KeyIndex {
       invariant(steps < SLOTS, 'an entry is missing from its index page')
       if (++hole === SLOTS) hole = 0
     }
-    // Shift back the entries that linear probing would no longer find across the emptied slot.
+    // Close the gap by shifting later entries back. Linear probing stops at an empty slot, so it would otherwise miss
+    // those entries.
     for (let slot = hole; ; ) {
       if (++slot === SLOTS) slot = 0
       const moved = chunk[base + slot] as number
@@ -207,7 +208,7 @@ export class KeyIndex {
   }
 
   /**
-   * Collects entries from the page that covers `hash`. `into` receives the entries with that hash or a higher hash.
+   * Appends to `into` the entries from `hash` to the end of the index page that covers `hash`.
    * @returns the first hash after the page, or 2^32 after the last page
    */
   collectFrom(directory: Directory, hash: number, into: EntryIndex[]): number {
@@ -292,7 +293,8 @@ export class KeyIndex {
     if ((this.#head(page) >>> COUNT_SHIFT) + (buddyHead >>> COUNT_SHIFT) > MERGED_ENTRIES_MAX) return
     const ofPage = this.#drain(page, depth - 1)
     for (let i = 0; i < ofPage; i++) {
-      // Entries of both pages are inserted again, since their slots depend on the depth.
+      // Reinsert the entries of both pages, because merging shortens the page's hash prefix, which changes the slot of
+      // each entry.
       const e = this.#split[i] as number
       this.#insert(page, this.#table.hash(e), e)
     }

@@ -26,7 +26,7 @@ const TAIL_BYTES = 1 << TAIL_SHIFT
  * allocated, compaction begins as soon as they exceed one segment.
  */
 const FREE_SHARE_MAX = 1 / 32
-/** The cost of examining one block, in bytes charged against the work limit of a compaction slice. */
+/** Examining one block counts as this many bytes towards the work limit of a compaction step. */
 const VISIT_BYTES = 64
 const PAGE_BYTES = 4096
 
@@ -121,7 +121,7 @@ export class LargeValues {
     const tail: TailBlock[] = []
     const value = new LargeValue(totalBytes, full, tail, () => this.#free(full, tail))
     let rest = totalBytes
-    // A remainder of more than seven eighths of a 64 KiB block gets a whole block.
+    // Allocate 64 KiB blocks until the rest of the value fits into at most seven 8 KiB blocks.
     while (rest > BLOCK_BYTES - TAIL_BYTES) {
       const block = this.#full.take()
       if (block === undefined) throw this.#refuse(full, tail)
@@ -288,8 +288,8 @@ export class LargeValue {
 }
 
 /**
- * Writes to each memory page of the segment. The kernel counts a page as resident only once it is written, so
- * measurements of the process would otherwise treat the memory of values that are still arriving as free.
+ * Writes to each memory page of the segment, so that the kernel counts the segment as resident at once. Otherwise
+ * memory that is reserved for a value still being received would be measured as free.
  */
 function makeResident({ bytes }: Segment): void {
   for (let at = 0; at < bytes.length; at += PAGE_BYTES) bytes[at] = 0

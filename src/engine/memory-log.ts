@@ -35,8 +35,8 @@ const LAST_RESORT_DEAD_SHARE = 0.03
 const NO_SEGMENT = -1
 const WORD_NUMBERS = 2 ** 32
 /**
- * An upper bound on the log words that one batch of writes needs: its records, the unused ends of their segments, and
- * the records that compaction copies meanwhile.
+ * An upper bound on the log space, in 32-bit words, that one batch of writes needs. The bound covers the new records,
+ * the unused ends of segments, and the records that compaction copies meanwhile.
  */
 const BATCH_WORDS_MAX = 2 ** 22
 
@@ -106,7 +106,7 @@ export class MemoryLog {
     return location & this.#mask
   }
 
-  /** One word of the header of the entry's record. */
+  /** Returns one 32-bit word from the header of the entry's log record. */
   field(e: EntryIndex, word: number): number {
     const location = this.#table.location(e)
     return this.wordsAt(location)[this.wordOf(location) + word] as number
@@ -115,7 +115,8 @@ export class MemoryLog {
   /** Ensures that the next append of `count` words succeeds. @throws CacheError OVERLOADED */
   prepare(count: number): void {
     if (this.#hasRoom(this.#head, count)) return
-    // The limit leaves one segment number free, so that compaction can always open a segment.
+    // Refuse to grow beyond the log's address space. One segment of that space is kept free, so that compaction can
+    // always open a segment.
     if ((this.#used + 2) * this.#segmentWords > WORD_NUMBERS) {
       throw new CacheError('OVERLOADED', 'the record log of a node holds at most 16 GiB; add nodes')
     }
@@ -132,8 +133,8 @@ export class MemoryLog {
         this.#setHead(segment)
         return
       }
-      // As a last resort, append new records to the segment into which compaction copies live records. This is allowed
-      // only while compaction has its reserved segment to continue with.
+      // As a last resort, take over the segment that compaction is filling, and append new records there. This is
+      // allowed only if compaction still has its spare segment to use instead.
       if (this.#reserve !== undefined && this.#hasRoom(this.#survivors, count)) {
         const survivors = this.#survivors
         this.#survivors = NO_SEGMENT
@@ -147,8 +148,8 @@ export class MemoryLog {
   }
 
   /**
-   * Checks that there is room for a batch of `count` entries. The caller then stores the batch inside `overdraw`, where
-   * the memory limit cannot interrupt it.
+   * Checks that there is room for a batch of `count` entries. The caller then stores the batch inside `overdraw`, which
+   * suspends the memory limit so that the batch cannot fail halfway.
    * @throws CacheError OVERLOADED
    */
   admitBatch(count: number): void {
@@ -167,7 +168,8 @@ export class MemoryLog {
   }
 
   /**
-   * Compacts until memory is no longer full. This method serves callers that must allocate even if there is no room.
+   * Tries to get back below the memory limit by compacting a few segments. Call this method for an allocation that must
+   * proceed even though memory is full.
    */
   reclaim(): void {
     for (
@@ -179,8 +181,8 @@ export class MemoryLog {
   }
 
   /**
-   * Whether enough records are dead to make emergency compaction worthwhile. With fewer dead records, a write that
-   * finds no room is refused immediately. Otherwise every write would pay for a compaction that frees almost nothing.
+   * Whether enough records are dead to make emergency compaction worthwhile. If not, a write that finds no room is
+   * refused immediately, instead of paying for a compaction that would free almost nothing.
    */
   get #isWorthCompacting(): boolean {
     return this.#deadWords() > (this.#used * LAST_RESORT_DEAD_SHARE + 1) * this.#segmentWords
@@ -266,7 +268,10 @@ export class MemoryLog {
     this.release(this.#victim * this.#segmentWords + at, count)
   }
 
-  /** Chooses the full segment with the fewest live words, if compacting it gains anything. */
+  /**
+   * Chooses the next segment to compact, which is the full segment with the least live data. Returns false if
+   * compaction would free nothing.
+   */
   #chooseVictim(): boolean {
     let best = NO_SEGMENT
     let bestLive = this.#segmentWords

@@ -20,8 +20,8 @@ const DRIFT = 1 / 1000
 export class PartitionClock {
   #offsetMs = 0
   /**
-   * The monotonic time at which the clock was last known to be correct. NaN means that the clock is only an estimate,
-   * until the primary sends a time.
+   * The monotonic time at which the partition's clock was last known to be correct. The value is NaN while the clock is
+   * only an estimate that the primary has not confirmed.
    */
   #confirmedAtMs: number = Number.NaN
 
@@ -69,8 +69,8 @@ export class PartitionClock {
   }
 
   /**
-   * Advances the clock during a takeover, when the other replicas report that the time is at least `timeMs`. A `timeMs`
-   * of 0 means that they do not know the time.
+   * Advances the clock to at least `timeMs` while this node takes over as primary. `timeMs` is the time that the other
+   * replicas report, or 0 if they do not know the time.
    */
   reach(timeMs: number, monotonicMs: number): void {
     if (timeMs === 0) return

@@ -45,7 +45,10 @@ export class PartitionTags {
     this.#memory = parts.memory
   }
 
-  /** Returns false if certainly no entry carries a tag with this hash. The check reads one word of a Bloom filter. */
+  /**
+   * Returns whether an entry of the partition may carry a tag with this hash. The check reads one word of a Bloom
+   * filter, so false positives are possible.
+   */
   mayHave(partition: number, tagHash: number): boolean {
     return this.#tags.filters.mayHave(partition, tagHash)
   }
@@ -119,10 +122,10 @@ export class PartitionTags {
 
   /**
    * Hides the entries that carry the tag and were written before the invalidation.
-   * @param settled earlier invalidations up to this sequence number are dropped, because their entries have been
-   * removed
-   * @param hasInvalidationStamp whether the node-wide `InvalidationStamps` table records this invalidation, in which
-   * case the partition's own history omits it
+   * @param settled the sequence number up to which earlier invalidations have finished removing their entries. These
+   * invalidations are dropped.
+   * @param hasInvalidationStamp whether the node-wide `InvalidationStamps` table records the time of this invalidation.
+   * If so, the partition does not record that time itself.
    */
   invalidate(
     partition: number,
@@ -164,7 +167,7 @@ export class PartitionTags {
     return this.#tags.endMs(e, p.invalidations.pending, this.#entries.graceMs(e))
   }
 
-  /** Whether the partition's history says that the tag was invalidated since the entry was created. */
+  /** Returns whether the entry's partition has recorded an invalidation of the tag since the entry was created. */
   isInvalidated(
     e: EntryIndex,
     isStaleAccepted: boolean,
@@ -184,7 +187,7 @@ export class PartitionTags {
     this.#renewing.add(p)
   }
 
-  /** Runs one slice of rebuilding the full tag filters. Returns whether work remains. */
+  /** Runs one bounded step of rebuilding the tag Bloom filters that have filled up. Returns whether work remains. */
   renewFilters(): boolean {
     let left = LINKED_PER_SLICE
     for (const p of this.#renewing) {

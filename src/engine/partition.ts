@@ -6,7 +6,8 @@ import type { TagIndex } from './tag-index.ts'
 import type { TagInvalidations } from './tag-invalidations.ts'
 
 /**
- * An observer of changes to a partition. The watcher runs in the middle of a change, so it must only record the hash.
+ * An observer of changes to a partition. The watcher is called in the middle of a change, so it must do nothing but
+ * note the changed key's hash.
  */
 export interface PartitionWatcher {
   /** Called when an entry whose key has this hash is stored, changed or removed. */
@@ -17,7 +18,9 @@ export interface PartitionWatcher {
 export class Partition {
   /** The number that identifies the partition throughout the cluster. */
   readonly number: number
-  /** The partition's index in the engine's catalog, which is stored in each record. */
+  /**
+   * The partition's index in the engine's array of partitions. Stored entries refer to their partition by this index.
+   */
   readonly slot: number
   readonly directory: Directory
   readonly digest: Uint32Array = new Uint32Array(DIGEST_BUCKETS * 2)
@@ -29,7 +32,7 @@ export class Partition {
   primary = false
   entries = 0
   bytes = 0
-  /** The part of `bytes` in regions with a budget. */
+  /** The part of `bytes` that belongs to regions that have a size limit or are never evicted. */
   budgetedBytes = 0
   /** The partition's tag invalidations, or undefined if no tag was ever invalidated. */
   invalidations: TagInvalidations | undefined = undefined

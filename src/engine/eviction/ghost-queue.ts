@@ -29,7 +29,7 @@ export class GhostQueue {
   #fitsToRetry = 0
   /** The slot that is written next. */
   #head = 0
-  /** The number of slots from the oldest slot to `#head`, including holes. */
+  /** The number of ring-buffer slots from the oldest slot to `#head`, including slots whose hash has been removed. */
   #length = 0
   #count = 0
 

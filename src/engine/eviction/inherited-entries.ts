@@ -47,13 +47,16 @@ export class InheritedEntries {
     this.#insert(list)
   }
 
-  /** Removes an entry from the list that holds it, which is either a list of inherited entries or `others`. */
+  /**
+   * Removes an entry from whichever list holds it.
+   * @param others the list of the entries that were not inherited from a previous primary
+   */
   remove(e: EntryIndex, others: EntryList): void {
     const isEnd = this.#lists.length > 0 && (this.#table.previous(e) === NIL || this.#table.next(e) === NIL)
     const list = isEnd ? this.#byEnd.get(e) : undefined
     if (list === undefined) {
-      // `others.remove` also works for an entry in the middle of an inherited list, because it then only relinks the
-      // entry's two neighbours.
+      // The entry is either in `others` or in the middle of one of `#lists`. `others.remove` handles both cases,
+      // because removing a middle entry only relinks its two neighbours.
       others.remove(e)
       return
     }

@@ -6,18 +6,18 @@ import type { IsUsefulVictim } from './policy.ts'
  * Exact LRU (least recently used): evicts the entry that has gone longest without a read or write. The policy is a FIFO
  * queue in which a read also moves the entry to the end.
  *
- * When this node takes over a partition, it inherits entries whose read times are unknown. All inherited entries count
- * as last used at the earliest such takeover, and are evicted in write order. Entries that were written long ago but
- * are still in use thus have time to be read again.
+ * When this node becomes primary of a partition, it inherits entries whose read times are unknown. These entries are
+ * treated as last used at the takeover, or at the earliest of several takeovers. Old but popular entries thus have time
+ * to be read again. Among themselves, inherited entries are evicted in write order.
  *
- * There is one exception, for a follower that is short of memory and needs certain partitions to shrink. If the normal
- * victim is outside those partitions, an older inherited entry from within them is evicted instead. Otherwise, a
- * follower that holds only inherited partitions would gain no memory until all other partitions were empty.
+ * There is one exception. A follower that is short of memory needs this node to evict from the partitions that the
+ * follower holds. If the normal victim is outside those partitions, an older inherited entry from within them is
+ * evicted instead. Otherwise the follower might gain no memory until all other partitions were empty.
  */
 export class LruPolicy extends FifoPolicy {
   /**
-   * Marks where the entries inherited from a previous primary rank in the eviction order: directly after this entry of
-   * `list`. NIL means that the inherited entries are evicted first.
+   * The last entry of `list` that is evicted before the entries inherited from a previous primary. NIL means that the
+   * inherited entries are evicted first.
    */
   #beforeInherited: EntryIndex = NIL
 

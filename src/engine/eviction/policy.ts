@@ -21,7 +21,10 @@ export interface EvictionPolicy {
    * to `inherited` in batches.
    */
   tookOver?(): void
-  /** Adds a batch of existing entries, in write order, from a partition of which this node has become primary. */
+  /**
+   * Adds a batch of a partition's existing entries after this node has become its primary. The entries are in write
+   * order.
+   */
   inherited(entries: readonly EntryIndex[]): void
   /** Called when the entry is read. */
   touched(e: EntryIndex): void
@@ -45,8 +48,9 @@ export interface ReplaceablePolicy extends EvictionPolicy {
    */
   holds(e: EntryIndex): boolean
   /**
-   * Returns the next entry to hand over during a switch of policy. Returns NIL if the only remaining entries were
-   * inherited from a previous primary, because both policies share those entries.
+   * Returns the least valuable entry, which moves to the new policy next when a region switches policies. Returns NIL
+   * if nothing is left to move. Entries inherited from a previous primary do not move, because both policies share
+   * them.
    */
   coldest(): EntryIndex
   /** Adds an entry from the former policy. Entries arrive coldest first, so later entries are more valuable. */

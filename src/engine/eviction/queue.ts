@@ -20,7 +20,10 @@ export const USES_MAX = 3
 
 const LINK_MASK = 2 ** ENTRY_BITS - 1
 const QUEUE_SHIFT = ENTRY_BITS + 2
-/** A region that has reached this fraction of its entry budget counts as limited by entries rather than by bytes. */
+/**
+ * Once a region holds this fraction of its maximum number of entries, queue sizes are measured in entries instead of
+ * bytes.
+ */
 const NEARLY_FULL_SHARE = 0.9
 
 /**
@@ -40,8 +43,8 @@ export function mark(table: EntryTable, e: EntryIndex, queue: number, uses: numb
 }
 
 /**
- * Returns true if queue sizes are measured in entries, because the entry budget limits the region. Otherwise bytes
- * limit the region, and queue sizes are measured in bytes.
+ * Returns whether queue sizes are measured in entries instead of bytes. Entries are used when the region is close to
+ * its maximum number of entries.
  */
 export function countsEntries({ budgetEntries, entries }: RegionFill): boolean {
   return budgetEntries > 0 && entries >= budgetEntries * NEARLY_FULL_SHARE

@@ -52,8 +52,8 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
       this.#protect(e)
       return
     }
-    // If the region has room, move the window's excess entries to probation without comparing frequencies. `victim` has
-    // already compared the entries that competed for space.
+    // If the region has room, move the overflow of the admission window straight to the probation list. Use frequencies
+    // matter only when entries compete for space, and `victim` handles that case.
     if (!this.#parts.fill.overBudget) this.#demote(this.#window, WINDOW_SHARE)
     this.#window.append(e)
   }
