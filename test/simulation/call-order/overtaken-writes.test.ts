@@ -1,6 +1,6 @@
 /**
- * Tests writes that reach the node only after an invalidation that the same client made later (R158). These tests add
- * other clients and access rules to that situation.
+ * Tests what happens when a client writes and then invalidates, but the invalidation reaches the node before the write
+ * (R158). These tests add other clients and access rules to that situation.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -27,8 +27,8 @@ async function start(client: object = {}, options: object = {}) {
   return { ...started, other: await connect('other'), run: <T>(call: Promise<T>) => cluster.run(call) }
 }
 
-describe('a write that reaches the node after a later invalidation from the same client', () => {
-  it('does not remove later writes of other clients, even if nodes give the invalidation different timestamps', async () => {
+describe('when an invalidation overtakes an earlier write of the same client', () => {
+  it('later writes of other clients survive, even if nodes give the invalidation different timestamps', async () => {
     const { cluster, cache, other, run } = await start()
     const keys = keysOf(20_000)
     const tagged = keys.slice(-40)
@@ -54,7 +54,7 @@ describe('a write that reaches the node after a later invalidation from the same
     ['invalidateTags', (cache) => cache.invalidateTags('t')],
     ['clear', (cache) => cache.clear()],
   ])(
-    "still supersedes the client's previous write of the key, if that write also arrives after %s",
+    'the key ends up absent if %s overtakes two writes of that key',
     async (_, invalidate) => {
       const { cluster, cache, run } = await start()
       await run(cache.set('k', LARGE))
@@ -67,7 +67,7 @@ describe('a write that reaches the node after a later invalidation from the same
     },
   )
 
-  it('counts as older than that invalidation, and as newer than earlier invalidations', async () => {
+  it('the write is ordered before that invalidation, but after all earlier invalidations', async () => {
     const { cache, other, run } = await start()
     await run(other.invalidateTags('older'))
     await run(Promise.all([cache.mset(ones(KEYS)), cache.invalidateTags('t')]))
@@ -75,7 +75,7 @@ describe('a write that reaches the node after a later invalidation from the same
     expect(found(await run(other.mget(KEYS, { tags: 't' })))).toBe(0)
   })
 
-  it('is unaffected if the invalidation is aborted', async () => {
+  it('aborting the invalidation leaves the write intact', async () => {
     const { cache, other, run } = await start()
     await run(other.invalidateTags('t').then(() => other.invalidateTags('older')))
     const writing = cache.mset(ones(KEYS))
@@ -87,7 +87,7 @@ describe('a write that reaches the node after a later invalidation from the same
     expect(found(await run(other.mget(KEYS, { tags: 'older' })))).toBe(KEYS.length)
   })
 
-  it('causes no unhandled rejection if the invalidation is aborted just after its last response', async () => {
+  it('aborting the invalidation just as it completes causes no unhandled rejection', async () => {
     const { cache, run } = await start({}, { nodes: 1 })
     const abort = new AbortController()
     const { result } = SearchCall.prototype
@@ -114,7 +114,7 @@ describe('a write that reaches the node after a later invalidation from the same
   it.each([
     ['alone', 0],
     ['during a long mset', 3000],
-  ])('is not checked against every invalidation in a burst of unrelated invalidations (%s)', async (_, listed) => {
+  ])('the client avoids comparing every pending write with every invalidation (%s)', async (_, listed) => {
     const { cache, run } = await start()
     const observe = vi.spyOn(PendingWrite.prototype, 'observe')
     onTestFinished(() => observe.mockRestore())
@@ -124,7 +124,7 @@ describe('a write that reaches the node after a later invalidation from the same
     expect(observe.mock.calls.length).toBeLessThanOrEqual(2 * (100 + listed))
   })
 
-  it('is removed even if it is a conditional entry of an mset that reads from an iterator', async () => {
+  it('the invalidation also removes conditional entries that an mset reads from an iterator', async () => {
     const { cluster, cache, other, run } = await start({ maxPending: 12_000 })
     const entries = KEYS.map((key) => [key, 1, { when: 'absent', tags: 't' }] as const)
     await run(Promise.all([cache.mset(entries.values()), cache.invalidateTags('t')]))
@@ -138,9 +138,9 @@ describe.each<
 >([
   ['a rate limit', (cache) => cache.rateLimit('k', { limit: 5, window: '1h' })],
   ['an increment', (cache) => cache.increment('k')],
-])('%s, whose result has no version,', (_, count) => {
+])('when clear() overtakes %s', (_, count) => {
   it.each(['alone', 'in a long batch'])(
-    'does not make the client repeat a later clear that reached the node first (%s)',
+    'the client does not clear the key a second time (%s)',
     async (how) => {
       const { cluster, cache, other, run } = await start({}, { node: { partitionCount: 1 } })
       const batch = cache.batch()
@@ -173,7 +173,7 @@ describe.each<
 describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   ['invalidateTags', (cache) => cache.invalidateTags('t')],
   ['clear', (cache) => cache.clear()],
-])('%s, if it reaches the node before an earlier upload of a large value,', (_, invalidate) => {
+])('when %s overtakes the upload of a large value', (_, invalidate) => {
   /**
    * Lets the invalidation overtake an upload, and returns once the node has stored the uploaded value. The client
    * receives the upload's response only after `release` is called.
@@ -198,7 +198,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   const timesOut = (cache: Cache) => cache.set('k', LARGE, { tags: 't', timeout: 400 })
 
   it.each([undefined, 'later'])(
-    'removes the uploaded value even if the upload timed out, but no later write (final value: %s)',
+    'the value is removed even if its upload timed out, and later writes survive (final value: %s)',
     async (later) => {
       const { other, run, release, codes } = await overtake(timesOut)
       if (later !== undefined) await run(other.set('k', later, { tags: 't' }))
@@ -208,7 +208,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
     },
   )
 
-  it("fails with OUTCOME_UNKNOWN and removes nothing if the upload's response is lost", async () => {
+  it("the invalidation fails with OUTCOME_UNKNOWN if the upload's response is lost", async () => {
     const { cluster, cache, other, run, release, codes } = await overtake(timesOut)
     await run(other.set('k', 'later', { tags: 't' }))
     for (const { nodeId } of cluster.nodes) cluster.network.reset('client', nodeId, 'bulk')
@@ -223,7 +223,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['set', ['k']],
     ['entry of a long mset', [...KEYS, 'k']],
   ])(
-    "discards the %s that is queued behind the upload, but keeps another client's later write",
+    "the %s that waits behind the upload does not overwrite another client's later write",
     async (_, keys) => {
       const { other, run, release, codes } = await overtake((cache) =>
         Promise.all([cache.set('k', LARGE), cache.mset(ones(keys), { tags: 't' })]),
@@ -262,7 +262,7 @@ describe('an mset from an iterator', () => {
     expect([(await run(writing)).error?.code, await run(cache.has('k'))]).toEqual([code, code === undefined])
   })
 
-  it('emits a warning if the client cannot apply an invalidation to an entry that the iterator yields later', async () => {
+  it('warns if an invalidation may have missed one of its entries', async () => {
     const { cluster, cache, run, proceed, writing } = await waiting()
     const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
     onTestFinished(() => warn.mockRestore())
@@ -309,7 +309,7 @@ describe('with access rules', () => {
   it.each([
     ['removes an overtaken upload', undefined],
     ['spares a later write of another client', 'later'],
-  ])('an invalidation by a client without read permission %s during a reconnect', async (_, later) => {
+  ])('an invalidation during a reconnect %s, even without read permission', async (_, later) => {
     const { cluster, cache, other, reader, run } = await guarded({
       pattern: '*',
       permissions: ['write', 'delete'],
@@ -363,7 +363,8 @@ it('the client does not match each entry of a long mset against every invalidate
     .run(Promise.all([importing, ...invalidating]))
     .finally(() => (Glob.prototype.matches = matches))
   expect(await cluster.run(cache.get('product:1999'))).toBe(1999)
-  // Each invalidation examines only the portion of the `mset` that is in flight when the invalidation begins.
+  // Each invalidation should match its pattern only against the `mset` entries that are in flight when the invalidation
+  // begins.
   expect(clientMatchCount).toBeLessThanOrEqual(invalidating.length * PORTION_MAX)
   cluster.close()
 })

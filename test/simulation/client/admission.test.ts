@@ -55,7 +55,7 @@ describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with the eviction pol
     expect(await countPresent(cache)).toBe(0)
   })
 
-  it('keeps hot entries through a flood of new keys when only memory.limit bounds the region', async () => {
+  it("keeps hot entries when a flood of new keys fills the node's memory", async () => {
     const node = { ...NODE, memoryLimitBytes: 16 * MIB, backlogBytes: MIB }
     cluster = await createTestCluster({ node, regions: [{ policy }] })
     const cache = await cluster.connect({ compression: false, timeout: '10s' })
@@ -93,7 +93,7 @@ describe.each(['s3-fifo', 'w-tinylfu'] as const)('a region with the eviction pol
   })
 })
 
-it('a cluster below feature level 7 refuses the newer eviction policies and maxEntryBytes', async () => {
+it('a cluster of older nodes (below feature level 7) refuses the newer eviction policies and maxEntryBytes', async () => {
   const node = { ...NODE, featureLevels: { min: 1, max: 6 } }
   cluster = await createTestCluster({ node, regions: [{ policy: 's3-fifo', maxEntryBytes: 5000 }] })
   const { regions } = adminOf(cluster)
@@ -107,7 +107,7 @@ it('a cluster below feature level 7 refuses the newer eviction policies and maxE
   await cluster.run(regions.alter('default', { policy: 'fifo' }))
 })
 
-describe('an entry larger than maxEntryBytes', () => {
+describe('values larger than maxEntryBytes', () => {
   const start = async (): Promise<Cache> => {
     const regions = [{ sizeBytes: 300_000, maxEntryBytes: 5000 }]
     cluster = await createTestCluster({ node: NODE, regions })
@@ -115,7 +115,7 @@ describe('an entry larger than maxEntryBytes', () => {
   }
 
   it.each([5000, 200_000])(
-    "removes its key's old value from all replicas and near caches, but evicts nothing else (%i bytes)",
+    "writing such a value removes the key's old value everywhere, and evicts no other key (%i bytes)",
     async (bytes) => {
       const cache = await start()
       const other = await cluster.connect({ nearCache: true })
@@ -140,7 +140,7 @@ describe('an entry larger than maxEntryBytes', () => {
   )
 
   it.each([5000, 200_000])(
-    'is returned to all waiting getOrSet callers, but is not cached (%i bytes)',
+    'getOrSet returns such a value to all waiting callers without caching it (%i bytes)',
     async (bytes) => {
       const caches = [await start(), await cluster.connect({ compression: false })]
       let loads = 0
@@ -155,7 +155,7 @@ describe('an entry larger than maxEntryBytes', () => {
     },
   )
 
-  it('can be written repeatedly with `when: absent`, and leaves an existing value alone', async () => {
+  it('a set-if-absent of such a value stores nothing, and leaves an existing value alone', async () => {
     const cache = await start()
     const claim = () => cluster.run(cache.set('k', new Uint8Array(5000), { when: 'absent' }))
     const [first, second] = [await claim(), await claim()]
@@ -165,7 +165,7 @@ describe('an entry larger than maxEntryBytes', () => {
     expect(await cluster.run(cache.get('k'))).toBe('old')
   })
 
-  it('can be stored once the limit is raised or removed', async () => {
+  it('the value can be stored once the limit is raised or removed', async () => {
     const cache = await start()
     const { regions } = adminOf(cluster)
     const stays = async (bytes: number): Promise<boolean> => {

@@ -54,7 +54,7 @@ describe('the real client on a simulated cluster', () => {
     expect(holders).toHaveLength(3)
   })
 
-  it('returns the current large entry when the condition of a write fails', async () => {
+  it('returns the existing entry when a conditional write fails, even if the entry is large', async () => {
     await connected(8)
     const cache = await cluster.connect({ compression: false }, 'other')
     const value = Uint8Array.from({ length: 300_000 }, (_, i) => (i * 7919) >>> 3)
@@ -138,7 +138,7 @@ describe('the real client on a simulated cluster', () => {
   })
 
   it.each([0, 1, 2])(
-    'pauses writes for less than half the default timeout when node %i is killed and returns',
+    'delays writes by less than half the default timeout when node %i is killed and restarted',
     async (at) => {
       const cache = await connected(10 + at)
       const { time } = cluster
@@ -220,7 +220,7 @@ describe('the real client on a simulated cluster', () => {
     expect(await outcome(cache.set('a', 2))).toBe('ok')
   })
 
-  it('gets an error, and stores nothing, when it writes to a replica set that has lost its majority', async () => {
+  it('fails a write without storing anything if the partition has lost a majority of its replicas', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 7 })
     // Retries are disabled, so the application receives the errors of the nodes directly.
     const cache = await cluster.connect({ retry: () => false })
@@ -232,7 +232,7 @@ describe('the real client on a simulated cluster', () => {
     expect(cluster.nodes[0]?.core?.status().entries).toBe(0)
   })
 
-  it('stops retrying a write at its deadline, and stores nothing, if the replica set has lost its majority', async () => {
+  it('stops retrying a write at its deadline if the partition has lost a majority of its replicas', async () => {
     const cache = await connected(7)
     cluster.killNode(cluster.nodes[1] as TestNode)
     cluster.killNode(cluster.nodes[2] as TestNode)

@@ -48,7 +48,7 @@ interface Context {
   readonly key: string
   readonly value: Uint8Array
   readonly limits: Limits
-  /** Returns the value after some time. */
+  /** A loader that returns `value` after a delay. */
   load(): Promise<Uint8Array>
   /** Waits for the duration of several round trips. */
   pause(): Promise<void>
@@ -124,9 +124,9 @@ interface Round {
   readonly node: TestNode
   readonly peer: TestNode
   readonly abort: AbortController
-  /** Waits for a random fraction of the time that the calls of a round take. */
+  /** Waits for a random short time, so that the next action happens in the middle of the current batch of calls. */
   soon(): Promise<void>
-  /** Makes one more call in addition to the calls of the round. */
+  /** Adds one more call to the current batch of calls. */
   make(call: Call): Promise<void>
 }
 
@@ -141,7 +141,7 @@ interface Failure {
   readonly sizes?: readonly number[]
   readonly hasDeadlines?: true
   prepare?(cluster: TestCluster, cache: Cache): Promise<void>
-  /** Injects the fault while the calls of each round are running. */
+  /** Injects the fault. This runs concurrently with each batch of calls. */
   strike?(round: Round): Promise<void>
 }
 

@@ -192,7 +192,7 @@ const FEATURES: Readonly<Record<string, Feature>> = {
 }
 
 it.each(Object.entries(OUTAGES))(
-  'fallbacks apply immediately when %s, and stop applying after the outage',
+  'integrations and client features fall back at once when %s, and recover after the outage',
   async (_, outage) => {
     const cluster = await createTestCluster({ network: { slowShare: 0 } })
     onTestFinished(() => cluster.close())

@@ -11,7 +11,7 @@ import { AdminService } from '../../../src/node/admin/admin-service.ts'
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import { createTestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 
-it("partition moves caused by a node's restart are not attributed to the node's earlier join", async () => {
+it("`cluster cancel` does not mistake the partition moves after a node's restart for an unfinished join", async () => {
   const snapshots = { intervalMs: 600_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
   const cluster = await createTestCluster({ nodes: 3, node: { snapshots, replicationFactor: 1 } })
   onTestFinished(() => cluster.close())

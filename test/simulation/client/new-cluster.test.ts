@@ -104,7 +104,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
         cluster.network.reset('app', nodeId)
       }
       await time.advance(20_000)
-      // Make the other nodes reachable again as soon as the stray node has answered.
+      // Make the original cluster's nodes reachable again as soon as the node of the other cluster has answered.
       cluster.network.onDelivery = (from, to) => {
         if (from === stray.nodeId && to === 'app')
           for (const { nodeId } of cluster.nodes) cluster.network.heal('app', nodeId)
@@ -115,7 +115,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     },
   )
 
-  it('does not retry a write that the old cluster may have applied, but sends a write that was still unsent', async () => {
+  it('sends a pending write to the new cluster only if the old cluster cannot have applied it', async () => {
     const { cluster, cache, run, failure, time, connect } = await openOwnCluster()
     const other = await connect()
     for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
@@ -182,7 +182,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     },
   )
 
-  it('fails a conditional write that uses a version from the old cluster, even if the numbers match', async () => {
+  it('fails a conditional write whose version comes from the old cluster, even if the new entry has the same version', async () => {
     const { cluster, cache, run } = await openOwnCluster({}, { nodes: 1 })
     const written = await run(cache.set('k', 'old'))
     const read = (await run(cache.getEntry('k')))?.version ?? written
@@ -286,7 +286,7 @@ describe('a client whose cluster is replaced by a new cluster', () => {
       ).toEqual(['before', ...counts.flatMap((count) => ['missed', `with ${count}`])])
   })
 
-  it('reports DATA_LOSS for unflushed write-behind writes, and can still update their database rows', async () => {
+  it('reports DATA_LOSS for its unflushed write-behind writes, and can write the same rows again', async () => {
     const { cluster, cache, run } = await openOwnCluster(
       {},
       { regions: [{}, { name: 'carts', write: 'behind' }] },

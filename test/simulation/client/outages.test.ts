@@ -29,7 +29,7 @@ async function start(options: TestClusterOptions = {}, timeout = 2000) {
 
 describe.each(Object.entries(OUTAGES))('when %s', (_, outage) => {
   it.each(['idle', 'busy'])(
-    'a client that is %s emits disconnected once, and reconnects by itself afterwards',
+    'the %s client emits "disconnected" once, and reconnects by itself when the outage ends',
     async (kind) => {
       const { cluster, cache, events, keys } = await start()
       outage.begin(cluster)
@@ -82,7 +82,7 @@ describe('when the cluster has lost its majority', () => {
     })
   })
 
-  it('a call with a longer timeout waits for the cluster', async () => {
+  it('a call with a long enough timeout waits until the majority is back', async () => {
     const { cluster, cache, keys } = await start()
     begin(cluster)
     await cluster.waitFor(() => cache.status === 'disconnected')
@@ -164,7 +164,7 @@ describe('while the cluster has a majority', () => {
     expect(events).toEqual(['degraded'])
   })
 
-  it('a client that reaches both sides of a network partition is degraded', async () => {
+  it('a client has the status degraded if it reaches both sides of a network partition', async () => {
     const { cluster, cache, events, keys } = await start()
     cutOff(cluster, ['node-1'], ['node-2', 'node-3'])
     await cluster.time.advance(20_000)

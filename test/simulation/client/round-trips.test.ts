@@ -101,7 +101,7 @@ describe('a call without concurrent traffic', () => {
     expect(await alone(async () => expect(await cache.mget(keys)).toEqual(values))).toBe(1)
   })
 
-  it('gets a stale 300 KB value and the permission to reload it in a single round trip', async () => {
+  it('takes one round trip to get a stale 300 KB value and the lease for reloading it', async () => {
     const { cache, alone, run, time } = await open()
     const options = { ttl: 100, grace: '1m', softTimeout: 1 }
     await run(cache.getOrSet('page', () => bytes(300_000), options))
@@ -112,8 +112,8 @@ describe('a call without concurrent traffic', () => {
   })
 })
 
-describe.each([0.5, 2, 40])('calls that arrive one by one, at a round trip of %f ms', (roundTripMs) => {
-  it('do not wait for earlier calls', async () => {
+describe.each([0.5, 2, 40])('with a round-trip time of %f ms', (roundTripMs) => {
+  it('a new call does not wait for the responses to earlier calls', async () => {
     const { cache, arriving } = await open(roundTripMs + 0.01)
     expect(await arriving(200, (i) => cache.get(`k${i % 30}`))).toEqual([1])
     expect(await arriving(200, (i) => cache.set(`k${i % 30}`, i))).toEqual([2])
@@ -173,7 +173,8 @@ describe('the streams for small operations', () => {
     await time.advance(100)
     await run(Promise.all(writers.map((writer, i) => writer.set(keys[i] as string, values[i]))))
     await time.advance(100)
-    // Six of the eight values use the bulk streams, and two followers confirm each of them with a `staged` frame.
+    // Expect 12 `staged` frames, with which followers confirm a value from a bulk stream. Six of the eight values use
+    // the bulk streams, and each goes to two followers.
     expect(staged()).toBe(12)
     const carried = metered(opened)
     expect(await run(cache.mget(keys))).toEqual(values)
@@ -182,8 +183,8 @@ describe('the streams for small operations', () => {
   })
 })
 
-describe('a node on the same machine as its client', () => {
-  it('receives a single frame with all calls that were made while it was busy', async () => {
+describe('a client on the same machine as its node', () => {
+  it('collects new calls into one frame while the node is busy', async () => {
     const { cache, arriving, counting, run } = await open(0.2)
     const frames = counting(FrameType.request)
     const batch = cache.mget(keysOf(100, '{a}'))
@@ -192,14 +193,14 @@ describe('a node on the same machine as its client', () => {
     expect(frames()).toBe(2)
   })
 
-  it('receives a call without delay if only a few other calls are in flight', async () => {
+  it('sends a call at once if only a few other calls are in flight', async () => {
     const { cache, arriving } = await open(0.4)
     expect(await arriving(3, (i) => cache.get(`{a}${i}`))).toEqual([1])
     expect(await arriving(3, (i) => cache.set(`{a}${i}`, i))).toEqual([2])
   })
 })
 
-it('writes that a node reads from several clients in one event-loop turn share one replication frame', async () => {
+it('a node replicates the writes of several clients in one frame if they arrive in the same event-loop turn', async () => {
   const { cluster, run, time, counting } = await open()
   const clients: Cache[] = []
   for (let i = 0; i < 20; i++) clients.push(await cluster.connect({}, `app${i}`))
@@ -210,7 +211,7 @@ it('writes that a node reads from several clients in one event-loop turn share o
   await run(Promise.all(clients.map((client) => client.close())))
 })
 
-it("a client holds back writes while a node's response is overdue, so they time out without taking effect", async () => {
+it('a client sends no further writes to a node whose response is overdue', async () => {
   const { cache, cluster, time, failure } = await open()
   cluster.network.hold(({ to, type }) => to === 'app' && type === FrameType.response)
   const first = cache.set('{a}1', 1, { timeout: 300 }).catch((error: CacheError) => error)

@@ -1,4 +1,7 @@
-/** Tests that an application's mistakes cause a warning or an error if they keep the cache from working as intended. */
+/**
+ * Tests that the client warns or throws when an application misuses the API in a way that would otherwise silently keep
+ * the cache from working.
+ */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
@@ -34,7 +37,7 @@ it('getOrSet warns once for each distinct reason why a loaded value cannot be st
 })
 
 it.each(['msgpack', 'json'] as const)(
-  'the client warns once for each class whose instances lose their methods when serialized with %s',
+  'the client warns once per class if the serializer %s drops the methods of its instances',
   async (serializer) => {
     const { warnings, load } = await start({ serializer })
     class Admin extends User {}

@@ -40,11 +40,11 @@ interface Fault {
 type Listener = (progress: unknown, causes?: readonly string[]) => void
 
 const SILENT_SECONDS = 10
-/** How long a fault lasts. This is longer than the cluster waits for a failed node. */
+/** How long a fault lasts. The duration exceeds the time for which the cluster waits for a failed node to return. */
 const FAULT_SECONDS = 50
 /**
- * The time that the cluster gets to recover after a fault ends. It allows for the streams' reconnect backoff, and for
- * the waiting period before a node that has often hung may become primary again (R69).
+ * The time that the cluster gets to recover after a fault ends. This time covers the streams' reconnect backoff. It
+ * also covers the delay before a node that has hung repeatedly may become a primary again (R69).
  */
 const HEALED_MS = 40_000
 const CAUSE_CODES = /^(moves|links|disks|node)-|unwritable/
@@ -109,8 +109,8 @@ function diskFault({ cluster, subject }: Scene, kind: 'full' | 'hangs'): Fault {
     for (const { disk } of cluster.nodes.slice(1)) disk[kind] = isFaulty
   }
   set(true)
-  // Expect the report to name a voter other than `subject`, because `subject` may be restarting and then reports
-  // nothing.
+  // Expect the report to name a voter other than `subject`, the node that the operation acts on. That node may be
+  // restarting, and then cannot report its faulty disk.
   const others = [cluster.node(0).nodeId, subject.nodeId]
   const voter = cluster.record.voters.find(({ nodeId }) => !others.includes(nodeId))
   return { cause: new RegExp(`${voter?.nodeId}[^;:]* cannot write to disk`), heal: () => set(false) }

@@ -102,7 +102,7 @@ class SlowCluster extends TestCluster {
     }
   }
 
-  /** Advances time to just after the start of the next connection attempt with the longest timeout, 8 s. */
+  /** Advances time until a connection attempt with the maximum timeout of 8 s has just started. */
   async untilLongestAttempt(from: string, address: string, lane: DialOptions['lane']): Promise<void> {
     this.attempts = []
     const isIt = (one: Attempt): boolean =>
@@ -149,7 +149,7 @@ describe('nodes', () => {
   })
 
   it.for([100, 1100, 3100])(
-    'reconnect within 4 s if a network partition heals %i ms into the longest connection attempt',
+    'reconnect within 4 s if the network heals %i ms after the start of an 8 s connection attempt',
     async (ms) => {
       const cluster = await formed(3)
       const away = cluster.node(2)
@@ -197,7 +197,7 @@ describe('a client', () => {
     expect(cluster.limitsOf('app')).toEqual([1000, 2000])
   })
 
-  it('gives up at its connectTimeout in the middle of an attempt', async () => {
+  it('gives up when connectTimeout expires, even if a connection attempt is still running', async () => {
     const cluster = await formed(1)
     cluster.openingMs = 3000
     const startMs = cluster.time.monotonicMs()

@@ -79,7 +79,7 @@ it('lock requests are queued in order of arrival at the node, not in the order i
   expect(order).toEqual(['other', 'one'])
 })
 
-it('a release whose response arrives after the timeout still passes the lock to the next client', async () => {
+it('releasing a lock passes it to the next client, even if the response to the release arrives too late', async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k', { ttl: '30s' }))
   const next = other.lock('k')
@@ -120,7 +120,7 @@ it('a lock extension that times out fails with OUTCOME_UNKNOWN, and the holder k
   await cluster.run(lock.extend())
 })
 
-it('a lock whose grant arrives after the timeout is released automatically', async () => {
+it('a lock is released automatically if it is granted after the request has timed out', async () => {
   const [one, other] = clients()
   cluster.network.delay(primary().nodeId, 'a', 600)
   const refused = one.tryLock('k', { timeout: 450 })
@@ -159,7 +159,7 @@ it('a hundred clients that wait a minute for a lock send only one frame each', a
   expect(count).toBe(100)
 })
 
-it("a client keeps its place in a lock's queue on an older node that ends each wait after 30 s", async () => {
+it("a client keeps its place in a lock's queue, even if an older node times out the request every 30 s", async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k', { ttl: 30_000 }))
   const { locks } = primary().core?.dataPlane ?? {}
@@ -298,7 +298,7 @@ it('the lock inspector lists locks and releases them by force', async () => {
 })
 
 it.each([7000, 12_000])(
-  'a client that has waited %i ms for a lock keeps its place in the queue, and gets the full ttl of 1 s',
+  "a client keeps its place in a lock's queue while it waits much longer than the lock's ttl (%i ms)",
   async (waitMs) => {
     const [one, other] = clients()
     const first = await cluster.run(one.lock('k', { ttl: '30s' }))
