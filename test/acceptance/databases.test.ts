@@ -29,7 +29,7 @@ class Table implements DataStore<string> {
 
 describe('read-through', () => {
   it(
-    'loads a row from the database on the first read, and then serves the row to all processes from the cache',
+    'loads a row from the database once, and then serves it to all processes from the cache',
     virtual({}, async ({ cache, other }) => {
       const store = new Table()
       store.rows.set('book:1', 'Emma')
@@ -70,7 +70,7 @@ describe('write-through', () => {
   )
 
   it(
-    'caches no value that the database refuses',
+    'does not cache a value that the database refuses',
     virtual({ regions }, async ({ cache }) => {
       const books = cache.region('books', { store: new Table() })
       await books.set('book:1', 'Emma')
@@ -84,7 +84,7 @@ describe('write-behind', () => {
   const regions = [{}, { name: 'books', write: 'behind' as const }]
 
   it(
-    'acknowledges writes at once, and later stores the last value of each key in batches',
+    "acknowledges writes at once, and later flushes each key's latest value to the database in batches",
     virtual({ regions }, async ({ cache, sleep }) => {
       const store = new Table()
       const books = cache.region('books', { store, flushInterval: '3s', batchSize: 10 })

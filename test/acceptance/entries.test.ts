@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { entriesOf, numbered, virtual } from './clusters.ts'
 
-describe('an entry', () => {
+describe('single entries', () => {
   it(
-    'that one process has written can be read and deleted by another process',
+    'a process can read and delete an entry that another process has written',
     virtual({}, async ({ cache, other }) => {
       const book = { title: 'Emma', published: new Date('1815-12-23') }
       await cache.set('book:1', book)
@@ -16,7 +16,7 @@ describe('an entry', () => {
   )
 
   it(
-    'expires after its time to live, unless expire() has extended that time',
+    'an entry expires after its time to live, unless expire() has extended that time',
     virtual({}, async ({ cache, sleep }) => {
       await cache.set('short', 1, { ttl: '2s' })
       await cache.set('extended', 2, { ttl: 2000 })
@@ -29,7 +29,7 @@ describe('an entry', () => {
   )
 
   it(
-    'takes its time to live from the call, or else from the client, or else from the region',
+    "the ttl of a call overrides the client's default, which overrides the region's default",
     virtual(
       { regions: [{ ttlMs: 60_000 }], client: { ttl: '30s' }, otherClient: {} },
       async ({ cache, other }) => {
@@ -44,7 +44,7 @@ describe('an entry', () => {
   )
 
   it(
-    'is returned by getEntry with its creation time, remaining time to live and tags',
+    'getEntry() returns the creation time, the remaining time to live and the tags',
     virtual({}, async ({ cache, cluster, sleep }) => {
       const writtenAt = cluster.time.wallMs()
       await cache.set('book:1', 'Emma', { ttl: '10s', tags: ['books', 'novels'] })
@@ -60,7 +60,7 @@ describe('an entry', () => {
   )
 
   it(
-    'is created only once when two clients concurrently set it with the option when: absent',
+    'only one of two concurrent set-if-absent calls creates the entry',
     virtual({}, async ({ cache, other }) => {
       const results = await Promise.all([
         cache.set('seat:4', 'Ada', { when: 'absent' }),
@@ -72,7 +72,7 @@ describe('an entry', () => {
   )
 
   it(
-    'that has expired but is within its grace period is returned only to reads with allowStale',
+    'only reads with allowStale return an expired entry during its grace period',
     virtual({}, async ({ cache, sleep }) => {
       await cache.set('rate', 1.08, { ttl: '1s', grace: '1m' })
       await sleep(2000)
@@ -82,7 +82,7 @@ describe('an entry', () => {
   )
 
   it(
-    'that is missing or unreachable makes get() return the fallback value',
+    'get() returns the fallback value if the entry is missing or the cluster is unreachable',
     virtual({}, async ({ cache, disconnect }) => {
       expect(await cache.get('theme', { fallback: 'light' })).toBe('light')
       expect(await cache.has('theme')).toBe(false)
@@ -96,9 +96,9 @@ describe('an entry', () => {
   )
 })
 
-describe('many entries', () => {
+describe('calls on multiple keys', () => {
   it(
-    'can be written with one mset call and read with one mget call',
+    'mset() writes several entries, and mget() reads them back',
     virtual({}, async ({ cache, sleep }) => {
       await cache.mset({ tea: 3, coffee: 4 }, { ttl: '1s' })
       expect(await cache.mget(['coffee', 'milk', 'tea'])).toEqual([4, undefined, 3])
@@ -108,7 +108,7 @@ describe('many entries', () => {
   )
 
   it(
-    'are changed and read by a batch, with a result for each operation',
+    'a batch of writes or reads returns a result for each operation',
     virtual({}, async ({ cache }) => {
       await cache.set('old', 0)
       const writes = await cache.batch().set('a', 1).set('b', 2, { ttl: '1m' }).delete('old').execute()
@@ -123,7 +123,7 @@ describe('many entries', () => {
   )
 
   it(
-    'change together or not at all in an atomic group',
+    'an atomic group applies either all of its changes or none',
     virtual({}, async ({ cache }) => {
       await cache.set('{lamp}:stock', 5)
       const sellTo = (buyer: string) =>
@@ -140,7 +140,7 @@ describe('many entries', () => {
   )
 
   it(
-    'can be listed by a key pattern across all nodes',
+    'listing keys by pattern finds the matches on all nodes',
     virtual({}, async ({ cache }) => {
       const books = numbered('book', 50).sort()
       await cache.mset(entriesOf([...books, ...numbered('film', 50)]))
@@ -154,7 +154,7 @@ describe('many entries', () => {
 
 describe('keys', () => {
   it(
-    'are isolated by the keyPrefix of a client, so clear() removes only keys with that prefix',
+    'a client with a keyPrefix sees and clears only the keys with that prefix',
     virtual({ client: { keyPrefix: 'shop:' }, otherClient: {} }, async ({ cache, other }) => {
       await cache.set('title', 'Shop')
       await other.set('title', 'Blog')
@@ -165,7 +165,7 @@ describe('keys', () => {
   )
 
   it(
-    'are built from named patterns',
+    'generateKey() builds keys from built-in and custom patterns',
     virtual({ nodes: 1 }, async ({ cache }) => {
       expect(cache.generateKey('user', 7)).toBe('user:7')
       expect(cache.generateKey('inventory', 'lamp')).toBe('inventory:lamp')

@@ -35,8 +35,8 @@ beforeAll(async () => {
 afterAll(() => cluster.close())
 
 describe('an operator', () => {
-  it('can move the primaries of a node to another node with failoverNode, and back with failbackNode', async () => {
-    // Wait until node1 has keys, because a node that has stalled is not the primary of any partition for a while.
+  it("can hand a node's primary roles to another node with failoverNode, and undo that with failbackNode", async () => {
+    // Wait until node1 is the primary of some keys. If the node has stalled, it has lost its primary roles for a while.
     await expect.poll(() => keysOn('node1')).toBeGreaterThan(0)
     const { gained } = await admin.failoverNode('node1', 'node2')
     expect(gained['node2']).toBeGreaterThan(0)
@@ -56,8 +56,8 @@ describe('an operator', () => {
   })
 })
 
-describe('a node that stops and returns', () => {
-  it('triggers nodeDown and nodeRecovered events, and hands over and regains its keys automatically', async () => {
+describe('restarting a node', () => {
+  it('the cluster reports the node as down and then as recovered, and all keys stay readable', async () => {
     await untilSafe()
     const events: string[] = []
     admin.on('nodeDown', (nodeId) => events.push(`${nodeId} down`))
@@ -71,7 +71,7 @@ describe('a node that stops and returns', () => {
     expect(await cache.mget(KEYS)).toEqual(KEYS)
   })
 
-  it('with a lower weight gets a smaller share of the keys once the rebalance job runs', async () => {
+  it("the rebalance job reduces the node's share of the keys if its weight was lowered", async () => {
     await expect.poll(() => percentOn('node3')).toBeGreaterThan(20)
     // Run the job repeatedly, because the job does nothing while an earlier rebalance is still in progress.
     const percentAfterTask = async () => {

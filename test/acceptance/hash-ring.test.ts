@@ -7,7 +7,7 @@ const KEYS = numbered('book', 3000)
 const ownersOn = (ring: ConsistentHashRing) => KEYS.map((key) => ring.getNode(key))
 
 describe('a hash ring', () => {
-  it.for([150, 256])('with %i virtual nodes spreads keys evenly', (virtualNodes) => {
+  it.for([150, 256])('spreads keys evenly with %i virtual nodes', (virtualNodes) => {
     const owners = ownersOn(new ConsistentHashRing(['a', 'b', 'c'], { virtualNodes }))
     for (const node of ['a', 'b', 'c'])
       expect(owners.filter((owner) => owner === node).length / KEYS.length).toBeCloseTo(1 / 3, 1)

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { entriesOf, virtual } from './clusters.ts'
 
-describe('an invalidation', () => {
+describe('invalidation', () => {
   it(
-    'by tag removes the entries that have the tag',
+    'invalidating a tag removes the entries with that tag',
     virtual({}, async ({ cache, other }) => {
       await cache.set('a', 1, { tags: ['red', 'round'] })
       await cache.set('b', 2, { tags: ['blue'] })
@@ -16,7 +16,7 @@ describe('an invalidation', () => {
   )
 
   it(
-    'by cascade removes a key and the keys nested below it',
+    'a cascading invalidation removes a key and the keys nested below it',
     virtual({}, async ({ cache }) => {
       await cache.mset(entriesOf(['team:1', 'team:1:members', 'team:1:members:ada', 'team:12']))
       await cache.invalidate('cascade', 'team:1')
@@ -25,7 +25,7 @@ describe('an invalidation', () => {
   )
 
   it(
-    'by pattern removes the keys that match',
+    'invalidating a pattern removes the matching keys',
     virtual({}, async ({ cache }) => {
       await cache.mset(entriesOf(['page:de:home', 'page:de:help', 'page:en:home']))
       await cache.invalidate('pattern', 'page:de:*')
@@ -34,7 +34,7 @@ describe('an invalidation', () => {
   )
 
   it(
-    'can use a custom strategy that the application has registered',
+    'an application can register and use its own invalidation strategy',
     virtual({}, async ({ cache }) => {
       await cache.mset(entriesOf(['cart:7', 'wishes:7', 'cart:8']))
       cache.registerInvalidationStrategy('customer', (id: number) =>
@@ -46,7 +46,7 @@ describe('an invalidation', () => {
   )
 
   it(
-    'of a specific version does not remove a later write',
+    'deleting a specific version of an entry does not remove a newer version',
     virtual({}, async ({ cache, other }) => {
       const first = await cache.set('price', 10)
       const second = await other.set('price', 11)
@@ -58,9 +58,9 @@ describe('an invalidation', () => {
   )
 })
 
-describe('a process other than the writer', () => {
+describe('notifications between processes', () => {
   it(
-    'receives changes to entries as a stream from watch()',
+    'watch() streams the changes that another process makes',
     virtual({}, async ({ cache, other }) => {
       const changes = await other.watch({ pattern: 'price:*' })
       await cache.set('stock:lamp', 3)
@@ -76,7 +76,7 @@ describe('a process other than the writer', () => {
   )
 
   it(
-    'receives the messages that are published on a channel it subscribes to',
+    'a subscriber receives the messages that another process publishes',
     virtual({}, async ({ cache, other }) => {
       const messages = (await other.subscribe('outdated'))[Symbol.asyncIterator]()
       expect(await cache.publish('outdated', ['price:lamp'])).toBe(1)

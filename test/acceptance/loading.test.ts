@@ -1,9 +1,9 @@
 import { describe, expect, it, vi } from 'vitest'
 import { numbered, virtual } from './clusters.ts'
 
-describe('a missing entry', () => {
+describe('getOrSet', () => {
   it(
-    'is loaded once for all callers in all processes',
+    'loads a missing entry only once for all callers in all processes',
     virtual({}, async ({ cache, other, sleep }) => {
       const query = vi.fn(() => sleep(5000).then(() => 'report'))
       const callers = [cache, other].flatMap((client) =>
@@ -16,7 +16,7 @@ describe('a missing entry', () => {
   )
 
   it(
-    'stays missing if the database has no row',
+    'caches nothing if the loader finds no value',
     virtual({}, async ({ cache }) => {
       expect(await cache.getOrSet('book:0', () => undefined)).toBeUndefined()
       expect(await cache.has('book:0')).toBe(false)
@@ -25,7 +25,7 @@ describe('a missing entry', () => {
   )
 
   it(
-    'causes only one miss, and all later reads hit while the cache has room',
+    'misses only on the first of many reads of a key',
     virtual({ nodes: 1 }, async ({ cache }) => {
       const read = () => cache.getOrSet('book:1', () => 'Emma', { ttl: '1h' })
       for (let round = 0; round < 1100; round++) await read()

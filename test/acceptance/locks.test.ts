@@ -3,7 +3,7 @@ import { virtual } from './clusters.ts'
 
 describe('a lock', () => {
   it(
-    'passes to a waiting process when it is released',
+    'goes to a waiting process when the holder releases it',
     virtual({}, async ({ cache, other, sleep }) => {
       const first = await cache.lock('invoices', { ttl: '30s' })
       const waiting = other.lock('invoices', { waitTimeout: '10s' })
@@ -25,7 +25,7 @@ describe('a lock', () => {
   )
 
   it(
-    'expires after its time to live when its holder is cut off',
+    'expires after its time to live if its holder loses the connection to the cluster',
     virtual({}, async ({ cache, other, disconnect }) => {
       const lost = await cache.lock('invoices', { ttl: '2s' })
       disconnect()

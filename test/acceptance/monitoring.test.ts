@@ -62,7 +62,7 @@ describe('after 30 hits and 10 misses', () => {
     await expect.poll(spread, { interval: 200 }).toEqual({ keys: 30, used: NODES })
   })
 
-  it('the Prometheus endpoint and the metrics command report the same counts as stats', async () => {
+  it('the Prometheus endpoint and the metrics command report the same counts as cache.stats()', async () => {
     const sum = (text: string, name: string) =>
       [...text.matchAll(new RegExp(`^${name}\\{.*\\} (\\d+)$`, 'gm'))].reduce(
         (all, [, n]) => all + Number(n),

@@ -67,7 +67,7 @@ describe('a near cache', () => {
   )
 
   it(
-    'drops the old value before the write of another client resolves, if the region is configured as coherent',
+    "drops the old value before another client's write resolves, if the region has coherent: true",
     virtual({ client, regions: [{ coherent: true }] }, async ({ cluster, cache, other }) => {
       await other.set('theme', 'light')
       await cache.get('theme')
@@ -79,7 +79,7 @@ describe('a near cache', () => {
   )
 
   it(
-    'holds at most maxEntries entries, and stops serving them once it has been disconnected for maxStaleness',
+    'respects maxEntries, and stops serving entries after being disconnected for maxStaleness',
     virtual(
       { client: { nearCache: { maxEntries: 10, maxStaleness: '2s' } } },
       async ({ cache, other, sleep, disconnect }) => {

@@ -402,16 +402,16 @@ function recordWarnings(): () => string[] {
 /** A counter that gives each case a different unknown option name, because the same warning is emitted only once. */
 let count = 0
 
-describe.each(Object.entries(ENTRY_POINTS))('an unknown option passed to the package entry point %s', (_, { refused = {}, warned = {} }) => {
+describe.each(Object.entries(ENTRY_POINTS))('unknown options in the entry point %s', (_, { refused = {}, warned = {} }) => {
   for (const [name, call] of Object.entries(refused))
-    it(`is refused by ${name}`, async () => {
+    it(`${name} rejects an unknown option`, async () => {
       const error = await failureOf(call, { tiemout: 'secret' })
       expect(error?.message).toContain('tiemout')
       expect(error?.code).toMatch(/^(INVALID_ARGUMENT|CONFIGURATION)$/)
     })
 
   for (const [name, call] of Object.entries(warned))
-    it(`is ignored by ${name}, which emits a warning`, async () => {
+    it(`${name} ignores an unknown option and emits a warning`, async () => {
       const warnings = recordWarnings()
       const usual = await failureOf(call, {})
       expect(warnings()).toEqual([])
@@ -422,15 +422,15 @@ describe.each(Object.entries(ENTRY_POINTS))('an unknown option passed to the pac
     })
 })
 
-describe('the test cases for unknown options cover', () => {
+describe('coverage of the unknown-option tests', () => {
   const read = (file: string): string => readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8')
 
-  it('every entry point', () => {
+  it('every entry point has test cases', () => {
     const exported = Object.keys(JSON.parse(read('package.json')).exports)
     expect(exported.filter((name) => !(name in ENTRY_POINTS))).toEqual(['./package.json'])
   })
 
-  it('every function of the API reference that takes options', () => {
+  it('every documented function that takes options has a test case', () => {
     const documented = read('docs/reference/api.md')
       .split(/^### /m)
       .flatMap((section) => {

@@ -88,7 +88,7 @@ memory: { limit: 2gb }
     expect(Number(entry?.expiresAt) - Number(entry?.createdAt)).toBeCloseTo(600_000, -1)
   })
 
-  it('a partitioner puts each kind of key on the nodes chosen for it', async () => {
+  it('a partitioner stores each category of keys on the nodes configured for that category', async () => {
     const routed = await partitioner(cache, {
       admin,
       partitions: [

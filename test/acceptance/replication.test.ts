@@ -49,13 +49,13 @@ describe('a write', () => {
   )
 })
 
-describe('a read', () => {
+describe('reads', () => {
   it.for([
     ['primary', 'paid'],
     ['replica', 'open'],
     ['majority', 'paid'],
     ['linearizable', 'paid'],
-  ] as const)('in mode %s returns "%s" while an update from "open" to "paid" has not yet reached the followers', ([read, found]) =>
+  ] as const)('read mode %s returns "%s" while only the primary has the update from "open" to "paid"', ([read, found]) =>
     virtual({}, async ({ cluster, cache, other }) => {
       await cache.set('order:1', 'open', { durability: 'all' })
       for (const from of cluster.nodes)
@@ -66,7 +66,7 @@ describe('a read', () => {
   )
 
   it(
-    'from the nearest replica avoids distant nodes',
+    'read mode nearest avoids distant nodes',
     virtual({ client: { read: 'nearest' } }, async ({ cluster, cache, sleep }) => {
       await cache.mset(entriesOf(KEYS), { durability: 'all' })
       for (const { nodeId } of cluster.nodes.slice(0, 2)) cluster.network.delay(nodeId, 'app', SLOW_MS)

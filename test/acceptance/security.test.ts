@@ -65,8 +65,8 @@ describe('a secured cluster', () => {
   })
 })
 
-describe('an encrypted value', () => {
-  it('is unreadable for clients without the encryption key, unlike a value written without encryption', async () => {
+describe('value encryption', () => {
+  it('a client without the encryption key can read only unencrypted values', async () => {
     const encryption = { keys: [newKey('one')], algorithm: 'AES-256-GCM', enabled: false } as const
     const cache = await cluster.connect({ ...asBilling, encryption })
     await cache.set('iban', 'DE02', { encryption: true })
@@ -76,7 +76,7 @@ describe('an encrypted value', () => {
     await expect(billing.get('iban')).rejects.toThrow(/encrypted/)
   })
 
-  it('stays readable when the keys are rotated', async () => {
+  it('values stay readable when the encryption keys are rotated', async () => {
     const [old, current] = [newKey('old'), newKey('current')]
     const withKeys = (...keys: (typeof old)[]) =>
       cluster.connect({ ...asBilling, keyPrefix: 'vault:', encryption: { keys } })
@@ -87,7 +87,7 @@ describe('an encrypted value', () => {
     expect(await after.get('iban')).toBe('DE02')
   })
 
-  it('is written with a new master key as soon as the running client has refreshed its keys', () => {
+  it('a running client encrypts with a new master key as soon as it has refreshed its keys', () => {
     const [old, current] = [newKey('old'), newKey('current')]
     let keys = [old]
     const client = { encryption: { keys: () => keys, refreshInterval: '2s' } }
@@ -104,7 +104,7 @@ describe('an encrypted value', () => {
   })
 
   it(
-    'is written with a new data key after keyRotationInterval',
+    'a client switches to a new data key after keyRotationInterval',
     virtual(
       { nodes: 1, client: { encryption: { keys: [newKey('master')], keyRotationInterval: '10s' } } },
       async ({ cluster, cache, sleep }) => {

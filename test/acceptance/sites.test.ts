@@ -40,7 +40,8 @@ beforeAll(async () => {
   await addSite(us, [eu], { regions: ['default'] })
   await addSite(jp, [eu, us], { regions: ['default'] })
   await startSynchronizers()
-  // Wait until each site has heard from both other sites, because a site may still clear its region until then.
+  // Wait until each site has heard from both other sites. Before that, a site may still clear its region, which would
+  // remove the tests' entries.
   for (const one of synchronizers)
     await until(
       async () => (await one.status()).incoming.filter(({ silentMs }) => silentMs !== undefined).length === 2,
@@ -53,21 +54,21 @@ afterAll(async () => {
   await Promise.all(clusters.map((cluster) => cluster.close()))
 })
 
-describe('the sites that replicate a region', () => {
-  it('receive the sets and deletes made in the other sites', async () => {
+describe('replication between sites', () => {
+  it('sets and deletes in one site reach the other sites', async () => {
     await eu.cache.set('greeting', 'hello')
     await expect.poll(() => getInOtherSites('greeting')).toEqual(['hello', 'hello'])
     await jp.cache.delete('greeting')
     for (const { cache } of [eu, us]) await expect.poll(() => cache.has('greeting')).toBe(false)
   })
 
-  it('receive an entry from before replication was set up only when syncAcrossRegions is called for its key', async () => {
+  it('syncAcrossRegions sends an entry that was written before the sites were linked', async () => {
     expect(await getInOtherSites('motto')).toEqual([undefined, undefined])
     expect(await sync.syncAcrossRegions('motto')).toMatchObject({ sent: 1 })
     expect(await getInOtherSites('motto')).toEqual(['motto', 'motto'])
   })
 
-  it('all receive the keys that match the patterns of one warmAcrossRegions call', async () => {
+  it('warmAcrossRegions sends the entries that match its key patterns to all sites', async () => {
     const result = await new Warmer(eu.cache).warmAcrossRegions(sync, { keys: ['setting:*', 'chart:*'] })
     expect(result).toMatchObject({ stored: 3, complete: true })
     for (const { cache } of [us, jp])
@@ -79,7 +80,7 @@ describe('the sites that replicate a region', () => {
       ])
   })
 
-  it('can be selected individually in warmAcrossRegions and syncAcrossRegions', async () => {
+  it('warmAcrossRegions and syncAcrossRegions can send to selected sites only', async () => {
     const result = await new Warmer(eu.cache).warmAcrossRegions(['us'], { keys: 'draft:*' })
     expect(result).toMatchObject({ stored: 1, failed: 0 })
     expect(await getInOtherSites('draft:1')).toEqual(['draft:1', undefined])
@@ -87,7 +88,7 @@ describe('the sites that replicate a region', () => {
     expect(await getInOtherSites('draft:1')).toEqual(['draft:1', 'draft:1'])
   })
 
-  it('converge on the value that a conflict handler of the application has merged from concurrent writes', async () => {
+  it('all sites converge on the merged value when a conflict handler resolves concurrent writes', async () => {
     await stopSynchronizers()
     await Promise.all([eu.cache.set('cart', ['tea']), us.cache.set('cart', ['coffee'])])
     sync = await synchronizer(eu.cache)

@@ -23,7 +23,7 @@ async function collect(): Promise<() => string> {
 }
 
 describe('tracing', () => {
-  it('exports the spans of a sampled incoming trace under the service name, and no others if samplingRate is 0', async () => {
+  it('exports spans only for traces that the caller has already sampled if samplingRate is 0', async () => {
     const exported = await collect()
     const cache = await connect({ embedded: true, timeout: '30s' })
     onTestFinished(() => cache.close())
@@ -61,7 +61,7 @@ describe('tracing', () => {
     [{ OTEL_TRACES_SAMPLER: 'always_off' }, BOTH, /^$/],
     [{ OTEL_TRACES_SAMPLER: 'always_off' }, { ...BOTH, samplingRate: 1 }, /"get default"/],
   ])(
-    'with the environment %j and the options %j exports data that matches %s',
+    'the environment %j and the options %j produce trace data that matches %s',
     async (variables, options, expected) => {
       const exported = await collect()
       const cache = await connect({ embedded: true, timeout: '30s' })

@@ -2,9 +2,9 @@ import { avro } from 'ringcache/avro'
 import { describe, expect, it } from 'vitest'
 import { virtual } from './clusters.ts'
 
-describe('a value', () => {
+describe('value encoding', () => {
   it(
-    'is compressed only if it reaches the threshold, and a client without compression can read it',
+    'a client compresses only values that reach the size threshold, and other clients can read them',
     virtual(
       {
         client: { compression: { algorithm: 'lz4', threshold: '8kb' } },
@@ -27,7 +27,7 @@ describe('a value', () => {
     [{ threshold: '8kb' }, false],
     [{ algorithm: 'lz4', enabled: false }, false],
     [{ enabled: false, threshold: 1024 }, false],
-  ] as const)('of 6 kB is compressed or not as the client option says (option: %j, compressed: %s)', ([compression, isCompressed]) =>
+  ] as const)('the compression option decides whether a 6 kB value is compressed (option: %j, compressed: %s)', ([compression, isCompressed]) =>
     virtual({ nodes: 1, client: { compression } }, async ({ cache }) => {
       await cache.set('text', 'a'.repeat(6000))
       expect((await cache.stats()).bytes < 6000).toBe(isCompressed)
@@ -35,7 +35,7 @@ describe('a value', () => {
   )
 
   it(
-    'keeps a Date with the MessagePack serializer, but turns the Date into a string with JSON',
+    'the MessagePack serializer preserves a Date, whereas JSON turns it into a string',
     virtual(
       { client: { serializer: 'msgpack' }, otherClient: { serializer: 'json' } },
       async ({ cache, other }) => {
@@ -48,7 +48,7 @@ describe('a value', () => {
   )
 
   it(
-    'is validated against an Avro schema, and can be read with a newer schema',
+    'a client validates values against an Avro schema, and can read them with a newer schema',
     virtual({ nodes: 1 }, async ({ cache, other }) => {
       const first = { type: 'record', name: 'Book', fields: [{ name: 'title', type: 'string' }] }
       const second = { ...first, fields: [...first.fields, { name: 'pages', type: 'int', default: 0 }] }
@@ -61,9 +61,9 @@ describe('a value', () => {
   )
 })
 
-describe('a region opened with a newer version of the value format', () => {
+describe('versions of the value format', () => {
   it(
-    'treats entries of the old version as misses, and removeOldVersions deletes them',
+    'entries of an old version count as misses, and removeOldVersions deletes them',
     virtual({ nodes: 1 }, async ({ cache }) => {
       await cache.region('default', { version: 'v1' }).set('author:1', 'Jane Austen')
       const authors = cache.region('default', { version: 'v2' })
@@ -75,7 +75,7 @@ describe('a region opened with a newer version of the value format', () => {
   )
 
   it(
-    'converts entries of an old version if a migration for that version is given',
+    'a configured migration converts entries of an old version',
     virtual({ nodes: 1 }, async ({ cache }) => {
       await cache.region('default', { version: 'v1' }).set('author:1', 'Jane Austen')
       const authors = cache.region('default', {

@@ -52,7 +52,10 @@ export class CheckedWorkload {
       readonly client: number
       readonly seed: number
       readonly read: ReadMode
-      /** A client for the coherent region, or undefined if the cluster has no such region. */
+      /**
+       * A client for the coherent region, in which writes wait until near caches are invalidated. It is undefined if
+       * the cluster has no such region.
+       */
       readonly coherent: Cache | undefined
     },
   ) {

@@ -47,8 +47,8 @@ class ChaosClient {
   #probes = 0
   readonly #cold = new ColdEntries(5000)
   /**
-   * The client for the cold (rarely changed) entries. This client is never closed, because `close` would try to flush
-   * their pending write-behind rows.
+   * The client for the cold (rarely changed) entries. It is never closed, because closing would try to flush the
+   * pending write-behind rows of these entries.
    */
   #coldClient: Cache | undefined
   #changing: Promise<void> | undefined
@@ -86,7 +86,8 @@ class ChaosClient {
     workload.start()
     locks.start()
     this.#run = { workload, locks, loop, recorder, file }
-    // Check the order of overlapping calls only if the build guarantees it, which earlier releases do not.
+    // Check that overlapping calls take effect in order. The check is skipped for earlier releases, which do not
+    // guarantee that order.
     if (existsSync(join(build, 'dist', 'client', 'order')))
       this.#overlapping = new OverlappingCalls({
         name: String(client),

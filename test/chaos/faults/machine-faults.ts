@@ -6,8 +6,8 @@ import { SmallDisk } from '../../harness/cluster/small-disk.ts'
 import { between, type Fault, FaultError, pick, seconds } from './fault.ts'
 
 /**
- * How long to wait after resetting a node's clock. A process caches the fake clock offset for a while, and the wait
- * must outlast that cache.
+ * How long to wait after resetting a node's fake clock. The node's process caches the clock offset, so the reset takes
+ * effect only after a delay.
  */
 const CLOCK_SETTLES_MS = 1_500
 const JUMPS_SECONDS = [-3_600, -30, -2, 2, 30, 3_600] as const
