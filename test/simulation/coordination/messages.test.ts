@@ -20,7 +20,7 @@ function firstNode(): TestNode {
   return cluster.nodes[0] as TestNode
 }
 
-it('a subscription gets every message once and in order, whichever node its channel belongs to', async () => {
+it('a subscription gets every message once and in order, whichever node serves the channel', async () => {
   const [publisher, subscriber] = await open(1)
   const seen = new Map<string, unknown[]>()
   for (const channel of CHANNELS)
@@ -144,7 +144,7 @@ it('messages that arrive before subscribe() resolves are buffered and delivered 
 it.each([
   ['a connection broke', () => cluster.network.reset('subscriber', firstNode().nodeId)],
   ['a node died', () => cluster.killNode(firstNode())],
-])('a subscription delivers its buffered messages and reports a gap if %s during its setup', async (_, fault) => {
+])('a subscription reports missed messages if %s while subscribe() is pending', async (_, fault) => {
   const [publisher, subscriber] = await open(6)
   const events: string[] = []
   const { goLive } = await subscribeSlowly(subscriber, events)
@@ -158,7 +158,7 @@ it.each([
   expect(gaps).toBe(1)
 })
 
-it('a subscription reports a gap after its buffered messages if the region is recreated during its setup', async () => {
+it('a subscription reports missed messages if its region is recreated while subscribe() is pending', async () => {
   cluster = await createTestCluster({ nodes: 3, seed: 8, regions: [{}, { name: 'short' }] })
   const publisher = (await cluster.connect()).region('short')
   const subscriber = (await cluster.connect({}, 'subscriber')).region('short')
@@ -179,7 +179,7 @@ it('a subscription reports a gap after its buffered messages if the region is re
   expect(gaps).toBe(1)
 })
 
-it('a subscription reports no gap if a node dies during its setup before any message has arrived', async () => {
+it('a pending subscription reports no missed messages if a node dies before any message has arrived', async () => {
   const [, subscriber] = await open(7)
   const events: string[] = []
   const { goLive } = await subscribeSlowly(subscriber, events)
@@ -189,7 +189,7 @@ it('a subscription reports no gap if a node dies during its setup before any mes
   expect(events).toEqual(['live'])
 })
 
-it('a subscription counts a gap in its messages if it is closed while the client is disconnected', async () => {
+it('closing a subscription while the client is disconnected counts as a gap in its messages', async () => {
   const [publisher, subscriber] = await open(4)
   const [whole, broken] = await cluster.run(
     Promise.all(['channel-1', 'channel-1'].map((channel) => subscriber.subscribe(channel))),

@@ -51,7 +51,7 @@ async function write(cache: Cache, count: number): Promise<Map<string, number[]>
   return written
 }
 
-it("a resumed watch reports missed changes when the nodes' backlog no longer has them", async () => {
+it("a resumed watch reports missed changes if they are no longer in the nodes' replication backlog", async () => {
   cluster = await createTestCluster({ nodes: 3, seed: 1, node: { backlogBytes: 64 * 1024 } })
   const cache = await cluster.connect({ timeout: 5000 })
   const first = await cluster.run(cache.watch({ pattern: 'key-*' }))
@@ -79,7 +79,7 @@ const SEEDS_AND_COPIES = [
 ] as const
 
 it.each(SEEDS_AND_COPIES.slice(0, sized(1, 6)))(
-  'a watch misses no change when primaries fail or it resumes from a cursor (seed %i, %i replicas)',
+  'a watch misses no change across failovers and when resumed from a cursor (seed %i, %i replicas)',
   async (seed, replicationFactor) => {
     const random = new SeededRandom(seed)
     cluster = await createTestCluster({ nodes: 3, seed, node: { replicationFactor } })
@@ -120,7 +120,7 @@ it.each(SEEDS_AND_COPIES.slice(0, sized(1, 6)))(
   },
 )
 
-it('a watch that resumes from a cursor taken before a takeover delivers every later change', async () => {
+it('a watch can resume after a failover from a cursor that was saved before the failover', async () => {
   cluster = await createTestCluster({ nodes: 3, seed: 2 })
   const cache = await cluster.connect({ timeout: 5000 })
   const first = await cluster.run(cache.watch({ pattern: 'key-*' }))
@@ -134,7 +134,7 @@ it('a watch that resumes from a cursor taken before a takeover delivers every la
   expect(seen).toEqual({ missed: 0, values: new Map(KEYS.map((key) => [key, [0, 1, 2, 0, 1]])) })
 })
 
-it('a watch reports missed changes only if it was open when its partition lost a majority of replicas', async () => {
+it('when a partition loses most of its replicas, only watches that were already open report missed changes', async () => {
   cluster = await createTestCluster({ nodes: 5, seed: 2 })
   const cache = await cluster.connect({ timeout: 5000 })
   const early = new Map(KEYS.map((key): [string, Seen] => [key, { values: new Map(), missed: 0 }]))

@@ -114,7 +114,7 @@ it('a node that restarts repeatedly is not reported as a duplicate', async () =>
   }
 })
 
-it('the cluster check reports a cut link even if the queried node is not at either end', async () => {
+it('the cluster check reports a cut link between two nodes, even when a third node runs the check', async () => {
   const { cluster, check, metric } = await start(4)
   cluster.network.cut('node-2', 'node-3')
   cluster.network.cut('node-3', 'node-2')
@@ -153,7 +153,7 @@ it('a cut link between two nodes that do not vote makes the cluster unsafe', asy
   })
 })
 
-it('links to dead nodes do not count as cut, even if no majority is left to record the deaths', async () => {
+it('links to dead nodes are not reported as cut, even if the cluster has lost its majority', async () => {
   const { cluster, node, metric } = await start()
   cluster.killNode(node(1))
   cluster.killNode(node(2))

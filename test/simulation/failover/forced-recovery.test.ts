@@ -84,7 +84,7 @@ describe('a node without a majority', () => {
     expect(nodes.map(({ liveness }) => liveness)).toEqual(['alive', 'restarted', 'restarted'])
   })
 
-  it('reports the lost majority while it is cut off, and no longer once it has reconnected', async () => {
+  it('reports the lost majority only until it has reconnected to the other nodes', async () => {
     await start()
     cut([1], [2, 3])
     await cluster.time.advance(10_000)
@@ -126,7 +126,7 @@ describe('a forced recovery', () => {
     expect(await values()).toEqual(KEYS.map(() => 'a'))
   })
 
-  it('keeps a credential revocation that the survivor had accepted but not yet stored as committed', async () => {
+  it('keeps a credential revocation that the surviving node had voted for but not yet saved as committed', async () => {
     await start()
     const revoked = { kind: 'CredentialRevoked', revocation: { id: 'old', untilMs: 0 }, nowMs: 0 } as const
     await cluster.run(core(1).admin.propose([revoked]))
@@ -172,7 +172,7 @@ describe('a forced recovery', () => {
     expect(await values()).toContain('a')
   })
 
-  it('does not stop empty replacement nodes from forming a separate cluster if they do not know the survivor', async () => {
+  it("leaves two separate clusters if the replacement nodes do not know the surviving node's address", async () => {
     await start()
     cluster.startNode(cluster.addNode())
     await healed()
@@ -183,7 +183,7 @@ describe('a forced recovery', () => {
     expect(core(1).control.topology?.clusterId).not.toBe(core(4).control.topology?.clusterId)
   })
 
-  it('is refused while this node or another survivor can reach a majority of the voters', async () => {
+  it('is refused while any surviving node can reach a majority of the voters', async () => {
     await start({ nodes: 5 })
     await expect(force(1)).rejects.toThrow('a majority of the voters answers')
     cut([1], [3, 4, 5])
@@ -208,7 +208,7 @@ describe('a forced recovery', () => {
     expect(await values()).toEqual(KEYS.map(() => 'b'))
   })
 
-  it('leads to fencing tokens above those that the lost nodes issued while the survivor was cut off', async () => {
+  it('keeps fencing tokens increasing, even past tokens that the surviving node never saw', async () => {
     await start()
     cut([1], [2, 3])
     await cluster.time.advance(8000)
@@ -219,7 +219,7 @@ describe('a forced recovery', () => {
     expect(after.fencingToken).toBeGreaterThan(before.fencingToken)
   })
 
-  it('takes each partition from any survivor that has it, and counts the partitions that no survivor has', async () => {
+  it('restores each partition from any surviving copy, and reports how many partitions are lost', async () => {
     await start({ nodes: 5, node: { replicationFactor: 2, partitionCount: 16 } })
     const held = core(1).control.topology?.partitions.filter(({ inSync }) =>
       inSync.some((index) => index < 2),

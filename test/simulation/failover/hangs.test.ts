@@ -53,8 +53,8 @@ class HangBench {
   }
 
   /**
-   * Pauses the node until it is declared dead, and for another `moreMs`. The node's streams break meanwhile, and gossip
-   * streams can open again `lateMs` after it resumes.
+   * Pauses the node until it is declared dead, and then for another `moreMs`. The node's streams break during the
+   * pause. After the node resumes, its gossip streams cannot reopen for `lateMs`.
    */
   async hang(node: TestNode, moreMs: number, lateMs: number): Promise<void> {
     const { cluster } = this
@@ -101,7 +101,7 @@ describe('a process that hung until it was declared dead', () => {
     expect(cluster.time.monotonicMs() - killedMs).toBeLessThan(300)
   })
 
-  it('is marked as failed again only after a new suspicion timeout if it loses power right after rejoining', async () => {
+  it('gets a full new suspicion timeout if it loses power right after rejoining', async () => {
     bench = new HangBench(3, 101)
     const { cluster } = bench
     await cluster.start()

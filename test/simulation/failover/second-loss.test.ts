@@ -62,7 +62,7 @@ describe('when a partition loses all its replicas for the second time', () => {
     },
   )
 
-  it('the cluster restores the same snapshot as the first time, and ignores a newer one that was offline then', async () => {
+  it('the cluster ignores a newer snapshot that was unavailable during the first recovery', async () => {
     const { nodes, save, crash, read } = await startWithSnapshots({ replicationFactor: 3 })
     await save(2, [nodes[0]])
     await crash(nodes.slice(1))
@@ -71,12 +71,12 @@ describe('when a partition loses all its replicas for the second time', () => {
     expect(await read()).toEqual(all(1))
   })
 
-  it('a node falls back to its previous snapshot if its newest one was offline during the first recovery', async () => {
+  it('a node uses its older snapshot if the first recovery went ahead without its newest snapshot', async () => {
     const { nodes, save, crash, read } = await startWithSnapshots({ replicationFactor: 2 })
     await save(2, [nodes[0]])
     await crash(nodes.slice(1))
     await crash(nodes)
-    // Restart without the third node. Some partitions have snapshots only on that node and on the first node.
+    // Restart without the third node, so that some partitions can be restored only from the first node's snapshots.
     await crash(nodes.slice(0, 2))
     expect(await read()).toEqual(all(1))
   })

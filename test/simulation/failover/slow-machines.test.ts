@@ -33,7 +33,7 @@ class SlowCluster extends TestCluster {
     return this.node(at).core as NodeCore
   }
 
-  /** The topology as the last node knows it. No test kills that node. */
+  /** The topology according to the last node in `nodes`. That node is used because no test kills it. */
   get topology(): Topology {
     return this.core(this.nodes.length - 1).control.topology as Topology
   }
@@ -43,7 +43,7 @@ class SlowCluster extends TestCluster {
   }
 
   slowDisks(syncMs: number): void {
-    // A sync takes 2.25 ms on average at a slowness of 1.
+    // Convert `syncMs` to a slowness factor. At a factor of 1, a simulated disk sync takes 2.25 ms on average.
     for (const { disk } of this.nodes) disk.slowness = syncMs / 2.25
   }
 
@@ -106,8 +106,8 @@ describe('voters with competing Paxos proposals', () => {
   })
 })
 
-describe('a machine without power', () => {
-  it('is declared dead by nodes whose timers are always late', async () => {
+describe('when a node loses power', () => {
+  it('its peers declare it dead even if their timers always fire late', async () => {
     const cluster = await formed()
     for (const node of cluster.nodes.slice(1)) cluster.stalls(node, 850, 50)
     await cluster.time.advance(3000)
@@ -115,14 +115,14 @@ describe('a machine without power', () => {
     await cluster.waitFor(() => !cluster.isUp(cluster.node(0)), 60_000)
   })
 
-  it('is declared dead although a round trip takes 1.8 s', async () => {
+  it('its peers declare it dead even if a round trip takes 1.8 s', async () => {
     const cluster = await formed()
     cluster.slowLinks(1800)
     cluster.killNode(cluster.node(0), { what: 'power' })
     await cluster.waitFor(() => !cluster.isUp(cluster.node(0)), 60_000)
   })
 
-  it("has its partitions taken over even if a round trip takes longer than the followers' retry interval", async () => {
+  it('followers take over its partitions even if a round trip is longer than their retry interval', async () => {
     // Probe so rarely that gossip does not declare the node dead during the test.
     const cluster = await formed({ node: { membership: { probeIntervalMs: 60_000 } } })
     const cache = await cluster.connect({ timeout: 20_000 })
@@ -133,8 +133,8 @@ describe('a machine without power', () => {
   })
 })
 
-describe('a partition is handed over to a new primary', () => {
-  it("under steady writes, even if a round trip outlasts the handover's initial limit for pausing writes", async () => {
+describe('the handover of a partition to a new primary', () => {
+  it('completes under steady writes, even if a round trip is longer than the initially allowed write pause', async () => {
     const cluster = await formed({ node: { partitionCount: 1 } })
     const cache = await cluster.connect({ timeout: 30_000, durability: 'one' })
     cluster.slowLinks(700)
@@ -148,7 +148,7 @@ describe('a partition is handed over to a new primary', () => {
     await cluster.handOver(10_000)
   })
 
-  it('even if all nodes stall together for 5 s out of every 14 s', async () => {
+  it('completes even if all nodes stall together for 5 s out of every 14 s', async () => {
     const cluster = await formed()
     for (const node of cluster.nodes) cluster.stalls(node, 5000, 9000)
     await cluster.time.advance(30_000)

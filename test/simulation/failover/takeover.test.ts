@@ -37,8 +37,8 @@ async function open(region: Partial<BootstrapRegion> = {}, options: TestClusterO
   return { cluster, cache: cluster.cache, primary, takeOver, link, present }
 }
 
-describe('a partition whose new primary has not yet built its indexes', () => {
-  it('hides expired entries from reads, and removes them once the indexes are built', async () => {
+describe('before a new primary has built its indexes', () => {
+  it('expired entries are hidden from reads until the primary can remove them', async () => {
     const { cluster, cache, primary, takeOver, link, present } = await open()
     await cluster.fill(KEYS, 'old', { ttl: '20s' })
     await takeOver()
@@ -58,7 +58,7 @@ describe('a partition whose new primary has not yet built its indexes', () => {
     expect([primary().entries(0), primary().stats.scheduled]).toEqual([2, 2])
   })
 
-  it('hides the entries of an invalidated tag, and removes them once the indexes are built', async () => {
+  it('entries with an invalidated tag are hidden from reads until the primary can remove them', async () => {
     const { cluster, cache, primary, takeOver, link, present } = await open()
     await cluster.fill(KEYS, 'old', { tags: ['all'] })
     await cluster.fill(['one'], 'old', { tags: ['one'] })
@@ -78,7 +78,7 @@ describe('a partition whose new primary has not yet built its indexes', () => {
     expect(await cluster.read(['later'])).toEqual(['new'])
   })
 
-  it("stays within its region's budget by evicting old entries for new entries", async () => {
+  it("the primary evicts old entries to stay within the region's entry limit", async () => {
     const { cluster, primary, takeOver, present } = await open({ maxEntries: KEYS.length })
     await cluster.fill(KEYS, 'old')
     await takeOver()
@@ -88,7 +88,7 @@ describe('a partition whose new primary has not yet built its indexes', () => {
     expect([...primary().linkedEntries(0)].length).toBeLessThan(KEYS.length)
   })
 
-  it("evicts entries when the node's memory is full", async () => {
+  it('the primary evicts entries when its memory is full', async () => {
     const { cluster, primary, takeOver, present } = await open(
       {},
       { node: { memoryLimitBytes: 16 * MIB, backlogBytes: MIB } },
@@ -106,7 +106,7 @@ describe('a partition whose new primary has not yet built its indexes', () => {
     expect([...primary().linkedEntries(0)].length).toBeLessThan(primary().regionEntries(0, 0))
   })
 
-  it('still enforces its locks and flushes its pending writes', async () => {
+  it('locks are still enforced, and pending write-behind writes can be flushed', async () => {
     const { cluster, cache, primary, takeOver } = await open()
     const store = memoryStore()
     const rows = cache.region('rows', { store, flushInterval: '1h' })
@@ -119,7 +119,7 @@ describe('a partition whose new primary has not yet built its indexes', () => {
     expect([store.rows.get('row'), primary().tags.awaitIndex(0)]).toEqual([1, false])
   })
 
-  it('survives a second failover, and a handover to another node and back', async () => {
+  it('the partition survives another failover, and a handover to another node and back', async () => {
     const { cluster, cache, primary, takeOver, link, present } = await open({}, { nodes: 5 })
     const [doomed, kept] = [KEYS.slice(0, 1000), KEYS.slice(1000)]
     await cluster.fill(doomed, 'old', { tags: ['doomed'], ttl: '1h' })
@@ -143,7 +143,7 @@ describe('a partition whose new primary has not yet built its indexes', () => {
   })
 })
 
-it('a primary limits how many unacknowledged entries it sends to a new replica, even if they are tiny', async () => {
+it('a primary limits the number of entries in flight to a new replica, even if the entries are tiny', async () => {
   const { cluster } = await open()
   await cluster.fill(keysOf(6000), 0)
   const [, , learner] = cluster.replicas()

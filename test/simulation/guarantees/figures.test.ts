@@ -116,7 +116,7 @@ describe('the counters of a region', () => {
     expect(total(cluster, 'ringcache_region_near_hits_total')).toBe(18)
   })
 
-  it('include the near cache hits of other clients, even if a client uses too many keys to report each one', async () => {
+  it('include all near cache hits, even if a client reads too many keys to report them individually', async () => {
     const { cache, run, time, connect } = await openOwnCluster({ nearCache: true }, { nodes: 1 })
     const keys = times(1000, (i) => `k${i}`)
     for (let round = 0; round < 20; round++) {
@@ -129,7 +129,7 @@ describe('the counters of a region', () => {
     expect(applicationHitRate).toBeCloseTo(0.95, 2)
   })
 
-  it('record no error for calls that a failover sends to another node', async () => {
+  it('record no error for calls that are redirected during a failover', async () => {
     const { cluster, cache, run } = await openOwnCluster({ timeout: '20s' })
     cluster.killNode(cluster.nodes[2] as TestNode)
     await run(cache.mget(times(100, (i) => `k${i}`)))

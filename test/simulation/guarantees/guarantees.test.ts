@@ -27,7 +27,7 @@ function adminOf(node: TestNode): AdminService {
 }
 
 describe('a write', () => {
-  it('waits for a hung follower to leave the in-sync set with durability "all", but not with "quorum"', async () => {
+  it('waits until a hung follower is dropped if its durability is "all", but not if it is "quorum"', async () => {
     const cluster = await fiveNodes()
     const [, , hung] = cluster.replicas()
     hung.host.pause()
@@ -75,7 +75,7 @@ it.for([
   [3, 1000],
   [1, 3000],
 ] as const)(
-  'an isolated primary (replication factor %i) serves only reads with allowStale after %i ms',
+  'an isolated primary refuses reads unless they set allowStale (replication factor %i, after %i ms)',
   async ([replicationFactor, boundMs]) => {
     const cluster = await ScriptedCluster.start({ node: { partitionCount: 1, replicationFactor } })
     const reader = await cluster.connect({ retry: () => false })
@@ -97,7 +97,7 @@ it.for([
   [2, [0]],
   [2, [1]],
 ] as const)(
-  'a cluster of %i nodes that loses the nodes %j serves nothing until a lost node returns',
+  'a cluster of %i nodes serves nothing while it has no majority (lost nodes: %j)',
   async ([nodes, lost]) => {
     const cluster = await ScriptedCluster.start({ nodes })
     const keys = keysOf(40)
@@ -135,7 +135,7 @@ describe('a partition that loses its primary and a follower at once', () => {
     expect(await cluster.read(['key'])).toEqual([1])
   })
 
-  it('serves again without an operator if both nodes had only hung, even if onMajorityLoss is block', async () => {
+  it('recovers without an operator if the two nodes only hung, even if onMajorityLoss is block', async () => {
     const cluster = await fiveNodes('block')
     await cluster.fill(['key'], 1)
     const hung = cluster.replicas().slice(0, 2)

@@ -12,7 +12,10 @@ import { ANY_SIZE } from '../harness/scenario.ts'
 import { simulate } from '../harness/simulation.ts'
 import { simulateStore } from '../harness/store-simulation.ts'
 
-/** The minimum number of runs. More seeds follow, up to `SEEDS_MAX`, until every required situation has occurred. */
+/**
+ * The minimum number of seeds to run. The test runs more seeds, up to `SEEDS_MAX`, until `missingCoverage` reports that
+ * the runs have covered every required situation.
+ */
 const SEEDS_MIN = 12
 const SEEDS_MAX = 100
 
@@ -36,7 +39,7 @@ it.for([1, 2, 3])('three nodes keep every invariant under the faults of seed %i'
 })
 
 describe.runIf(isFull)('a cluster on virtual time, under faults', () => {
-  it('holds every invariant over enough seeds to cover all required situations', async () => {
+  it('keeps every invariant across a series of random runs', async () => {
     const sum = noCoverage()
     const traces = new Set<string>()
     let runs = 0

@@ -1,6 +1,7 @@
 /**
- * Injects faults that are triggered by a specific frame of a partition copy, a handover, or a node's stop or start.
- * These phases last only milliseconds, so faults at random times rarely hit them.
+ * Injects faults at the moment when a specific network frame is sent. The targeted frames belong to the copying or
+ * handover of a partition, or to a node's stop or start. These phases last only milliseconds, so faults at random times
+ * rarely hit them.
  */
 
 import { integerBetween, type SeededRandom } from '../../../src/kernel/random.ts'

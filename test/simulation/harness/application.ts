@@ -49,7 +49,10 @@ export const EXPECTED_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
 /** The maximum time by which a call may overrun its timeout, in milliseconds. */
 const LATE_MS = 100
 
-/** Whether nodes support linearizable reads. If false, only reads of an idle cluster are recorded in the history. */
+/**
+ * Whether nodes support linearizable reads. If false, a read is checked for linearizability only if it ran while the
+ * cluster was idle.
+ */
 const LINEARIZABLE_READS: boolean = true
 
 /** The keys of a run, and every value that any application may have written to them. */

@@ -36,8 +36,8 @@ export class AtomicPairs {
   /** The latest value of the register `{pair}` that this application has seen. */
   #value: HistoryValue = null
   /**
-   * A version of the register's first key, and its value at that version. The value identifies the version, because no
-   * value is written twice.
+   * The last seen version of the first key of `{pair}`, and the key's value at that version. The value identifies the
+   * version, because no value is written twice.
    */
   #seen: { readonly version: Version; readonly value: HistoryValue } | undefined
 
@@ -138,7 +138,10 @@ export class AtomicPairs {
     return { applied: true }
   }
 
-  /** Returns the result that the group produced for both keys, and reports a violation if the two results differ. */
+  /**
+   * Returns the result that an atomic group produced for both keys of the pair. Reports a violation if the results for
+   * the two keys differ.
+   */
   #commonResult(pair: string, result: AtomicResult): Half {
     if (!result.ok) throw new Error(`a group without checks failed at ${result.failedCheck}`)
     const [one, two] = result.results

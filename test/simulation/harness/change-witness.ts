@@ -1,6 +1,7 @@
 /**
- * Records when each loaded value was read from the database, and when each key was last changed. With these times it
- * detects stale reads: reads that return a value older than a change that was acknowledged before the read began.
+ * Detects stale reads. A read is stale if it returns an old value although a newer change was acknowledged before the
+ * read began. To detect this, the class records when each loaded value was read from the database, and when each key
+ * was last changed.
  */
 
 /** The times of the acknowledged changes of one key. A time is −Infinity if there has been no such change. */
@@ -82,8 +83,8 @@ export class ChangeWitness {
   }
 
   /**
-   * Returns the freshness bound for a read that may miss the changes acknowledged since `sinceMs`. The read must not
-   * return a value from before the returned time.
+   * Returns the freshness bound for a read that is allowed to overlook the changes acknowledged since `sinceMs`. The
+   * read's value must not be older than this bound.
    */
   oldestSince(key: string, sinceMs: number): number {
     let oldestMs = Number.NEGATIVE_INFINITY

@@ -1,7 +1,7 @@
 /**
- * Simulates routine operations: nodes restart, crash, stall and join, and the whole cluster restarts from its
- * snapshots. Faults target the frames that these operations cause. After every operation, `WholeData` checks all stored
- * data and allows no loss.
+ * Simulates routine events: nodes restart, crash, stall and join, and the whole cluster restarts from its snapshots.
+ * Faults are timed to hit the network frames that these events cause. After every event, `WholeData` checks that no
+ * stored data was lost.
  */
 
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
@@ -173,8 +173,8 @@ class CopyRun {
     }
     await restart()
     let changes = this.#pick([0, 1, 3])
-    // Allow a crash only if nothing is written between the restarts. Such a write has only one copy, so a crash could
-    // lose it.
+    // Allow a crash only if nothing is written between the restarts. A write made between the restarts has only one
+    // copy, so a crash could lose it.
     const mayKill = changes === 0
     await this.#data.change(0, () => changes-- > 0)
     await restart()

@@ -1,6 +1,6 @@
 /**
- * Counts the situations that occurred in simulation runs. A batch of runs proves nothing about a situation that never
- * occurred in it.
+ * Counts how often situations such as crashes and takeovers occurred in simulation runs. The counts show what the runs
+ * have actually tested.
  */
 
 import type { NodeCore } from '../../../src/node/node-core.ts'

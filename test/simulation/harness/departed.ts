@@ -1,8 +1,8 @@
 /**
  * Checks that no table (map, set or array) of an idle node refers to a client, session or node that no longer exists.
  *
- * All tables are searched automatically, so a new table needs no entry here. The exception is a table that is keyed by
- * node index. It must be listed in `BY_NODE_INDEX`, because a plain number cannot be recognized as a node.
+ * All tables are searched automatically, so a new table normally needs no change in this file. A table that is keyed by
+ * node index must be listed in `BY_NODE_INDEX`, because the search cannot tell that a plain number refers to a node.
  */
 
 import type { NodeCore } from '../../../src/node/node-core.ts'
@@ -27,7 +27,10 @@ const BY_NODE_INDEX = [
   'SyncSource.#busyUntilMs',
   'SyncSource.#largeWindows',
 ]
-/** The tables that may refer to departed nodes, because their size does not grow with the number of such nodes. */
+/**
+ * The maps and sets that are allowed to refer to nodes that no longer exist. They are not leaks, because they do not
+ * keep growing as more nodes leave.
+ */
 const REMEMBERING = [
   // These tables have a size limit. They remember ended processes on purpose, so that outdated messages are ignored.
   'MemberTable.#members',
