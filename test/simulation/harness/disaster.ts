@@ -61,8 +61,8 @@ const KEYS_PER_WRITER = 25
 const WRITERS = 3
 const NOTHING: Written = { value: undefined, expiresAtMs: 0, version: undefined, calledMs: 0, doneMs: 0 }
 /**
- * The time within which the cluster must recover from a crash. The limit allows the first restarted node to wait for
- * the other nodes, load its snapshot and take over the partitions.
+ * The time within which the cluster must recover from a crash. The limit leaves time for the first restarted node to
+ * wait for the other nodes, load its snapshot and take over the partitions.
  */
 const HEAL_MS_MAX = 120_000
 /** The longest that writing a snapshot takes with a rate limit. `WRITING_MS` is the bound without a rate limit. */
@@ -273,8 +273,9 @@ class Disaster {
   }
 
   /**
-   * Reads all keys while the writers are paused. Each key must have one of the values that it had at or after
-   * `floorMs`. That time is the earliest possible start of the last snapshots before the crash.
+   * Pauses the writers, and checks that no key was rolled back further than the last snapshots before the crash.
+   * `floorMs` is the earliest time at which those snapshots can have started. Each key must have a value that it had at
+   * or after that time.
    */
   async #checkAllKeys(): Promise<void> {
     const { time } = this.#cluster

@@ -28,7 +28,7 @@ export interface FaultPorts {
   /** The names of the client machines. */
   readonly clients: readonly string[]
   readonly everyMs: number
-  /** Returns the slowness factor that disks have while no fault slows them down further. The default is 1. */
+  /** Returns the baseline factor by which disks are slowed down when no disk fault is active. The default is 1. */
   diskSlowness?(): number
   say(line: string): void
 }
@@ -132,8 +132,8 @@ export class Faults {
   }
 
   /**
-   * Suspends the random faults while `fault` runs. That fault has several steps, decides itself which processes run,
-   * and may wipe any number of disks.
+   * Runs a scripted, multi-step fault, and suspends the random faults meanwhile. The scripted fault has sole control
+   * over which processes run, and may wipe any number of disks.
    */
   async runExclusiveFault(fault: () => Promise<void>): Promise<void> {
     this.end()
@@ -253,8 +253,8 @@ export class Faults {
   }
 
   /**
-   * Drains a node if enough other nodes remain to hold its data. If a node is already drained, gives that node its
-   * share back instead.
+   * Drains a node if enough other nodes remain to hold its data. If a node is already drained, undoes that drain
+   * instead.
    */
   #drain(): void {
     this.#changeRing((topology) => {
@@ -296,7 +296,8 @@ export class Faults {
 
   #fullDisk(): void {
     const { disk, core } = this.#anyNode()
-    // Skip the fault if the node must not die, because a node exits if it cannot write its Paxos promises to disk.
+    // Do not fill the disk if the node's death could lose acknowledged writes. A full disk can kill the node, because a
+    // node exits if it cannot save its Paxos promises.
     if (core !== undefined && !this.#mayLose(core.incarnation)) return
     disk.full = true
     this.#ports.cluster.time.after(this.#randomDurationMs(), () => {
@@ -382,9 +383,9 @@ export class Faults {
   }
 
   /**
-   * Cuts a primary off from the other nodes, and declares it dead too early. The resulting failover must be safe even
-   * though the old primary may still hold a valid lease, have frames in flight, and be the only node that some clients
-   * can reach.
+   * Cuts a primary off from the other nodes, and declares it dead while it is still running. The old primary may still
+   * hold a valid lease, have frames in flight, and be the only node that some clients can reach. The failover must be
+   * safe nevertheless.
    */
   #isolateDeclaredDead(): void {
     const primary = this.#nodeAt(this.#anyPartition()?.primary)
@@ -416,8 +417,9 @@ export class Faults {
   }
 
   /**
-   * Suspends a primary's machine and declares the primary dead. When the machine resumes, clients reach the primary
-   * before the other nodes do, and by its own clock its lease is still valid.
+   * Suspends a primary's machine and declares the primary dead. When the machine resumes, clients reach the old primary
+   * before the other nodes do. The old primary still considers its lease valid, because its clock stopped during the
+   * suspension.
    */
   #suspendDeclaredDead(): void {
     const primary = this.#nodeAt(this.#anyPartition()?.primary)

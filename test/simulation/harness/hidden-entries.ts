@@ -1,7 +1,7 @@
 /**
- * Builds a string that lists the entries of a partition which were invalidated by a tag or a clear, and so are hidden
- * from reads. Replicas at the same log position must produce the same string, however many of these entries they have
- * physically removed.
+ * Summarizes as a string which entries of a partition are hidden from reads by a tag invalidation or a clear. The
+ * string is used to compare replicas. Replicas at the same log position must produce the same string, even if they have
+ * physically removed different numbers of the hidden entries.
  */
 
 import type { Engine, EntryIndex } from '../../../src/engine/engine.ts'
@@ -30,8 +30,8 @@ export function hiddenIn(engine: Engine, partition: number): string {
 }
 
 /**
- * Returns the times of the latest tag invalidations as a string. The rows are sorted, because their stored order is
- * irrelevant.
+ * Decodes the history of tag invalidations into a string that can be compared between replicas. The history's rows are
+ * sorted, so that their stored order does not affect the comparison.
  */
 function historyOf(r: ByteReader): string {
   for (let left = r.varint(); left > 0; left--) {

@@ -139,11 +139,11 @@ export class Invariants {
   }
 
   /**
-   * Checks that a primary that begins to serve is the only one that can answer. No earlier primary may still hold a
-   * lease, and this primary must not hold a lease at the same time as a later primary.
+   * Checks that leases do not overlap when a new primary begins to serve a partition. No earlier primary may still hold
+   * a lease, and this primary must not hold a lease at the same time as a later primary.
    *
-   * Recently suspended machines are exempt, because their clocks stopped and their leases may last longer. No
-   * linearizable read relies on such a lease.
+   * Recently suspended machines are exempt, because their clocks stopped and their leases may last too long. This is
+   * safe, because no linearizable read relies on such a lease.
    */
   #leaseIsOver(at: string, core: NodeCore, partition: number, partitionEpoch: number): void {
     const own = core.dataPlane?.replicator

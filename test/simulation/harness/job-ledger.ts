@@ -44,8 +44,8 @@ export class JobLedger {
   }
 
   /**
-   * Returns a job kind that works in several timed steps. Each step checks that no other attempt or process is running
-   * the job.
+   * Returns a job implementation that works in several timed steps. Each step checks that no other attempt or process
+   * is running the job.
    */
   kind(
     node: TestNode,
@@ -87,7 +87,9 @@ export class JobLedger {
     this.#attemptsMax = Math.max(this.#attemptsMax, attempt)
   }
 
-  /** Checks the newest jobs record that any node knows. Call this after every event. */
+  /**
+   * Checks the state of the jobs in the newest topology that any node knows. Call this after every simulation event.
+   */
   observe(): void {
     let newest: { epoch: number; jobs: JobsRecord | undefined } | undefined
     for (const node of this.#cluster.nodes) {

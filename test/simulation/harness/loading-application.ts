@@ -2,9 +2,9 @@
  * Simulates an application that loads entries with `getOrSet` from a database shared by all applications. The
  * application also deletes, sets and clears the entries, and invalidates their tags.
  *
- * Every value that it reads must be at least as new as the last change that was acknowledged before the read. That
- * includes the results of loads that store nothing, because they find no row, skip the cache, throw, or return a value
- * that cannot be stored.
+ * Every value that the application reads must be at least as new as the last change that was acknowledged before the
+ * read. This also applies if a load caches nothing, which happens when the loader finds no row, skips the cache,
+ * throws, or returns a value that cannot be stored.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -51,13 +51,13 @@ const KEYS = [...TAGS.keys()]
  * after an invalidation.
  */
 const CROWD = Array.from({ length: 50 }, (_, i) => `{load-0}:${i}`)
-/** The single key under which the `ChangeWitness` tracks all keys of `CROWD`. */
+/** The name under which the stale-read checker (`ChangeWitness`) tracks all keys in `CROWD` as if they were one key. */
 const CROWDED = 'crowd'
 /** A tag that no entry has, but that some reads pass in their `tags` option. */
 const PAGE = 'page'
 /**
- * The error of a failed database query. Its `cause` is the unique value that the query would have returned, from which
- * the checks can look up when the query ran.
+ * The error of a failed database query. Its `cause` is the unique value that the query would have returned. The
+ * stale-read checks use that value to look up when the query ran.
  */
 class DatabaseError extends Error {}
 const ANSWER_DELAY_MAX_MS = 40
@@ -269,8 +269,11 @@ export class LoadingApplication {
   }
 
   /**
-   * Provokes a race with the end of a load that stored nothing. While this client waits for the node to confirm the end
-   * of that load, another client deletes the key and starts loading it. This client then requests the key again.
+   * Provokes a race after this client has finished a load without caching a value:
+   *
+   * 1. This client waits for the node to acknowledge that the load has ended.
+   * 2. Meanwhile, another client deletes the key and starts a new load.
+   * 3. This client requests the key again.
    */
   async #raceConfirmation(key: string): Promise<void> {
     const { applications, host, random } = this.#ports

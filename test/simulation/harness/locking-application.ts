@@ -128,8 +128,8 @@ export class LockingApplication {
     const { violation } = this.#ports
     for (const key of KEYS) {
       try {
-        // Repeat the check whenever the lock's primary has moved. Partitions may still be returning to their preferred
-        // nodes, which makes the clients queue again.
+        // Repeat the check if the lock's primary moved during the check, because the clients then queue again at the
+        // new primary. Such moves happen while partitions are still returning to their preferred nodes.
         let line = await this.#queueAllClients(key, all)
         for (let left = 20; line.hasMoved && left > 0; left--) line = await this.#queueAllClients(key, all)
         const isInOrder = line.order.length === all.length && line.order.every((one, at) => one === at)

@@ -45,8 +45,8 @@ export class LostMajority {
   readonly #ports: LostMajorityPorts
   readonly #founders: number
   /**
-   * Maps each key that must stay readable to the time since which that is required. A key may still be missing if its
-   * partition loses its in-sync replicas after that time.
+   * The keys that must still exist at the end of the run, each with the time at which that requirement began. A key is
+   * excused if its partition loses its in-sync replicas after that time.
    */
   readonly #kept = new Map<string, number>()
   /** The disks of the nodes that were lost. */
@@ -156,8 +156,8 @@ export class LostMajority {
       left.filter((node) => voters.some((v) => v.nodeId === node.nodeId)).length
     while (left.length > 1 && (votersLeft() >= majorityOf(voters.length) || this.#chance(0.2)))
       lost.push(...left.splice(this.#between(0, left.length - 1), 1))
-    // Make sure that a founding node survives, because replacement nodes are configured with the founders' addresses
-    // only.
+    // Make sure that one of the cluster's original nodes survives, because replacement nodes know only the addresses of
+    // the original nodes.
     const isFounder = (node: TestNode): boolean => this.#ports.cluster.nodes.indexOf(node) < this.#founders
     if (!left.some(isFounder)) lost.splice(lost.findIndex(isFounder), 1, ...left)
     return lost
@@ -172,9 +172,11 @@ export class LostMajority {
       const p = this.#partitionOf(key)
       return (longest[p] ?? -1) > 0 && !watch.recovered.has(p)
     })
-    // Retry as an operator would, until the dry run lists all running nodes and the command succeeds.
+    // Retry the forced recovery as an operator would, until its dry run lists all running nodes and the real command
+    // succeeds.
     const running = cluster.nodes.filter(
-      // Exclude failed nodes, because a replacement may have hit a disk fault that was set up earlier.
+      // Exclude nodes that have stopped with a fatal error. A replacement node can stop in this way if an earlier disk
+      // fault is still active.
       ({ core, host }) => core !== undefined && core.failure === undefined && !host.paused,
     )
     for (let attempt = 0; ; attempt++) {
@@ -211,8 +213,8 @@ export class LostMajority {
   }
 
   /**
-   * Brings one lost node back. Nodes must return one at a time, because a former majority that returns together acts as
-   * a separate cluster until it contacts a survivor.
+   * Brings one lost node back. Lost nodes must return one at a time. If a majority of the old voters returned together,
+   * they would act as a separate cluster until they contacted a surviving node.
    */
   async #bringBack(node: TestNode): Promise<void> {
     const { cluster, coverage, log } = this.#ports
@@ -280,8 +282,9 @@ export class LostMajority {
 }
 
 /**
- * Returns the last log position of the node's complete copy of the partition as a single number, or −1 if the node has
- * no complete copy. A new replica (learner) that has caught up counts as complete (R46).
+ * Returns the position at which the node's log of the partition ends, encoded as a single number. Returns −1 if the
+ * node has no complete copy of the partition. A new replica's copy counts as complete once the replica has caught up
+ * (R46).
  */
 function logEnd({ core }: TestNode, partition: number): number {
   const replica = core?.dataPlane?.replicator.replica(partition)

@@ -25,8 +25,8 @@ type Check = (plane: DataPlane, core: NodeCore) => string[]
  */
 const TRANSFERS_MS_MAX = 10_000
 /**
- * How long any other pending state may remain. The last write ends within 30 s, its result is kept for up to 90 s, and
- * the sweep that drops results runs every 5 s. Clocks may also be 5 % slow.
+ * How long pending state other than uploads may remain on a node after the last call. The last write ends within 30 s,
+ * its result is kept for up to 90 s, and old results are dropped every 5 s. Clocks may also be 5 % slow.
  */
 const OUTCOMES_MS_MAX = 135_000
 const STEP_MS = 2500
@@ -41,7 +41,7 @@ export async function memoryAtRest(cluster: TestCluster): Promise<string[]> {
   early.push(...problemsOf(cluster, [accounts]))
   if (early.length > 0) return early
   const late = await remaining(cluster, OUTCOMES_MS_MAX, [pending])
-  // Search the tables of only one random node, because the search is slow.
+  // Search only one random node for references to former clients and nodes, because the search is slow.
   const drawnIndex = cluster.random.uint32() % cluster.nodes.length
   const drawn = { nodes: cluster.nodes.slice(drawnIndex, drawnIndex + 1) }
   return [...late, ...problemsOf(cluster, [accounts, largeValues]), ...problemsOf(drawn, [departed])]

@@ -39,8 +39,8 @@ const NEWEST = 12
 const FILLS_MAX = 3
 const UNEVEN = 1.25
 /**
- * How long to wait for evictions to finish. Within these two heartbeat intervals, each node divides its memory among
- * the primaries whose data it holds, and each primary evicts its excess entries.
+ * How long to wait for evictions to finish, which is two heartbeat intervals. In this time, each node assigns memory
+ * quotas to the primaries whose data it holds, and each primary evicts entries to meet its quota.
  */
 const SETTLE_MS = 600
 /**
@@ -54,7 +54,7 @@ export class MemoryPressure {
   readonly #page = new Uint8Array(PAGE_BYTES_MAX)
   #written = 0
   #wasNearlyFull = false
-  /** The number of pages that each node process has evicted. */
+  /** The number of filler entries that each node process has evicted. */
   readonly #evictions = new Map<DataPlane, number>()
   readonly #reported = new Set<string>()
 
@@ -62,12 +62,15 @@ export class MemoryPressure {
     this.#ports = ports
   }
 
-  /** The total number of evicted pages. */
+  /** The total number of evicted filler entries. */
   get evictions(): number {
     return [...this.#evictions.values()].reduce((sum, count) => sum + count, 0)
   }
 
-  /** Writes filler entries until this call has caused more evictions than the cluster has filler entries. */
+  /**
+   * Fills the cluster's memory with new filler entries. Writing continues until the number of new evictions exceeds the
+   * number of stored filler entries.
+   */
   async fill(): Promise<void> {
     const before = this.evictions
     const held = (): number => this.#planes().reduce((sum, one) => sum + pagesOf(one).entries, 0)
@@ -107,8 +110,8 @@ export class MemoryPressure {
   }
 
   /**
-   * Refills the cluster, and checks that the newest pages exist and that memory is shared fairly. Call this once the
-   * cluster has healed.
+   * Refills the cluster's memory, and checks that the newest filler entries exist and that memory is shared fairly.
+   * Call this once the cluster has healed.
    */
   async finish(): Promise<void> {
     const epoch = (): number | undefined => this.#planes()[0]?.topology.epoch
@@ -121,14 +124,14 @@ export class MemoryPressure {
     const keys: string[] = []
     while (keys.length < NEWEST) if ((await this.#write()) === undefined) keys.push(`page-${this.#written}`)
     await sleep(this.#ports.host, SETTLE_MS)
-    // Expect all recent pages only with LRU. The other policies keep few entries that were never read, but always keep
-    // the newest entry.
+    // Only LRU is expected to keep all recent filler entries. The other eviction policies keep few entries that were
+    // never read, but always keep the newest entry.
     const isLru = this.#planes()[0]?.topology.regions.find(({ name }) => name === PAGES)?.policy === 'lru'
     for (const key of isLru ? keys : keys.slice(-1))
       if (!(await this.#ports.cache.has(key).catch(() => true)))
         this.#violation('one of the newest pages is gone')
-    // Skip the fairness check if the topology has changed. While partitions move, memory shares change faster than
-    // writes can fill them.
+    // Skip the fairness check if the topology has changed. While partitions move, the primaries' memory quotas change
+    // so fast that the writes cannot fill the quotas.
     if (filledIn !== epoch()) return
     const evicting = this.#planes().filter((plane) => this.#evictions.get(plane) !== before.get(plane))
     for (const problem of unfairShares(this.#planes(), evicting)) this.#violation(problem)
@@ -164,7 +167,7 @@ function pagesOf({ engine, topology }: DataPlane): { readonly entries: number } 
 
 /**
  * Returns the violations of max-min fairness in memory use. A primary may evict only if one of the nodes that hold its
- * data is full. On that node, the primary must use about as much memory per partition as the largest user.
+ * data is full. On that node, no other primary may be using much more memory per partition than the evicting primary.
  */
 function unfairShares(planes: readonly DataPlane[], evicting: readonly DataPlane[]): string[] {
   const problems: string[] = []

@@ -17,7 +17,10 @@ import { mayLose } from './possible-losses.ts'
  * The time without writes after which every node has forgotten a client's session, even if the node's clock is slow.
  */
 export const LONG_IDLE_MS = 105_000
-/** A number of writes that is more than twice the limit on a session's unfinished writes. */
+/**
+ * A write count that makes a client look long-lived. It is more than twice the number of unfinished writes that a
+ * client session may have.
+ */
 export const MANY_WRITES = 270_000
 const WAIT_MS_MAX = 30_000
 const KEYS = 24
@@ -65,9 +68,9 @@ export async function addRemovedNode(cluster: TestCluster, end: 'crash' | 'stop'
 }
 
 /**
- * Checks the idle nodes for memory leaks, which takes until they have forgotten all client sessions. If `earlierWrites`
- * is not 0, also checks that a client with that many earlier writes can write during a failover after this long idle
- * period.
+ * Leaves the nodes idle until they have forgotten all client sessions, and checks them for memory leaks. If
+ * `earlierWrites` is not 0, a client is first set up as if it had made that many writes. After the idle period, that
+ * client must be able to write during a failover.
  * @returns the problems found
  */
 export async function checkRest(cluster: TestCluster, earlierWrites: number): Promise<string[]> {

@@ -1,4 +1,7 @@
-/** Creates a simulation client that makes concurrent calls on the same key (see test/support/workloads/overlapping-calls.ts). */
+/**
+ * Creates a simulation client that makes concurrent calls on the same key (see
+ * test/support/workloads/overlapping-calls.ts).
+ */
 
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
@@ -9,8 +12,13 @@ import { ORDERED, regionsOf, type Scenario } from './scenario.ts'
 import type { TopologyWatch } from './topology-watch.ts'
 
 /**
- * Sizes for each way of sending a value: inside a frame, in a pooled buffer, as an upload, as a medium or large value
- * depending on the run's limits, and always as a large value.
+ * Value sizes that cover each way of sending a value, in this order:
+ *
+ * - inside a frame
+ * - in a pooled buffer
+ * - as an upload
+ * - as a medium or a large value, depending on the run's limits
+ * - as a large value in every run
  */
 const SIZES = [8, 5000, 40_000, 110_000, 1_100_000]
 

@@ -1,6 +1,6 @@
 /**
- * Helpers that truncate the recorded history of a partition's keys. The history ends when the partition was recovered
- * after losing its in-sync replicas, because acknowledged writes may be lost at that point.
+ * Helpers that cut off the recorded history of a partition's keys at the time when the partition was recovered from the
+ * loss of its in-sync replicas. Later operations are not checked, because such a recovery may lose acknowledged writes.
  */
 
 import { encodeKey, partitionOf } from '../../../src/kernel/key.ts'

@@ -2,8 +2,10 @@
  * Keeps a cluster partly healed for minutes: nodes become unavailable and return, some stay unavailable, and one link
  * may stay cut.
  *
- * A partition's writes and reads must succeed within `SERVES_WITHIN_MS` whenever two conditions hold. A majority of the
- * voters is available with their disks, and the partition has as many in-sync replicas as its region requires.
+ * A partition's writes and reads must succeed within `SERVES_WITHIN_MS` whenever both of these conditions hold:
+ *
+ * - A majority of the voters are available and still have their disks.
+ * - The partition has as many in-sync replicas as its region requires.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -28,7 +30,8 @@ export const PARTLY_HEALED_MS_MAX = 600_000
 export const PROBER = 'prober'
 /**
  * The possible pauses between two faults or repairs. Some are shorter and some longer than the cluster's timeouts for a
- * failed node. The last pause is long enough to reveal a violation.
+ * failed node. The longest pause exceeds `SERVES_WITHIN_MS`, so it can reveal a partition that fails to recover in
+ * time.
  */
 const STEPS_MS = [300, 3000, 12_000, 45_000]
 const EARLIER_FAULTS_MS = 6500
@@ -54,7 +57,8 @@ export class PartlyHealed {
   /** The unavailable nodes, each with the function that brings it back. */
   readonly #away = new Map<TestNode, () => void>()
   /**
-   * Maps each partition that should be serving, but has not answered a probe yet, to the time at which that wait began.
+   * Maps each partition that should be serving but has not answered a probe to the time since which its answer has been
+   * due.
    */
   readonly #owedSinceMs = new Map<number, number>()
   readonly #cuts = new Set<readonly (readonly [string, string])[]>()
@@ -70,8 +74,8 @@ export class PartlyHealed {
   /** Runs the faults and probes, and finally brings all nodes back. The caller must advance the virtual time. */
   async run(): Promise<void> {
     const { time } = this.#parts.cluster
-    // Apply this phase's pauses and cuts again once the faults of the previous phase have expired. An expiring fault
-    // may have healed one of the cut routes or resumed one of the paused nodes.
+    // Pause the nodes and cut the links a second time, once the random faults from earlier in the run have expired.
+    // When such a fault expires, it may resume a node or heal a link that should stay down.
     time.after(EARLIER_FAULTS_MS, () => {
       for (const node of this.#parts.slowness.spared) node.host.pause()
       for (const route of [...this.#cuts].flat()) this.#parts.cluster.network.cut(...route)
@@ -93,8 +97,8 @@ export class PartlyHealed {
   }
 
   /**
-   * Makes one random change: takes a node away, brings a node back, or cuts a link.
-   * @param isLate whether this is one of the last steps, which bring nodes back if the voters have no majority
+   * Makes one random change: takes a node down, brings a node back, or cuts a link.
+   * @param isLate whether the run is near its end. If so, nodes are brought back while the voters have no majority.
    */
   async #change(isLate: boolean): Promise<void> {
     const { nodes, random } = this.#parts
@@ -255,8 +259,8 @@ export class PartlyHealed {
   }
 
   /**
-   * Returns whether a new primary needs the replica on the other side of the cut link, because that replica may be the
-   * only one with an acknowledged write.
+   * Returns whether the cut link separates the partition's new primary from a replica that it needs. A replica is
+   * needed if it may hold the only copy of an acknowledged write.
    */
   #needsReplicaBehindCutLink(partition: number): boolean {
     const { nodes, partitions } = this.#topology

@@ -17,8 +17,8 @@ export function mayLose(cluster: TestCluster, topology: Topology | undefined, in
     const sets = setsToHold(partition)
     const left = partition.inSync.filter((node) => alive.has(topology.nodes[node]?.incarnation ?? ''))
     if (!validInSync(sets, left)) return false
-    // Also check the set without the members whose removal has been proposed, because a proposal may still be committed
-    // after its proposer has died.
+    // Repeat the check as if every proposed removal from the in-sync set had already happened. A proposed removal may
+    // still be committed after its proposer has died.
     const stays = partition.inSync.filter((node) => !isBeingRemoved(cluster, index, node))
     const present = { primary: partition.primary, members: stays }
     return validInSync(

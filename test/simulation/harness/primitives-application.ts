@@ -76,8 +76,8 @@ export class PrimitivesApplication {
   }
 
   /**
-   * Applies two rate limits in one atomic group. The history of the second limit, `SPENT`, counts both passed and
-   * refused calls.
+   * Applies two rate limits in one atomic group. For the linearizability check, each call is recorded as an increment
+   * of the second limit, `SPENT`, whether the call passed or was refused.
    */
   async #group(): Promise<void> {
     const { cache, recorder, process } = this.#ports
