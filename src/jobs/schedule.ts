@@ -1,10 +1,12 @@
 /**
- * Computes when a job is due, from a cron expression in a time zone, with croner. Callers pass the time, so that
- * schedules also run on virtual time.
+ * Computes when a job is due, given a cron expression and a time zone. The package `croner` evaluates the expression.
+ * Callers pass in the current time, so that schedules also work on virtual time.
  *
  * An expression has five fields (minute, hour, day of month, month, day of week), or six with seconds first, or is one
- * of `@hourly`, `@daily`, `@weekly`, `@monthly` and `@yearly`. With daylight saving time, a daily job whose hour is
- * skipped runs right after the gap, and one whose hour occurs twice runs once.
+ * of `@hourly`, `@daily`, `@weekly`, `@monthly` and `@yearly`.
+ *
+ * If a daylight saving change skips the hour of a daily job, the job runs right after the change. If the change repeats
+ * that hour, the job runs only once.
  */
 
 import { Cron } from 'croner'

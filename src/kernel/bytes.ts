@@ -26,7 +26,9 @@ const FLOAT = new DataView(new ArrayBuffer(8))
 const ASCII_TEXT_MAX = 127
 const SLAB_BYTES_MIN = 4 * 1024
 const SLAB_BYTES_MAX = 128 * 1024
-/** A writer whose buffer has grown beyond this size switches back to a small buffer in `take` or `lend`. */
+/**
+ * If a writer's buffer has grown beyond this size, the next call of `take` or `lend` replaces it with a small buffer.
+ */
 const RETAINED_BYTES_MAX = 512 * 1024
 
 /**
@@ -40,12 +42,14 @@ class Slab {
 
   /** Returns `length` uninitialized bytes. */
   take(length: number): Uint8Array {
-    // Allocate the first piece separately, because many writers write only one frame and a slab would waste memory.
+    // Allocate the first array on its own, without a slab. Many writers write only one frame, and would waste most of a
+    // slab.
     if (!this.#isUsed) {
       this.#isUsed = true
       return new Uint8Array(length)
     }
-    // Allocate a large piece separately. In a slab it would waste the remainder and keep its neighbours in memory.
+    // Allocate a large array on its own. Putting it into a slab could waste the rest of the current slab, and would
+    // keep the neighbouring arrays in memory.
     if (length > SLAB_BYTES_MAX / 4) return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer)
     if (length > this.#bytes.length - this.#used) {
       const ample = Math.min(SLAB_BYTES_MAX, Math.max(SLAB_BYTES_MIN, 8 * length))
@@ -64,7 +68,7 @@ export class ByteWriter {
   length = 0
   readonly #slab = new Slab()
   readonly #spares: SpareBuffers | undefined
-  /** Holds the writer's own small buffer during the time in which `bytes` is a large buffer borrowed from `#spares`. */
+  /** The writer's own small buffer, set aside while the writer uses a large buffer borrowed from `#spares`. */
   #own: Uint8Array | undefined
 
   /** @param spares a shared pool of large buffers, so that per-stream writers need not each keep a large buffer */

@@ -1,12 +1,12 @@
 /**
  * A durable store that detects and repairs the loss of confirmed writes (see reopenable.ts).
  *
- * After a failed write, the database is reopened and compared with everything this store has confirmed or returned.
- * Missing values are written again and reported, because a disk that loses synced writes cannot be trusted with the
- * next ones. Only then does the store confirm further writes.
+ * After a failed write, the store reopens the database and checks that it still holds every value that the store has
+ * confirmed or returned. Missing values are written again before any further write is confirmed. The loss is also
+ * reported as an error, because a disk that loses synced writes cannot be trusted.
  *
- * Writes that arrive while another is in progress are combined: the last value of each key counts, so the number of
- * keys bounds the queue. All values stay in memory, so the store is meant for few keys.
+ * Writes that arrive during another write are combined into one batch. The batch keeps only the last value of each key,
+ * so its size is bounded by the number of keys. All values stay in memory, so the store is meant for few keys.
  */
 
 import type { DurableChange, DurableStore } from './durable-store.ts'
@@ -16,7 +16,7 @@ import { Reopenable, type ReopenableOptions } from './reopenable.ts'
 /** The options of `CheckedStore`. A write that is queued behind another write may take twice the time limit. */
 export type CheckedStoreOptions = Omit<ReopenableOptions<DurableStore>, 'code' | 'changeTimeoutMsMax'>
 
-/** The maximum factor by which the time limit grows for a disk that keeps exceeding `timeoutMs`. */
+/** If writes keep timing out, their time limit grows to at most this multiple of `timeoutMs`. */
 const SLOWNESS_MAX = 4
 
 type Values = Map<string, Uint8Array | undefined>
@@ -87,7 +87,8 @@ export class CheckedStore implements DurableStore {
     })
     const batch: Batch = { values, sync: false, done }
     this.#next = batch
-    // Stop adding writes to a batch that failed before it started, which can happen while the database is being opened.
+    // A batch can fail while it is still collecting writes, if the database is being opened. Make later writes start a
+    // new batch in that case.
     done.catch(() => {
       if (this.#next === batch) this.#next = undefined
     })
@@ -110,8 +111,8 @@ export class CheckedStore implements DurableStore {
     for (const [key, value] of this.#known) {
       const found = await store.get(key)
       if (isSame(found, value)) continue
-      // If the disk holds the value of the write that was reported as failed, that write took effect, and nothing is
-      // lost.
+      // The value on disk may come from the last write, which can have taken effect although it reported a failure.
+      // That difference is not a loss, so accept the value.
       if (this.#doubtful.has(key) && isSame(found, this.#doubtful.get(key))) this.#known.set(key, found)
       else lost.set(key, value)
     }

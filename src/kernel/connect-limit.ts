@@ -14,7 +14,10 @@
 
 import { backoffMs } from './backoff.ts'
 
-/** Maps each slow address to the timeout derived from its last successful connection, in milliseconds. */
+/**
+ * Maps each address that was slow to connect to its connect timeout, in milliseconds. The timeout is derived from the
+ * duration of the last successful attempt.
+ */
 export type SlowAddresses = Map<string, number>
 
 export const CONNECT_LIMIT_FIRST_MS = 1000
@@ -33,7 +36,10 @@ export class ConnectLimit {
    * last successful attempt, and is infinite before the first success.
    */
   #usualMs = Number.POSITIVE_INFINITY
-  /** Whether an attempt has timed out, or was replaced through `peerReturned`, since the last success. */
+  /**
+   * What has happened since the last successful connection. `timed-out` means that an attempt has timed out. `replaced`
+   * means that `peerReturned` has also requested the restart of an attempt.
+   */
   #outage: 'none' | 'timed-out' | 'replaced' = 'none'
 
   constructor(slow: SlowAddresses, firstMs: number = CONNECT_LIMIT_FIRST_MS) {
@@ -51,8 +57,8 @@ export class ConnectLimit {
 
   timedOut(): void {
     const { address, limitMs } = this.#attempt
-    // Forget the timeout that was learned for this address. Keep it if it exceeds this attempt's timeout, because then
-    // another stream has connected and updated it meanwhile.
+    // Forget the timeout that was learned for this address, because it has proved too short. If the stored timeout is
+    // longer than this attempt's timeout, keep it: another stream has connected and updated it meanwhile.
     if ((this.#slow.get(address) ?? 0) <= limitMs) this.#slow.delete(address)
     const hasSufficed = this.#outage === 'none' && Number.isFinite(this.#usualMs)
     if (limitMs >= LIMIT_MS_MAX) this.#nextMs = this.#firstMs
@@ -75,10 +81,11 @@ export class ConnectLimit {
   }
 
   /**
-   * Called when the peer is reported to be back while an attempt is in progress.
-   * @returns whether to restart the attempt, because it is taking unusually long and may have begun while the peer was
-   * down. The result is true at most once until the next success, so that repeated reports cannot keep a slow attempt
-   * from finishing.
+   * Returns whether to restart the current connection attempt, now that the peer is known to be back. An unusually slow
+   * attempt is restarted, because it may have begun while the peer was down.
+   *
+   * Only one restart is allowed until the next success. Otherwise repeated calls could keep a slow attempt from ever
+   * finishing.
    */
   peerReturned(nowMs: number): boolean {
     if (this.#outage !== 'timed-out' || nowMs - this.#attempt.startMs < this.#usualMs) return false

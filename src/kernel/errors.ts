@@ -1,8 +1,9 @@
 /**
- * The error class for everything that ringcache reports. `code` says what happened, `retryable` whether the same call
- * can safely be repeated, the message what to do next. docs/reference/errors.md lists every code.
+ * The error class for everything that ringcache reports. docs/reference/errors.md lists every code.
  *
- * `outcome` is the guarantee: with `none` the call changed nothing, with `unknown` it may have.
+ * - `code` says what happened, and the message says what to do next.
+ * - `retryable` says whether the same call can safely be repeated.
+ * - `outcome` is `none` if the call changed nothing, and `unknown` if it may have changed something.
  */
 
 export interface ErrorKind {
@@ -61,11 +62,14 @@ export const ERROR_KINDS: Readonly<Record<ErrorCode, ErrorKind>> = {
   PROTOCOL_ERROR: { wire: 7, grpcStatus: 3, retryable: false },
   /** The two ends have no protocol version in common. */
   VERSION_MISMATCH: { wire: 8, grpcStatus: 9, retryable: false },
-  /** The node belongs to another cluster than the one that this client first connected to. */
+  /** The node does not belong to the cluster that this client first connected to. */
   WRONG_CLUSTER: { wire: 9, grpcStatus: 9, retryable: false },
   /** The node is not the partition's primary. Send the request to the primary that the topology names. */
   NOT_PRIMARY: { wire: 10, grpcStatus: 9, retryable: true },
-  /** The node holds no replica of this partition: it restarted and has no role yet, or it never had one. */
+  /**
+   * The node holds no replica of this partition. Either it has restarted and has no role yet, or it was never assigned
+   * the partition.
+   */
   NO_ROLE: { wire: 11, grpcStatus: 14, retryable: true },
   /** The partition epoch in the request differs from the node's epoch for that partition. */
   STALE_EPOCH: { wire: 12, grpcStatus: 9, retryable: true },
@@ -135,7 +139,8 @@ export interface ErrorDetails {
 }
 
 /**
- * The codes whose `outcome` is `unknown`. LOCK_LOST is included because the function under the lock has already run.
+ * The error codes after which a call may have had an effect. LOCK_LOST is included because the function that the lock
+ * protected has already run.
  */
 const UNKNOWN: ReadonlySet<ErrorCode> = new Set(['OUTCOME_UNKNOWN', 'INTERNAL', 'LOCK_LOST'])
 /** Longest `key` of an error, in characters. No valid key is longer. */
@@ -145,7 +150,7 @@ export class CacheError extends Error {
   override readonly name: string = 'CacheError'
   readonly code: ErrorCode
   readonly node: string | undefined
-  /** The key that the failure is about. A key that is too long to be valid is cut. */
+  /** The key that the failure concerns. A key that exceeds the maximum key length is truncated. */
   readonly key: string | undefined
   /** The method of the client that failed, such as `get`. */
   readonly operation: string | undefined

@@ -2,9 +2,12 @@
  * The failure detection timeouts for each kind of network, in milliseconds. They determine how long a node may be
  * silent before it is replaced or declared dead.
  *
- * Leases (1 s), the heartbeats that renew them, and the time after which an isolated node stops serving (3 s) are the
- * same for every kind of network, because each node relies on the other nodes observing these times. The nodes of one
- * cluster can therefore use different network kinds, for example while the setting is being changed.
+ * Three times do not depend on the kind of network, because all nodes must agree on them:
+ * - the duration of a lease (1 s)
+ * - the interval of the heartbeats that renew leases
+ * - the time after which an isolated node stops serving (3 s)
+ *
+ * The nodes of one cluster can therefore use different network kinds, for example while the setting is being changed.
  */
 
 export type NetworkKind = 'lan' | 'wan' | 'local'
@@ -20,13 +23,14 @@ export interface FailureTimes {
    */
   readonly silentAfterMs: number
   /**
-   * How often a node asks the other replicas whether they still hear from a silent process. The interval exceeds a
-   * round trip, because only answers to the latest question count.
+   * How often a node asks the other replicas whether they still hear from a silent process. Each new question discards
+   * the answers to the previous question, so the interval must be longer than a round trip.
    */
   readonly askAgainMs: number
   /**
-   * A voter that has been silent for this long is no longer chosen as coordinator. The time is below `silentAfterMs`,
-   * so that a report about a silent coordinator is not sent to that same coordinator.
+   * A voter that has been silent for this long is no longer chosen as coordinator. The time is shorter than
+   * `silentAfterMs`. By the time a node reports that the coordinator is silent, it therefore sends the report to a
+   * different voter.
    */
   readonly passedOverAfterMs: number
   /** Default of `replication.replicaTimeout`. */

@@ -103,8 +103,8 @@ export class Glob {
   }
 
   /**
-   * Matches one pattern element. Returns 8 × the pattern bytes consumed plus the key bytes consumed, or 0 on a
-   * mismatch.
+   * Matches the pattern element at `p` against the key at `k`. Returns 0 on a mismatch. Otherwise returns the consumed
+   * lengths in one number: `8 * patternBytes + keyBytes`.
    */
   #step(p: number, key: Uint8Array, k: number, end: number): number {
     const pattern = this.#pattern

@@ -21,9 +21,9 @@ export class GrowingLimit {
   }
 
   /**
-   * Doubles the limit after a timeout.
-   * @param limitMs the limit with which the attempt started. Overlapping attempts with the same limit double it only
-   * once.
+   * Doubles the limit after an attempt has timed out.
+   * @param limitMs the limit with which the attempt started. If several attempts started with the same limit, their
+   * timeouts double the limit only once.
    */
   timedOut(limitMs: number = this.#ms): void {
     this.#ms = Math.max(this.#ms, backoffMs({ ...this.#bounds, firstMs: limitMs }, 1))

@@ -87,7 +87,8 @@ export function halfSipHash(
       at += 4
       continue
     }
-    // The last word: the rest of the message, and its length (prefix included) in the top byte.
+    // Build the last word from the remaining bytes of the message. Its top byte holds the message length, including the
+    // prefix.
     m = (length + 4) << 24
     if (at < end) m |= bytes[at] as number
     if (at + 1 < end) m |= (bytes[at + 1] as number) << 8

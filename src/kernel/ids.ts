@@ -8,7 +8,7 @@ type Brand<T, Name extends string> = T & { readonly [brand]: Name }
 
 /** A node's configured name, unique in its cluster. */
 export type NodeId = Brand<string, 'NodeId'>
-/** 64 random bits as 16 hex digits, generated at each process start, so a restart is a new incarnation. */
+/** The id of one run of a node's process: 64 random bits as 16 hex digits. Each restart generates a new id. */
 export type Incarnation = Brand<string, 'Incarnation'>
 /** 128 random bits as 32 hex digits, generated once when the cluster is created. */
 export type ClusterId = Brand<string, 'ClusterId'>

@@ -26,7 +26,7 @@ export class KeyTable<T extends Keyed> {
   size = 0
   readonly #slots = new Array<T | undefined>(SLOTS).fill(undefined)
   readonly #others = new Map<string, T>()
-  /** The number of keys per slot that collided and are stored in `#others`. */
+  /** Counts, for each slot, the keys that are stored in `#others` because the slot was taken. */
   readonly #displaced = new Uint32Array(SLOTS)
 
   get(key: string, slot: number): T | undefined {

@@ -12,7 +12,7 @@ export function localOffsetMs(date: Date): number {
   return shown.getTime() - date.getTime()
 }
 
-/** Returns the Date whose local date and time equal the UTC date and time of `shown`. */
+/** Reinterprets the UTC date and time of `shown` as local time. For example, 12:00 UTC becomes 12:00 local time. */
 export function withLocalTime(shown: Date): Date {
   const date = new Date(2000, 0, 1, 12)
   date.setFullYear(shown.getUTCFullYear(), shown.getUTCMonth(), shown.getUTCDate())

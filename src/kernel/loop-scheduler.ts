@@ -1,7 +1,7 @@
 /**
- * A scheduler that detects event-loop starvation, in which an endless chain of promises and end-of-turn tasks keeps
- * timers, sockets and other callbacks from running. Code that answers calls within the process checks for starvation,
- * and then waits for the next event-loop turn.
+ * A scheduler that detects event-loop starvation. An endless chain of promises and end-of-turn tasks would keep timers
+ * and sockets from being served. Code that answers in-process calls can form such a chain, so it checks `isLoopHeld`
+ * and yields to the event loop when necessary.
  */
 
 import type { Scheduler } from './scheduler.ts'
