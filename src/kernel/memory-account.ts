@@ -20,19 +20,22 @@ export type MemoryPurpose = (typeof MEMORY_PURPOSES)[number]
 
 const MIB = 1024 * 1024
 /**
- * The reserve for dead records and open segments of the record log is `GARBAGE_SHARE` of the limit plus
- * `GARBAGE_BYTES`.
+ * Memory is reserved for the overhead of the engine's record log: deleted records and partly filled segments. The
+ * reserve is `GARBAGE_SHARE` of the memory limit plus `GARBAGE_BYTES`.
  */
 const GARBAGE_SHARE = 0.06
 const GARBAGE_BYTES = 4 * MIB
 /**
- * Used instead of `GARBAGE_SHARE` if the limit covers a whole process. The value is about 3 % of 95 %: compaction can
- * keep dead records at 3 % of the log, and the log takes at most 95 % of the limit.
+ * Replaces `GARBAGE_SHARE` if the memory limit covers the whole process. The engine's record log then takes at most 95
+ * % of the limit, and compaction can keep garbage at 3 % of that log. The product is about 2.9 %.
  */
 const PROCESS_GARBAGE_SHARE = 0.029
 /** The reserve for writes that arrive before eviction has caught up. */
 const EVICTION_LAG_BYTES = 8 * MIB
-/** The memory that a process uses under ordinary load, excluding its entries, its backlog and V8's young generation. */
+/**
+ * The memory that a process needs under ordinary load, excluding the cached entries, the replication backlog and V8's
+ * young generation.
+ */
 const RUNTIME_BYTES = 48 * MIB
 /** The reserve for bulk jobs, such as a snapshot or a backup, and for bursts of garbage. */
 const JOB_BYTES = 40 * MIB
@@ -43,8 +46,8 @@ const JOB_BYTES = 40 * MIB
 const MARGIN_SHARE = 1 / 128
 const MARGIN_BYTES = 30 * MIB
 /**
- * The sampled process memory (`rest`) counts for at most this fraction of `fullBytes`, so that a node can always store
- * some entries.
+ * Caps how much of the measured process overhead (`rest`) is counted, as a fraction of `fullBytes`. The cap ensures
+ * that a node always has room for some entries.
  */
 const REST_SHARE_MAX = 3 / 4
 
@@ -58,16 +61,19 @@ export class MemoryAccount {
   /** The memory usage at which allocations are refused. */
   readonly fullBytes: number
   /**
-   * The memory usage at which eviction begins. It is `highShare` of the limit, or less if that would leave too little
-   * room for the reserves.
+   * The memory usage at which eviction begins. It is normally `highShare` of the limit, but is lower if more headroom
+   * is needed for the reserves defined above.
    */
   readonly highBytes: number
   readonly allocator: BufferAllocator
-  /** The upper bound on `rest`, the sampled memory outside the engine and the backlog. */
+  /**
+   * The maximum that is counted for `rest`, the measured process memory outside the storage engine and the replication
+   * backlog.
+   */
   readonly restBytesMax: number
   /**
-   * A forecast of `rest`, the memory outside the engine and the backlog. Entries are evicted in advance to make room
-   * for the expected growth (transfer-budget.ts).
+   * A forecast of `rest`, the process memory outside the storage engine and the replication backlog. The node evicts
+   * entries in advance to make room for the expected growth (transfer-budget.ts).
    */
   expectedRestBytes = 0
   /**
@@ -84,8 +90,8 @@ export class MemoryAccount {
   #overdraft: 'none' | 'open' | 'exceeded' = 'none'
 
   /**
-   * @param processAllocator is passed if the limit applies to the whole process, whose usage is then reported through
-   * `observe`
+   * @param processAllocator pass this only if the limit applies to the whole process. The caller must then report the
+   * process's memory usage through `observe`.
    */
   constructor(limitBytes: number, highShare = 0.85, processAllocator?: BufferAllocator) {
     const isProcess = processAllocator !== undefined
@@ -127,14 +133,17 @@ export class MemoryAccount {
   }
 
   /**
-   * Returns whether memory would be so short that the engine should compact as much as possible. The check assumes an
-   * allocation of `bytes`, plus the expected growth of the memory outside the engine and the backlog.
+   * Returns whether allocating `bytes` would leave so little memory that the engine should compact as much as possible.
+   * The check includes the growth that `expectedRestBytes` forecasts.
    */
   isTight(bytes: number): boolean {
     return this.#total + Math.max(0, this.expectedRestBytes - this.#held.rest) + bytes > this.#tightBytes
   }
 
-  /** Runs `work` with the limit suspended. Check `mayOverdraw` first, so that overdrafts do not accumulate. */
+  /**
+   * Runs `work`, and lets it allocate beyond the memory limit. Call `mayOverdraw` first, so that repeated calls cannot
+   * exceed the limit further and further.
+   */
   overdraw(work: () => void): void {
     this.#overdraft = 'open'
     try {
@@ -145,15 +154,18 @@ export class MemoryAccount {
   }
 
   /**
-   * Returns whether `overdraw` is allowed. After an overdraft, the result is false until usage is within the limit
-   * again.
+   * Returns whether `overdraw` may be called. After each call of `overdraw`, the result is false until memory usage is
+   * back within the limit.
    */
   mayOverdraw(): boolean {
     if (this.#overdraft === 'exceeded' && this.makeRoom(0)) this.#overdraft = 'none'
     return this.#overdraft === 'none'
   }
 
-  /** Records a measurement of the process's memory. The part that is neither engine nor backlog becomes `rest`. */
+  /**
+   * Records a measurement of the process's total memory. Whatever the storage engine and the replication backlog do not
+   * account for is counted as `rest`.
+   */
   observe(bytes: number): void {
     const { engine, backlog, rest } = this.#held
     this.add('rest', Math.min(this.restBytesMax, Math.max(0, bytes - engine - backlog)) - rest)
@@ -183,8 +195,8 @@ export class MemoryAccount {
   }
 
   /**
-   * The highest `busyBytes` at which no allocation is refused. The figure assumes that a snapshot or backup is using
-   * half of the memory reserved for such jobs.
+   * The highest value that `busyBytes` can reach before allocations are refused. It leaves room for half of the memory
+   * reserved for snapshots and backups.
    */
   get busyBytesMax(): number {
     return this.fullBytes - this.#jobBytes / 2
@@ -197,9 +209,10 @@ export class MemoryAccount {
   }
 
   /**
-   * Returns the used fraction of the limit for memory alerts, or 1 while writes are rejected.
-   * @param reusableBytes the engine's garbage, which is not counted because it may fill the reserve even on a healthy
-   * node
+   * Returns the fraction of the memory limit that is in use, or 1 while writes are rejected. Memory alerts are based on
+   * this value.
+   * @param reusableBytes the size of the engine's garbage. It is subtracted, because even a healthy node may fill its
+   * memory reserve with garbage.
    */
   usedShare(reusableBytes = 0): number {
     return this.level === 'full' ? 1 : (this.#total - reusableBytes) / this.limitBytes

@@ -14,7 +14,7 @@ import { type Duration, parseDurationMs } from './units.ts'
 
 type NameOf<O> = O extends object ? keyof O : never
 
-/** A list of option names. A list that omits any option of `O` causes a compile error. */
+/** The type of a list that must name every option of `O`. Omitting an option causes a compile error. */
 export type AllOf<O, N> = readonly N[] &
   ([NameOf<O>] extends [N] ? unknown : { missing: Exclude<NameOf<O>, N> })
 
@@ -96,8 +96,8 @@ export function checkFlag(value: unknown, name: string): void {
 }
 
 /**
- * Warns about a truthy value other than `true`. Use it instead of `checkFlag` if the call still works without the
- * option.
+ * Warns that a flag is ignored because its value is truthy but not `true`. Use this function instead of `checkFlag`,
+ * which throws, if the call still works with the flag off.
  */
 export function warnOfFlag(value: unknown, name: string): void {
   if (value && value !== true) ignoredArguments.warn(`the option ${name} was ignored; give true or false`)

@@ -17,7 +17,10 @@ export interface ProcessMemory {
   watch(listener: (bytes: number) => void): void
   /** Takes a sample now. The node calls this periodically, because memory also changes while it is idle. */
   sample(): void
-  /** Frees all garbage, which stops the node for some tens of milliseconds, and takes a sample. */
+  /**
+   * Runs a full garbage collection, and then measures the memory usage. The collection pauses the node for some tens of
+   * milliseconds.
+   */
   collect(): void
   close(): void
 }

@@ -13,8 +13,8 @@ import type { Clock } from './clock.ts'
 import type { Log } from './log.ts'
 
 /**
- * The kind of request that was refused. An operation arrives on a client stream, and a gRPC call is a unary call,
- * Subscribe or Watch.
+ * The kind of request that was refused. `an operation` means a request on a client stream. `a gRPC call` means a unary
+ * call, a Subscribe call or a Watch call.
  */
 type RefusalSubject =
   | 'a connection'
@@ -43,7 +43,10 @@ interface Line {
 const INTERVAL_MS = 60_000
 const REASONS_MAX = 16
 const REASON_LENGTH_MAX = 400
-/** The error codes that are caused by limits. Other failures, which occur in every failover, are not logged here. */
+/**
+ * The error codes with which a node refuses requests that exceed its limits. Other errors are not logged here, because
+ * they are normal during a failover.
+ */
 const LIMIT_CODES: ReadonlySet<string> = new Set([
   'OVERLOADED',
   'KEY_TOO_LARGE',
@@ -84,8 +87,8 @@ export class RefusalLog {
   }
 
   /**
-   * Logs how often each refusal has recurred since it was last logged, if that was at least `ageMs` ago. Refusals that
-   * have not recurred are forgotten.
+   * Writes a summary line for each refusal that was last logged at least `ageMs` ago. The line says how often the
+   * refusal has recurred. A refusal that has not recurred is forgotten instead.
    */
   flush(ageMs: number = INTERVAL_MS): void {
     for (const lines of this.#lines.values())

@@ -26,8 +26,8 @@ export interface ReopenableOptions<H> {
   /** Time limit of one operation in milliseconds, from its start. */
   readonly timeoutMs: number
   /**
-   * The maximum time limit for changes. The limit doubles after each change that times out, and never shrinks. By
-   * default the limit stays at `timeoutMs`.
+   * The upper bound for the time limit of a database change. The time limit starts at `timeoutMs`, doubles whenever a
+   * change times out, and never shrinks. By default it does not grow.
    */
   readonly changeTimeoutMsMax?: number
   /** The database as named in messages, such as "the data directory /data". */
@@ -44,10 +44,11 @@ export interface ReopenableOptions<H> {
 }
 
 /**
- * - `sound`: all changes so far succeeded.
- * - `doubtful`: a change failed. The handle still reads earlier data.
+ * The state of the database handle:
+ * - `sound`: all changes so far have succeeded.
+ * - `doubtful`: a change has failed. The handle can still read earlier data.
  * - `opening`: the database is being closed and reopened.
- * - `shut`: the database is not open, because it was not used yet or opening failed.
+ * - `shut`: the database is not open, because it has not been used yet or could not be opened.
  */
 type State<H> =
   | { readonly kind: 'sound' | 'doubtful'; readonly handle: H }
@@ -130,8 +131,8 @@ export class Reopenable<H extends Closable> {
     const attempt = async (): Promise<T> => {
       try {
         const handle = await this.#healthyHandle()
-        // If the change timed out while the database was opening, its caller has already got an error, so do not run
-        // it.
+        // Skip the change if it timed out while the database was opening, because the caller has already received an
+        // error.
         if (isOver) throw this.#tooLate(what, limitMs)
         used = handle
         return await work(handle)

@@ -14,7 +14,7 @@ export interface Retry extends Backoff {
   goesOn(error: CacheError, retries: number): boolean
 }
 
-/** Whether the cluster was unavailable for a call, which may or may not have taken effect. */
+/** Returns whether a call failed because the cluster was unavailable. Such a call may still have taken effect. */
 export function isOutage({ retryable, code }: CacheError): boolean {
   return retryable || code === 'OUTCOME_UNKNOWN'
 }

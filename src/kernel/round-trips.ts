@@ -1,16 +1,17 @@
 /**
- * Decides whether a sender keeps adding operations to its next frame until the peer has answered the previous frame
+ * Decides whether a sender should hold back its next frame until the peer has answered the previous frame
  * (docs/internals/decisions/0017-what-a-write-costs.md).
  *
- * Waiting saves messages but adds up to one round trip of latency. A sender therefore waits only in two cases where it
- * loses nothing. Either the peer is so close and so busy that its work takes longer than the network, or the peer's
- * answer is overdue, which suggests that the peer is stalled.
+ * Holding a frame back lets it collect more operations. This saves messages, but can add a round trip of latency. A
+ * sender therefore waits only if the peer could not handle the frame sooner anyway:
+ * - The peer is nearby and busy, so its pending work takes longer than a round trip.
+ * - The peer's answer is overdue, which suggests that the peer is stalled.
  */
 
 /** The round-trip time below which a peer must be on the same or a neighbouring machine, in milliseconds. */
 const NEAR_MS = 0.5
 /**
- * The estimated time per operation, including its share of the message overhead, while few operations are in flight.
+ * The estimated time that a lightly loaded peer needs per operation, including the overhead of handling the message.
  */
 const OPERATION_MS = 0.125
 /** An answer is overdue after twice the recent round-trip time plus this many milliseconds. */
