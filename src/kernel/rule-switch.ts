@@ -1,13 +1,14 @@
 /**
- * The safety rules of the cluster protocol, by name. A test can disable one and check that the simulation detects it. A
- * rule whose absence goes undetected is either unnecessary or untested.
+ * The safety rules of the cluster protocol, by name. A test can disable a rule and check that the simulation detects
+ * the resulting violation. If nothing is detected, the rule is either unnecessary or untested.
  *
- * Only tests disable rules, through the ports of a node (`NodePorts.brokenRules`); no option or configuration does. Most
+ * Only tests can disable rules, through `NodePorts.brokenRules`. There is no option or configuration for it. Most
  * components read their switches once, in the constructor:
  *
  *     this.#fencesEpoch = isRuleEnabled(ports.brokenRules, 'backup-epoch-fence')
  *
- * Others call `isRuleEnabled` where the rule applies. Outside tests, that costs one comparison with `undefined`.
+ * Other components call `isRuleEnabled` where the rule applies. Outside tests, that costs one comparison with
+ * `undefined`.
  */
 
 /** The number after each description is the rule's number in docs/internals/replication.md. */
@@ -42,8 +43,8 @@ export const RULES = [
    */
   'applied-is-unknown',
   /**
-   * A linearizable operation is answered only after all writes that the answer could reveal are committed. This
-   * includes a delete that is revealed by a miss (R25).
+   * A linearizable operation is answered only after all writes that its result depends on are committed. For example, a
+   * miss waits until the delete that caused it is committed (R25).
    */
   'read-waits-for-commit',
   /**
@@ -80,8 +81,8 @@ export const RULES = [
    */
   'unsettled-sets',
   /**
-   * A new primary declares its takeover complete, by proposing Settled, only after a quorum in the new epoch has
-   * acknowledged all log records with which the primary started (R37).
+   * A new primary declares its takeover complete (by proposing Settled) only after it has replicated its inherited log
+   * to a quorum in the new epoch (R37).
    */
   'settle-after-quorum',
   /**
@@ -90,8 +91,8 @@ export const RULES = [
    */
   'takeover-hears-all',
   /**
-   * A replica adopts the new epoch in the same event-loop turn in which it reports its log position to the new primary,
-   * so it accepts no later write from the old primary (R30).
+   * A replica switches to the new epoch at the same moment as it reports its log position to the new primary. The old
+   * primary therefore cannot add a write after the reported position (R30).
    */
   'adopt-before-answer',
   /** A new primary serves only after all leases of earlier primaries are certain to have expired (R32). */
@@ -105,22 +106,24 @@ export const RULES = [
    */
   'learner-forgets',
   /**
-   * The transfer of a partition to a new replica is valid only for the topology commit that added that replica (R39).
+   * Each transfer of a partition is tied to the topology commit that added the receiving replica. If the replica is
+   * removed and added again, the earlier transfer no longer counts (R39).
    */
   'learner-session',
   /**
-   * While a new replica is copying a partition, the primary's data replaces the replica's leftover entries, even if
-   * those entries have newer versions (R42).
+   * A node that receives a copy of a partition may still have old entries of that partition. The primary's entries
+   * replace them, even if the old entries have higher versions (R42).
    */
   'unverified-replaced',
   /**
-   * A new replica that is copying a partition keeps a leftover entry only if the primary holds exactly the same version
-   * (R43).
+   * A node that receives a copy of a partition keeps one of its own old entries only if the primary has exactly the
+   * same version of that entry (R43).
    */
   'listed-by-version',
   /**
-   * If the log changes the expiry of an entry that a new replica has not yet compared with the primary, the replica
-   * drops the entry. Applying the change could give a wrong value the primary's version (R45).
+   * A node that receives a copy of a partition may have old entries that it has not yet compared with the primary. If
+   * an expiry change arrives for such an entry, the node drops the entry. Applying the change would attach the
+   * primary's version to a value that may be wrong (R45).
    */
   'unverified-touch-drops',
   /** A new replica is promoted to follower only when it has copied the whole partition (R44). */
@@ -130,7 +133,7 @@ export const RULES = [
    * longer serve reads (R35).
    */
   'recovered-waits',
-  /** A partition that has lost most of its replicas never recovers from a replica that was still being copied (R46). */
+  /** When a partition has lost most of its replicas, an incomplete copy is never used to recover it (R46). */
   'recovered-whole',
   /** A new replica counts as caught up only if it has the same entry count and digests as the primary (R146). */
   'copy-compared',
@@ -145,9 +148,12 @@ export const RULES = [
   'load-needs-token',
   /** One client at a time has the lease to load an entry (R54). */
   'one-load-at-a-time',
-  /** Leases to load a key end when the primary loses its role (R55). */
+  /** When a node stops being primary, the leases that it gave to clients for loading missing keys end (R55). */
   'fill-lease-ends-with-role',
-  /** Leases to load a key remain valid when the epoch changes under the same primary (R55). */
+  /**
+   * A client's lease to load a missing key survives a change of the partition's epoch if the primary stays the same
+   * (R55).
+   */
   'fill-lease-outlasts-epoch',
   /** An invalidation of a tag is logged, and hides older entries on each replica (R52). */
   'invalidation-hides',
@@ -158,7 +164,10 @@ export const RULES = [
    * (R56).
    */
   'hidden-until-removed',
-  /** If a read names a tag that was invalidated after the entry began to load, the read is a miss (R57). */
+  /**
+   * A read may pass tags to check. The read is a miss if one of those tags was invalidated after a client began to load
+   * the entry (R57).
+   */
   'load-dated-by-grant',
   /** A tag invalidation reaches every partition, even a partition that moves to another node meanwhile (R58). */
   'invalidation-by-partition',
@@ -169,8 +178,8 @@ export const RULES = [
   /** When a replica asks its peers whether a process is silent, only answers to the latest question count (R61). */
   'silence-latest-question',
   /**
-   * A proposal to remove a silent process is valid only for one partition epoch, so a duplicate proposal cannot remove
-   * the process that has taken over (R62).
+   * A proposal to remove a silent process is valid for only one partition epoch. A late duplicate of the proposal
+   * therefore cannot remove that process's successor (R62).
    */
   'silent-names-epoch',
   /** A silent process is removed from the in-sync set, so that a takeover does not wait for it (R62). */
@@ -179,14 +188,11 @@ export const RULES = [
   'silence-in-takeover',
   /** A primary removes a silent follower only while a majority of the other replicas responds (R64). */
   'shrink-in-touch',
-  /**
-   * A primary that may have been replaced refuses the reads and writes that it would otherwise answer without
-   * consulting a quorum (R65).
-   */
+  /** A primary that suspects it has been replaced refuses even the reads and writes that need no quorum (R65). */
   'weak-reads-in-touch',
   /**
-   * If a follower's acknowledgement rejects the primary's epoch for a partition, the acknowledgement does not renew the
-   * primary's lease on that partition (R66).
+   * If a follower replies that it rejects the primary's epoch for a partition, that reply does not renew the primary's
+   * lease on the partition (R66).
    */
   'refusal-ends-lease',
   /** When a primary is replaced, clients resend their unanswered calls to the new primary (R67). */
@@ -205,13 +211,16 @@ export const RULES = [
   /** A node notifies a client's near cache of a change before it sends any later response on the same stream (R71). */
   'near-told-in-order',
   /**
-   * A primary that may have been replaced tells its clients so before its next response, so that they stop trusting
-   * their near caches (R72).
+   * A primary that suspects it has been replaced warns its clients before its next response. The clients then stop
+   * trusting their near caches (R72).
    */
   'near-needs-lease',
   /** A near cache measures the age of a value from when the request was sent (R73). */
   'near-from-send',
-  /** Responses on a new stream do not revalidate values that a near cache received on an earlier stream (R74). */
+  /**
+   * After a client reconnects, responses on the new stream do not prove that near-cache values from the old stream are
+   * still valid (R74).
+   */
   'near-per-stream',
   /** A client drops a key from its near cache when it writes that key (R75). */
   'near-own-writes',
@@ -219,15 +228,18 @@ export const RULES = [
   'coherent-told',
   /** In a coherent region, no operation reveals a change until all near caches have dropped the old value (R77). */
   'coherent-shown-when-told',
-  /** In a coherent region, an operation on a key waits until all earlier changes of the key are complete (R78). */
+  /**
+   * In a region with coherent near caches, an operation on a key waits until all earlier changes of that key are
+   * complete (R78).
+   */
   'coherent-in-order',
   /** A new primary waits for the expiry of near-cache leases that earlier primaries granted (R79). */
   'coherent-takeover-waits',
   /** A near cache reads the clock at each hit to check the value's age (R73). */
   'near-reads-clock',
   /**
-   * In a coherent region, a change only invalidates the key in near caches, and never pushes the new value to them
-   * (R77).
+   * In a region with coherent near caches, the primary tells clients only to drop a changed key. It never pushes the
+   * new value to them (R77).
    */
   'coherent-no-update',
   /**
@@ -248,8 +260,8 @@ export const RULES = [
   /** After a partition has lost its data, no lock is granted until all earlier locks must have expired (R89). */
   'lock-waits-after-loss',
   /**
-   * After a data loss, a partition grants no locks for a while. The end of that wait is logged, and a new primary that
-   * finds no such log entry waits for the full time again (R92).
+   * After a data loss, a partition grants no locks for a waiting period, and then logs that the period is over. A new
+   * primary that does not find this log record restarts the waiting period (R92).
    */
   'lock-wait-is-marked',
   /** A request to release or extend a lock must identify the current grant (R90). */
@@ -276,30 +288,39 @@ export const RULES = [
   /** When a node is short of memory, a primary evicts from the regions that have replicas on that node (R106). */
   'evict-where-it-helps',
   /**
-   * A primary that has gained partitions does not evict entries merely because its memory quota was computed for fewer
-   * partitions (R107).
+   * A primary that has just gained partitions does not evict entries to meet an outdated memory quota, which was
+   * computed for fewer partitions (R107).
    */
   'allowance-names-partitions',
-  /** A topology record that skips epochs is accepted once a second voter confirms it (R96). */
+  /**
+   * If a node receives a topology that is more than one epoch ahead, the node accepts it once a second voter confirms
+   * that the cluster has advanced that far (R96).
+   */
   'far-record-confirmed',
-  /** A topology record that skips epochs is also accepted if the voters can neither confirm nor refute it (R96). */
+  /**
+   * If a node receives a topology that is more than one epoch ahead, and the voters can neither confirm nor refute it,
+   * the node eventually accepts it (R96).
+   */
   'unrefuted-record-believed',
   /** A voter ignores a ballot whose round is so high that other proposers could not exceed it (R97). */
   'ballot-can-be-outbid',
   /** Voters rate-limit any proposer that keeps raising its ballot. The pauses let other proposers finish (R98). */
   'ballots-leave-pauses',
   /**
-   * A node accepts or applies a consensus value only if the resulting topology has the hash that the value contains
-   * (R99).
+   * Each proposed topology change includes the hash of the resulting topology. A node accepts or applies the change
+   * only if its own result has that hash (R99).
    */
   'value-yields-record',
   /** A replica follows a node that claims to be the new primary only after consensus has named that node (R100). */
   'asked-epoch-confirmed',
-  /** The committed topology overrides a partition epoch that a primary has merely claimed (R100). */
+  /**
+   * If a replica has taken a node's word that it is primary in some epoch, and the committed topology names another
+   * node, the topology wins (R100).
+   */
   'record-overrules-claim',
   /**
-   * A client discards its topology as false if an older topology has a higher epoch for some partition, because
-   * partition epochs never decrease (R101).
+   * A client switches back to a topology with a lower epoch if some partition has a higher epoch there. Partition
+   * epochs never decrease, so the client's current topology must be false (R101).
    */
   'client-drops-disproved-record',
   /**
@@ -308,8 +329,8 @@ export const RULES = [
    */
   'search-names-epoch',
   /**
-   * When the table of tag invalidations drops a row from a full hash bucket, the dropped invalidation applies to all
-   * tags of that bucket from then on (R122).
+   * When a full hash bucket in the table of tag invalidations evicts an invalidation, all tags of that bucket count as
+   * invalidated at that point. Eviction therefore never revives an entry (R122).
    */
   'mark-floor',
   /** A tag invalidation also applies to entries that are already stale (R123). */
@@ -320,25 +341,25 @@ export const RULES = [
    */
   'match-outside-history',
   /**
-   * A search for entries to invalidate completes only when a quorum holds all writes that the partition had at the time
-   * of the search (R124).
+   * After a primary has searched a partition for entries to invalidate, it answers only once the state that it searched
+   * is replicated to a quorum (R124).
    */
   'search-waits-for-commit',
   /**
-   * A search for entries to invalidate completes only when a quorum has acknowledged a later frame, which proves that
-   * the node was still primary (R124).
+   * After a primary has searched a partition for entries to invalidate, it answers only once a quorum has confirmed
+   * that it is still primary (R124).
    */
   'search-confirmed',
   /**
-   * In a coherent region, a search for entries to invalidate completes only when near caches know of all changes so far
-   * (R124).
+   * In a region with coherent near caches, a primary confirms an invalidation only once those caches have been notified
+   * of all changes so far (R124).
    */
   'search-waits-for-clients',
   /** A tag invalidation waits until the other nodes have recorded it too (R124). */
   'search-waits-for-peers',
   /**
-   * In a scan for keys to delete, each page is returned only after a quorum has confirmed the primary and its log
-   * (R124).
+   * When a client scans for keys to delete, the primary returns each page only after a quorum has stored the scanned
+   * state and confirmed that the node is still primary (R124).
    */
   'scan-page-confirmed',
   /**
@@ -354,18 +375,21 @@ export const RULES = [
    */
   'marks-before-positions',
   /**
-   * A loaded entry counts as written when the lease to load it was granted, so tag invalidations during the load apply
-   * to the entry (R126).
+   * A loaded entry counts as written at the start of its load, when the client got the lease. A tag invalidation during
+   * the load therefore applies to the entry (R126).
    */
   'load-stamped-at-grant',
   /**
    * Rewriting a value in another encoding does not make the entry count as newer than past tag invalidations (R126).
    */
   'rewrite-keeps-stamp',
-  /** A read that names tags checks whether any of them was invalidated after the entry was written (R127). */
+  /**
+   * If a client passes tags with a read, the node checks whether any of those tags was invalidated after the entry was
+   * written (R127).
+   */
   'read-checks-marks',
   /**
-   * If a tag invalidation affects the result of a majority read or a coherent read, the read waits until a quorum has
+   * A read with majority consistency, or for a coherent near cache, reveals a tag invalidation only after a quorum has
    * recorded that invalidation (R127).
    */
   'marked-read-confirmed',
@@ -380,7 +404,10 @@ export const RULES = [
   'marks-need-level',
   /** A caller invalidates only entries that it may delete (R131). */
   'invalidation-within-grants',
-  /** The node records a caller's tag invalidation only for the keys that the caller has permission to delete (R131). */
+  /**
+   * If a caller may delete only some keys, the node records its tag invalidations as applying only to those keys
+   * (R131).
+   */
   'mark-within-grants',
   /** In a write-behind region, a read that finds no entry is answered from the pending database write (R135). */
   'read-sees-record',
@@ -396,11 +423,14 @@ export const RULES = [
    */
   'stamp-has-generation',
   /**
-   * When a client reports a finished database write (SETTLE), only the pending write with the reported version is
-   * affected (R139).
+   * When a client reports that it has written a value to the database (SETTLE), the node completes only the pending
+   * write with that version. A newer pending write of the key stays pending (R139).
    */
   'settle-names-version',
-  /** When a database write stops being pending, the node revokes all leases to load the written key (R139). */
+  /**
+   * When a key's pending database write ends, the node revokes all leases to load that key, because those loads may
+   * have read the old row (R139).
+   */
   'settle-ends-loads',
   /**
    * If a client reports a finished database write (SETTLE) that is no longer pending, the node drops the cached entry
@@ -414,42 +444,52 @@ export const RULES = [
   /** A partition that restarts after a data loss drops its cached database rows (R143). */
   'clear-after-loss',
   /**
-   * A write to some columns of a row (AMEND) replaces a pending write only if both set the same columns, or if the
-   * client has merged the two and identifies the pending write (R150).
+   * A write to some columns of a row (AMEND) must not discard the columns of an earlier write that is still pending. It
+   * may replace that write only if both set the same columns, or if the client states that it has merged that write
+   * into the new write (R150).
    */
   'amend-adds-up',
-  /** If a write replaces a pending deletion, the deletion is still applied to the table first (R150). */
+  /**
+   * If a key is written while its deletion from the database is still pending, the old row is still deleted before the
+   * new row is written (R150).
+   */
   'deletion-first',
   /** In a region shared with other sites, a delete is logged even if the key is absent (X1). */
   'site-logs-absent-delete',
   /** A change is sent to other sites only after a quorum holds it (X2). */
   'site-sends-committed',
   /**
-   * In the mode `invalidate`, other sites receive each set as a delete. Storing a loaded value sends them nothing (X2).
+   * In the cross-site mode `invalidate`, setting a key deletes it at the other sites. Caching a value from a loader
+   * does not affect the other sites (X2).
    */
   'site-loads-stay',
   /** A duplicate change from another site has no effect (X4). */
   'site-skips-repeats',
   /** A change from another site revokes any lease to load the changed key (X4). */
   'site-import-ends-loads',
-  /** A change wins over every change that was already known at the site where it was made (X5). */
+  /**
+   * If a site changes a key after it has received another change of that key, the later change wins at every site (X5).
+   */
   'site-successor-wins',
   /**
-   * If sites change a key concurrently, a removal wins over a set, a set wins over a loaded value, and a loaded value
-   * wins over a value that was merely copied between sites (X5).
+   * Concurrent changes of a key at different sites are ranked by kind. From strongest to weakest, the kinds are: a
+   * removal, a set, a value from a loader, and a value that was merely copied between sites (X5).
    */
   'site-kind-wins',
   /**
-   * A value from another site is stored only if it wins over every change of the key that the sending site had not seen
-   * (X6).
+   * A value from another site is stored only if it wins the conflict with every concurrent change of the key. A change
+   * is concurrent if the sending site had not seen it (X6).
    */
   'site-reads-backlog',
   /**
-   * A value from another site must be compared with the changes that its sender had not seen. If some of those changes
-   * are no longer in the replication backlog, the key is removed instead (X6).
+   * A value from another site must be checked for conflicts with recent changes in the replication backlog. If the
+   * backlog does not reach back far enough, the node removes the key instead of storing the value (X6).
    */
   'site-unsure-drops',
-  /** An expiry is extended only by a site that had seen every change of the key (X7). */
+  /**
+   * When another site extends a key's expiry, the extension is applied only if that site had seen every change of the
+   * key (X7).
+   */
   'site-extends-seen-only',
   /**
    * If the queue for another site is full, the sender drops the queued values but keeps the keys, and sends a removal
@@ -458,7 +498,10 @@ export const RULES = [
   'site-keeps-names',
   /** A partition that has missed changes from another site removes all its entries of the affected region (X8). */
   'site-gap-clears',
-  /** A partition that restarts after a data loss clears its part of a region shared with other sites (X9). */
+  /**
+   * If a partition restarts after a data loss, it drops its entries of every region that is shared with other sites
+   * (X9).
+   */
   'site-loss-clears',
   /** When the writes of two sites conflict, only one of the sites calls its conflict resolver (X10). */
   'site-one-resolver',
@@ -471,14 +514,17 @@ export const RULES = [
   'calls-keep-order',
   /** A node executes an operation only after it has logged the writes that must precede it (R155). */
   'follows-logged',
-  /** The retry of an operation whose answer was recorded gets that answer (R157). */
+  /** If the primary has recorded its answer to an operation, a retry of that operation gets the same answer (R157). */
   'retry-gets-recorded-answer',
   /**
    * If a client sends a write and then an invalidation, the write counts as the older of the two, even if the
    * invalidation arrives first (R158).
    */
   'overtaken-write-is-older',
-  /** A loaded value is shared only with calls that began before the lease for that load was granted (R159). */
+  /**
+   * A waiting call may use the value that another call has loaded only if the waiting call began before the lease for
+   * that load was granted (R159).
+   */
   'passed-value-is-newer',
 ] as const
 

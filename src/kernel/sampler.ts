@@ -18,7 +18,8 @@ const ROUND_SAMPLES = 128
 const ROUND_MS = 250
 const WEIGHT_MAX = 1024
 /**
- * The maximum factor by which the weight grows per adjustment, because a short burst says little about the event rate.
+ * One adjustment lowers the sampling probability by at most this factor, because a short burst says little about the
+ * event rate.
  */
 const GROWTH_MAX = 4
 

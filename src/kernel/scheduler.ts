@@ -42,8 +42,8 @@ export function afterInput(scheduler: Pick<Scheduler, 'nextTurn' | 'tryAfterRead
 const RUNNING_STEP_MS = 1000
 
 /**
- * Starts a timer like `after`, except that a stall of this process counts for at most one second. Use it to time out
- * work that runs elsewhere and may have been affected by the same stall.
+ * Starts a timer like `after`, but if this process stalls, at most one second of the stall counts towards the delay.
+ * Use this timer for timeouts on work that runs elsewhere, because that work may have stalled too.
  */
 export function afterRunning(scheduler: Scheduler, delayMs: number, task: () => void): Timer {
   let timer: Timer

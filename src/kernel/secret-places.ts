@@ -17,8 +17,8 @@ export function shownPath(path: string): string {
 }
 
 /**
- * Returns whether PEM data was passed instead of a path, either verbatim, in base64, or without its first and last
- * line.
+ * Returns whether `path` is actually PEM data rather than a path. The check also recognizes PEM data that is
+ * base64-encoded or lacks its BEGIN and END lines.
  */
 export function isPemInPlace(path: string): boolean {
   return /-----BEGIN |LS0tLS1CRUdJTi|(?:[A-Za-z0-9+/=]\s*){160}/.test(path)

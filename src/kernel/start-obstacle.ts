@@ -19,8 +19,8 @@ export const OBSTRUCTED = 'the node does not serve'
 export const UNOBSTRUCTED = 'the node serves'
 
 /**
- * The environment variable in which the launcher passes the number of nodes that it runs. These nodes then share the
- * machine's memory, and log `LAUNCHER_MESSAGES` regardless of `log.level`.
+ * The environment variable in which the launcher tells its nodes how many nodes it runs. If the variable is set, the
+ * nodes divide the machine's memory among them, and log `LAUNCHER_MESSAGES` regardless of `log.level`.
  */
 export const LAUNCHED_VARIABLE = 'RINGCACHE_LAUNCHED'
 /** The log messages by which the launcher follows the progress of a node's start or stop. */

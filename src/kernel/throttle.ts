@@ -6,7 +6,7 @@
 export class Throttle {
   readonly #perSecond: number
   readonly #creditMs: number
-  /** The time at which the work charged so far is paid off, and the next step may start. */
+  /** The earliest time at which more work may start without exceeding the rate. */
   #usedUntilMs: number | undefined
 
   /**

@@ -32,7 +32,8 @@ interface Transfer {
   /** The bytes that the transfer has taken or waits for. */
   askedBytes: number
   /**
-   * The part of `takenBytes` that was granted beyond the shared budget, because the transfer is the oldest of its kind.
+   * The part of `takenBytes` that lies outside the shared budget. Only the oldest transfer of each kind may exceed that
+   * budget.
    */
   ownBytes: number
 }
@@ -54,8 +55,8 @@ const SHARED_BYTES = 12 * MIB
 /** The limit on the total memory that waiting transfers already hold. */
 const WAITING_BYTES_MAX = 8 * MIB
 /**
- * On a full node, the values of one call may total this fraction of the memory limit, or the maximum value size if that
- * is more.
+ * Limits the total size of one call's values on a full node, as a fraction of the node's memory limit. A single value
+ * of the maximum size is always allowed.
  */
 const TRANSFER_SHARE_MAX = 1 / 32
 const WAIT_MS_MAX = 30_000
@@ -73,11 +74,11 @@ export class TransferBudget {
   readonly #waiters = new Set<Waiter>()
   #takenBytes = 0
   #waitingBytes = 0
-  /** The process memory outside the engine and the backlog (the account's `rest`), excluding the current transfers. */
+  /** The process's memory overhead (`rest` in `MemoryAccount`) without the memory of the current transfers. */
   #baseRestBytes = 0
   /**
-   * These two counters sum the bytes of finished transfers. `#uncollectedBytes` is reset when this class requests a
-   * garbage collection, and `#unsampledBytes` is reset when it requests a memory sample.
+   * The bytes of the transfers that have finished since this class last requested a garbage collection.
+   * `#unsampledBytes` counts the same since this class last requested a memory measurement.
    */
   #uncollectedBytes = 0
   #unsampledBytes = 0
@@ -154,8 +155,8 @@ export class TransferBudget {
   #fits(bytes: number): boolean {
     const { highBytes, busyBytes } = this.#ports.memory
     let sharedBytes = this.#takenBytes
-    // Exclude `ownBytes` from the shared budget, because that memory was freed separately by evicting entries. A slow
-    // caller with a large value then cannot block small transfers.
+    // Do not charge `ownBytes` to the shared budget, because the node evicted entries to make room for those bytes.
+    // This way, a slow caller with a large value cannot block small transfers.
     for (const transfers of Object.values(this.#transfers))
       sharedBytes -= transfers.values().next().value?.ownBytes ?? 0
     return sharedBytes + bytes <= SHARED_BYTES + Math.max(0, highBytes - busyBytes)
@@ -168,8 +169,8 @@ export class TransferBudget {
   }
 
   /**
-   * Sets the account's `expectedRestBytes` to include the granted transfers and `awaitedBytes`, so that entries are
-   * evicted in advance.
+   * Tells the memory account how much memory transfers will need, so that the node evicts entries in advance. The
+   * forecast covers the memory already granted, plus `awaitedBytes`.
    */
   #expect(awaitedBytes: number): void {
     const { memory } = this.#ports
