@@ -17,8 +17,8 @@ export type Verdict = MemberStatus
 export interface MemberView extends MembershipIdentity {
   readonly verdict: Verdict
   /**
-   * Whether a `dead` or `left` verdict is certain and final, because no process listens at the address or a later
-   * incarnation has answered.
+   * Whether the `dead` or `left` verdict is certain and final. This is the case if nothing listens at the process's
+   * address, or if a newer process of the same node has answered.
    */
   readonly proven: boolean
   readonly counter: number
@@ -32,7 +32,8 @@ export interface MemberView extends MembershipIdentity {
 
 export type MembershipEvent =
   /**
-   * The timer for `Membership.dueMs` has fired `lagMs` late. Pending messages are read before the `tick` event follows.
+   * Reports that the timer for `Membership.dueMs` has fired, `lagMs` late. A `tick` event follows once pending messages
+   * have been read.
    */
   | { readonly type: 'late'; readonly lagMs: number }
   /** The time `Membership.dueMs` has passed. `lagMs` is how late the timer fired. */
@@ -63,8 +64,8 @@ export type MembershipEvent =
   /** Requests an immediate probe of the node, because another component has seen a sign of trouble there. */
   | { readonly type: 'check'; readonly nodeId: string }
   /**
-   * Announces all processes that the topology lists as serving, which are then monitored even before first contact. A
-   * process that was not in the previous list has joined or returned.
+   * Lists all processes that are serving according to the topology. The failure detector monitors them even if it has
+   * never heard from them. A process that was missing from the previous list has joined or returned.
    */
   | { readonly type: 'expect'; readonly members: readonly MembershipIdentity[] }
   | { readonly type: 'topology'; readonly topology: TopologyMark }

@@ -85,8 +85,8 @@ export class GossipLink {
   }
 
   #lost(error: CacheError | undefined, peer: PeerWelcome | undefined): void {
-    // Report a protocol error as `timeout`, which is no evidence of death: the process exists, and the connection did
-    // not break.
+    // Report a protocol error as `timeout`, so that it does not count as evidence of the peer's death. The peer is
+    // evidently running, and the connection did not break.
     const failure = error === undefined ? undefined : (error.failure ?? 'timeout')
     if (peer !== undefined) this.#handler.down(this, peer.incarnation, failure)
     else if (failure === 'refused') this.#handler.refused(this)

@@ -125,7 +125,7 @@ export class Gossip implements GossipLinkHandler {
     return this.#core.counters
   }
 
-  /** The nodes to stay connected to, even if none of their processes is known. */
+  /** Sets the nodes to which gossip keeps a stream open, even if it has never heard from them. */
   setPeers(peers: readonly GossipPeer[]): void {
     this.#peers = peers
     this.#reconcileLinks()
@@ -147,7 +147,10 @@ export class Gossip implements GossipLinkHandler {
     this.#handle({ type: 'topology', topology: { epoch, hash } })
   }
 
-  /** Probes or reconnects to a node immediately, after a non-gossip stream to it has ended or failed to open. */
+  /**
+   * Called when a non-gossip stream to the node has ended or failed to open. Gossip then probes the node, or reconnects
+   * to it, without delay.
+   */
   streamLost(nodeId: string, error: CacheError | undefined): void {
     if (this.#state !== 'running' || error?.code !== 'UNAVAILABLE') return
     const link = this.#links.get(nodeId)
@@ -281,7 +284,10 @@ export class Gossip implements GossipLinkHandler {
     }
   }
 
-  /** Opens, redirects and closes links to match the members. */
+  /**
+   * Brings the gossip links in line with the known members: opens missing links, updates addresses, and closes links
+   * that are no longer needed.
+   */
   #reconcileLinks(changed?: MemberView, before?: Verdict): void {
     if (this.#state !== 'running') return
     const wanted = new Map(this.#peers.map(({ nodeId, address }) => [nodeId, address]))

@@ -7,6 +7,6 @@ export type LivenessVerdict = 'alive' | 'suspect' | 'dead' | 'left'
 
 export interface Liveness {
   verdict(nodeId: string, incarnation: string): LivenessVerdict
-  /** Whether the process has certainly ended, so that nothing need wait for it. */
+  /** Returns whether the process has certainly ended, in which case other nodes need not wait for it. */
   isProvenDead(nodeId: string, incarnation: string): boolean
 }

@@ -1,13 +1,15 @@
 /**
- * State of one process, and how two opinions about it are merged.
+ * The liveness state of one process, and the rules for merging two nodes' reports of that state.
  *
- * The merge is commutative, associative and idempotent. Nodes that received the same opinions agree, in whatever order
- * they received them:
+ * - A process that has left or is proven dead stays that way, regardless of counters. If its node restarts, the new
+ *   process has a separate state.
+ * - Otherwise the report with the higher counter wins. With equal counters, the worse status wins.
  *
- * - `left` and proven dead are final. No counter overrides them: such a process is gone, and a restart is another
- *   incarnation.
- * - Otherwise the higher counter wins, and among equal ones the worse status. Only the process itself raises its
- *   counter, so only it can refute a suspicion, or a death that was concluded from silence.
+ * Only the process itself raises its counter. No other process can therefore refute a suspicion, or a death that was
+ * inferred from silence.
+ *
+ * The merge is commutative, associative and idempotent, so nodes that have received the same reports agree, regardless
+ * of the order.
  */
 
 import type { MemberStatus } from '../wire/gossip-frames.ts'

@@ -1,9 +1,10 @@
 /**
- * Table of the other processes that this node knows. (nodeId, incarnation) identifies an entry, so a restart is another
- * entry.
+ * The table of the other processes that this node knows. Entries are keyed by (nodeId, incarnation), so a restarted
+ * node gets a new entry.
  *
- * Ended processes are kept, so that old updates do not revive them. The table is bounded. When it is full, it drops the
- * processes that ended longest ago, then those declared dead. If all members are healthy, it accepts no more.
+ * Ended processes stay in the table, so that old gossip cannot revive them. A full table first drops the processes that
+ * ended longest ago, and then the processes that were declared dead. If all members are healthy, a full table accepts
+ * no new member.
  */
 
 import type { MembershipIdentity } from './events.ts'
@@ -27,19 +28,22 @@ export interface Member {
   suspicion: Suspicion | undefined
   /** The reports of refused connections to this member, keyed by the id of the reporting node. */
   readonly refusals: Map<string, Refusal>
-  /** Whether this node's stream to the member broke or ended. Only then is a refused connection evidence of death. */
+  /**
+   * Whether this node has lost its stream to the member. A refused connection counts as evidence of the member's death
+   * only after such a loss.
+   */
   lostStream: boolean
   /**
-   * Whether there is proof of the member's death that this node has not applied yet, because its own stream to the
-   * member is still open.
+   * Whether this node has received proof of the member's death, but is deferring it. The proof is deferred while this
+   * node's own stream to the member is still open.
    */
   proofHeld: boolean
   /** The event loop lag that the member reported in its last ack. */
   loopLagMs: number
   /**
-   * The member's refutation counter at the time when the topology readmitted the member. A report of death with this
-   * counter or a lower counter may predate the readmission, so it counts only as a suspicion. The value is −1 if the
-   * member was not readmitted, or has been declared dead again.
+   * The value that the member's gossip counter had when the topology readmitted the member. Reports of its death with a
+   * counter up to this value may be outdated, so they count only as suspicions. The value is −1 if the member was never
+   * readmitted, or has since been declared dead again.
    */
   returnedCounter: number
 }
@@ -97,7 +101,10 @@ export class MemberTable {
     return member
   }
 
-  /** Merges an opinion into a member's state. @returns whether the state changed */
+  /**
+   * Merges a reported state (`opinion`) into the member's known state.
+   * @returns whether the state changed
+   */
   join(member: Member, opinion: MemberState, nowMs: number): boolean {
     const joined = joinStates(member.state, opinion)
     if (sameState(joined, member.state)) return false
@@ -108,7 +115,8 @@ export class MemberTable {
       member.refusals.clear()
       member.proofHeld = false
     } else {
-      // Drop the reports of refused connections that the member has refuted by raising its counter.
+      // Drop the reports of refused connections that carry an older counter. By raising its counter since, the member
+      // has shown that it is alive.
       for (const [by, refusal] of member.refusals)
         if (refusal.counter < joined.counter) member.refusals.delete(by)
     }
@@ -116,9 +124,9 @@ export class MemberTable {
   }
 
   /**
-   * Resets a dead or suspect member that the topology has readmitted. The member becomes a suspect with the full time
-   * to refute the suspicion.
-   * @returns whether the state was reset. Alive members and final states are left unchanged.
+   * Gives a dead or suspected member a fresh start after the topology has readmitted it. The member's status becomes
+   * `suspect`, and its suspicion timeout starts anew.
+   * @returns whether the state was reset. A member that is alive, has left or is proven dead is not reset.
    */
   takeBack(member: Member, suspicion: Suspicion, nowMs: number): boolean {
     const { counter, status } = member.state

@@ -1,6 +1,6 @@
 /** Counters of membership since the process started. */
 export class MembershipCounters {
-  /** The number of pings sent: in this node's probe rounds, on behalf of other nodes, and outside the schedule. */
+  /** The total number of pings sent, including indirect pings for other nodes and unscheduled pings. */
   probes = 0
   /** The number of probe rounds that ended without an ack. */
   probesFailed = 0
@@ -10,7 +10,7 @@ export class MembershipCounters {
   suspicions = 0
   /** Members that this node declared dead because a suspicion expired. */
   deaths = 0
-  /** The number of wrong death verdicts, which the member later refuted. */
+  /** How often a member that was declared dead turned out to be alive. */
   deathsRefuted = 0
   /** Times this process refuted a suspicion of itself. */
   selfRefuted = 0

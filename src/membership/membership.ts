@@ -46,7 +46,8 @@ import { confirmationsExpected, Suspicion } from './suspicion.ts'
 /** A member is proven dead once this many different nodes report that their connection to it was refused. */
 const REPORTERS_FOR_PROOF = 2
 /**
- * A node that pings on behalf of another node sends a nack if it gets no ack within this fraction of the probe timeout.
+ * When this node pings a member on behalf of another node, it waits this fraction of the probe timeout for the ack.
+ * After that, it sends a nack to the requesting node.
  */
 const NACK_SHARE = 0.8
 
@@ -72,7 +73,7 @@ export class Membership {
   #unaware: Set<string> | undefined
   #nowMs: number
 
-  /** @param pauseMs may shorten the pause after a probe that was answered */
+  /** @param pauseMs chooses the pause between a successful probe and the next probe, given the longest allowed pause */
   constructor(
     self: MembershipIdentity,
     options: MembershipOptions,
@@ -259,8 +260,8 @@ export class Membership {
   }
 
   /**
-   * Handles a peer's answer to a request sent at `askedMs`. The answer proves that all other incarnations of that node
-   * known at the time are dead.
+   * Handles a peer's answer to a request sent at `askedMs`. A node runs only one process at a time, so any other
+   * process of that node that was already known at `askedMs` is marked as proven dead.
    */
   #answered(nodeId: string, incarnation: string, askedMs: number): void {
     for (const member of this.#table.ofNode(nodeId)) {
@@ -276,8 +277,8 @@ export class Membership {
       this.#outbox.effect({ type: 'topology-differs', nodeId, topology })
     }
     const sender = this.#table.get(nodeId, incarnation)
-    // Ignore the outdated updates of a process that is permanently marked as dead or departed. The process still gets
-    // an answer, so that it learns of that verdict.
+    // Ignore gossip updates from a sender that is proven dead or has left, because they are outdated. Still answer the
+    // sender, so that it learns of its status.
     const heeded = sender === undefined || !isFinal(sender.state)
     if ('updates' in message && heeded) for (const update of message.updates) this.#update(update)
     if ('members' in message && heeded) for (const record of message.members) this.#merge(record)
@@ -340,12 +341,12 @@ export class Membership {
   }
 
   /**
-   * Merges a record from another node's member table. An unproven death is downgraded to a suspicion that the member
-   * can refute, because the death may have been refuted long ago.
+   * Merges one row of another node's member table. If the row says `dead` without proof, the member only becomes a
+   * suspect, because it may have refuted that verdict long ago.
    */
   #merge(record: MemberRecord): void {
     const isRumour = record.status === 'dead' && !record.proven
-    // Do not count the sender as an accuser, because it may only be repeating what it has received.
+    // Do not count the sender as confirming the suspicion, because the sender may only be passing on what it has heard.
     this.#learn(isRumour ? { ...record, status: 'suspect' } : record, this.#self.nodeId)
   }
 
@@ -399,8 +400,8 @@ export class Membership {
   }
 
   /**
-   * Merges the opinion of node `by` into a member's state, and announces any change. If the opinion only repeats a
-   * current suspicion, `by` is counted as another accuser.
+   * Merges the state that node `by` reports for a member, and gossips any change. If the member is already suspected
+   * and `by` suspects it too, that counts as a confirmation, which shortens the suspicion timeout.
    */
   #join(member: Member, opinion: MemberState, by: string): void {
     const before = member.state
@@ -439,8 +440,8 @@ export class Membership {
   }
 
   /**
-   * Refutes a suspicion of this process. An outdated suspicion shows that a node has missed the earlier refutation, so
-   * the refutation is gossiped again.
+   * Refutes the suspicion that this process has failed. If the suspicion was already refuted, some node must have
+   * missed the refutation, so the refutation is gossiped again.
    */
   #refuteSuspicion(counter: number): void {
     if (this.#declaredDead) return
@@ -536,8 +537,9 @@ export class Membership {
   }
 
   /**
-   * Marks the member as proven dead, or puts the proof on hold while this node's stream to the member is open.
-   * @param counter the member's last counter, as known to the node that found the proof
+   * Marks the member as proven dead. If this node's stream to the member is still open, the change is deferred until
+   * the stream ends.
+   * @param counter the member's last gossip counter, as known to the node that found the proof
    */
   #prove(member: Member, counter: number = member.state.counter): void {
     if (member.state.proven) return

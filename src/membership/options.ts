@@ -25,7 +25,9 @@ export interface MembershipOptions {
   readonly retransmitMultiplier: number
   /** The factor that scales the suspicion timeout (see suspicion.ts), from 3 to 16. Default 4. */
   readonly suspicionMultiplier: number
-  /** The maximum local health score (see awareness.ts), from 0 to 32. Default 8. */
+  /**
+   * The upper limit of the score that measures how unhealthy this node is (see awareness.ts), from 0 to 32. Default 8.
+   */
   readonly awarenessMax: number
   /**
    * How long a refused connection counts as evidence that a member has died, from 1,000 to 600,000. Default 10,000.

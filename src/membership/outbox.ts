@@ -14,7 +14,7 @@ import type { MembershipEffect } from './events.ts'
 import type { MembershipOptions } from './options.ts'
 import { shuffled } from './prober.ts'
 
-/** Shortest interval between urgent updates, which are otherwise sent at once. */
+/** Urgent updates are gossiped immediately, but at most once in this interval. */
 const URGENT_MS = 10
 
 export class Outbox {

@@ -41,8 +41,8 @@ export interface PeerAccessOptions {
    */
   readonly secrets?: readonly string[]
   /**
-   * Whether to also accept nodes that offer no proof, while a cluster is introducing a secret. A wrong proof is still
-   * refused.
+   * Whether to also accept nodes that do not authenticate. This is needed while a secret is being rolled out to a
+   * running cluster. A node with a wrong secret is still refused.
    */
   readonly isOptional?: boolean
 }
@@ -90,7 +90,10 @@ export class OpeningProof {
     this.nonce = nonce
   }
 
-  /** Records the encoded PEER_HELLO that this node sends, which the proofs must cover. */
+  /**
+   * Remembers the encoded PEER_HELLO that this node sends, because it is an input to the HMACs with which both nodes
+   * authenticate.
+   */
   recordHello(message: Uint8Array): void {
     this.#hello = message.slice(FRAME_HEADROOM)
   }

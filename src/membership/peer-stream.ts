@@ -55,7 +55,8 @@ export interface PeerTarget {
 export interface PeerStreamPolicy {
   readonly lane: Lane
   /**
-   * Whether the first reconnection attempt is immediate, so that the backoff begins with the second. Default: false.
+   * Whether to reconnect immediately after the stream is lost, and to apply the backoff only from the second attempt.
+   * Default: false.
    */
   readonly reconnectsAtOnce?: boolean
   /**
@@ -204,10 +205,13 @@ export class PeerStream {
   }
 
   /**
-   * Called when the peer has opened a stream to this node, which shows that the peer is up. Reconnects immediately if
-   * the last attempt failed because the peer was not listening or not ready. After any other failure the backoff still
-   * applies, so that two nodes that reject each other do not reconnect endlessly. An unusually slow attempt, which may
-   * have begun while the peer was down, is restarted.
+   * Called when the peer has opened a stream to this node, which shows that the peer is up.
+   *
+   * - If the last attempt failed because the peer was not listening or not ready, this node reconnects immediately.
+   * - After any other failure, the backoff still applies. Otherwise two nodes that reject each other would reconnect
+   *   endlessly.
+   * - If an attempt is in progress and unusually slow, it is restarted, because it may have begun while the peer was
+   *   down.
    */
   peerIsReachable(): void {
     const state = this.#state

@@ -39,8 +39,8 @@ export class PendingPings {
   }
 
   /**
-   * Returns when the oldest ping on behalf of another node must be answered with a nack, or Infinity if there is no
-   * such ping.
+   * Returns the time at which the next nack is due, or Infinity if there is none. A nack is due when a ping that
+   * another node requested has had no ack for `patienceMs`.
    */
   nackDueMs(patienceMs: number): number {
     for (const asked of this.#asked.values())
@@ -49,7 +49,8 @@ export class PendingPings {
   }
 
   /**
-   * Removes pings on behalf of others that have waited longer than `patienceMs`, and all pings older than `forgetMs`.
+   * Removes overdue pings, and returns the requests that must now be answered with a nack. A ping that another node
+   * requested is overdue after `patienceMs`, and any other ping after `forgetMs`.
    */
   overdue(nowMs: number, patienceMs: number, forgetMs: number): { nodeId: string; sequence: number }[] {
     const nacks: { nodeId: string; sequence: number }[] = []

@@ -4,11 +4,12 @@
  * member has failed the round. Members are probed round-robin, in an order that is reshuffled for each cycle, so that
  * each member is probed within 2n − 1 rounds.
  *
- * A healthy helper that gets no ack sends a nack in time. If the nacks are missing too, this node may be at fault, so
- * each missing nack raises its local health score (Lifeguard).
+ * A helper that gets no ack answers with a nack. If even the nacks do not arrive, this node itself may be at fault, so
+ * each missing nack worsens this node's health score (Lifeguard).
  *
- * A long stall of this process voids the round. The threshold for such a stall doubles each time, and falls again after
- * quick rounds, so that a process whose timers are always late can still detect the death of another process.
+ * A round is discarded if this process stalls for longer than a threshold. The threshold doubles with each such stall,
+ * and falls again after quick rounds. Otherwise a process whose timers are always late would discard every round, and
+ * never detect a dead member.
  */
 
 import { GrowingLimit } from '../kernel/growing-limit.ts'
@@ -41,7 +42,10 @@ type Round =
       readonly nacks: Set<string>
     }
 
-/** The upper bound of the stall threshold. A longer event-loop stall always voids the current probe round. */
+/**
+ * A probe round is discarded if the event loop stalls for longer than an adaptive threshold. This is the maximum of
+ * that threshold.
+ */
 const STALL_MS_MAX = 8000
 
 export class Prober {
@@ -82,8 +86,8 @@ export class Prober {
   }
 
   tick(nowMs: number): void {
-    // A tick needs at most three steps: ending a round, beginning the next round, and handling a target to which there
-    // is no stream.
+    // Advance the probe round while a step is due. At most three steps can be due at once: ending a round, beginning
+    // the next round, and handling a target that has no stream.
     for (let steps = 0; steps < 3 && nowMs >= this.dueMs; steps++) {
       const round = this.#round
       if (round.step === 'idle') this.#begin(nowMs)
@@ -138,7 +142,8 @@ export class Prober {
       return
     }
     const sequence = this.#sequence()
-    // Without a stream the ping cannot be sent. The timeout still runs, because a stream may be about to open.
+    // If there is no stream to the target, no ping is sent. Wait for the normal timeout anyway, because a stream may be
+    // about to open.
     const pinged = this.#ports.ping(target, sequence)
     this.#round = {
       step: 'direct',

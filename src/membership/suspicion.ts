@@ -1,15 +1,15 @@
 /**
- * Computes how long a suspect may refute before it is declared dead (Lifeguard: Dadgar, Phillips, Currey, DSN-W 2018,
- * §IV-B).
+ * Computes how long a suspected member has to prove that it is alive before it is declared dead (Lifeguard: Dadgar,
+ * Phillips, Currey, DSN-W 2018, §IV-B).
  *
- * A single suspicion may be the accuser's own fault, so the timeout is long at first. Each further accuser shortens it,
- * the first ones most:
+ * A single suspicion may be the accuser's own fault, so the timeout is long at first. Each node that confirms the
+ * suspicion shortens the timeout, and the first confirmations have the largest effect:
  *
  *     timeout = max − (max − min) · ln(c + 1) / ln(k + 1)
  *     min = multiplier · max(1, log10 n) · probeInterval,  max = 2 · min,  k = multiplier − 2
  *
- * with c confirmations beside the first accusation and n members. If fewer than k others could confirm (n − 2 < k), the
- * timeout is min.
+ * Here c is the number of confirmations after the first accusation, and n is the number of members. If fewer than k
+ * other members could confirm (n − 2 < k), the timeout is min.
  */
 
 /** Returns how many confirmations, in addition to the first accusation, reduce the suspicion timeout to its minimum. */
@@ -37,7 +37,7 @@ export function suspicionTimeoutMs(
   return maxMs - (maxMs - minMs) * share
 }
 
-/** The running suspicion of one member. */
+/** Tracks the suspicion that one member has failed: when it began, and which nodes share it. */
 export class Suspicion {
   /** Nodes that accuse the member. */
   readonly #accusers = new Set<string>()
@@ -53,8 +53,8 @@ export class Suspicion {
   }
 
   /**
-   * Adds an accuser. Returns true if the accuser is new and shortens the timeout, so that the accusation must be
-   * gossiped.
+   * Records that the node `accuser` also suspects the member. Returns true if this shortens the suspicion timeout, in
+   * which case the caller must gossip the accusation.
    */
   confirm(accuser: string, expected: number): boolean {
     if (this.confirmations >= expected || this.#accusers.has(accuser)) return false
