@@ -8,8 +8,8 @@ export interface WorkMessage {
   /** The key without the `keyPrefix`, or undefined if the work involves many keys. */
   readonly key: string | undefined
   /**
-   * A wrapper that a subscriber of the `start` event may set to run the work in its own async context. The wrapper must
-   * call `work` exactly once, synchronously.
+   * A subscriber of the `start` event can set this wrapper, so that the work runs in the subscriber's async context.
+   * The wrapper must call `work` exactly once, synchronously.
    */
   around?: <T>(work: () => T) => T
   /** The result of the work, which is set before the `asyncStart` event is published. */
@@ -18,7 +18,7 @@ export interface WorkMessage {
   error?: unknown
 }
 
-/** Describes one cache call by the application, even if the near cache answers it. */
+/** Describes one cache call that the application makes. Calls that the near cache answers are reported too. */
 export interface CallMessage extends WorkMessage {
   /** The name of the called method, such as `get` or `atomic.execute`. */
   readonly method: string

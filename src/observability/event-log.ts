@@ -36,8 +36,9 @@ export interface EventReport {
   /** The subject of the event, such as the name of a job. Events with different subjects are never combined. */
   readonly subject?: string
   /**
-   * Identifies a cluster-wide event, for which every node reports the same cause (cluster-events.ts). An event with a
-   * cause is never counted as a repetition of an earlier event.
+   * Identifies a cluster-wide event. All nodes report the same value, so that their reports can be merged
+   * (cluster-events.ts). A report with a `cause` always creates a new event, instead of raising the count of an earlier
+   * event.
    */
   readonly cause?: string
 }
@@ -47,7 +48,10 @@ export interface EventQuery {
   readonly afterId?: number
   /** Selects the events that occurred or recurred at or after this time. */
   readonly sinceMs?: number
-  /** Selects events by kind, or by the part of the kind before a dot. An empty list selects all kinds. */
+  /**
+   * Selects events by kind. A prefix such as `snapshot` selects all kinds that begin with `snapshot.`. An empty list
+   * selects all kinds.
+   */
   readonly kinds?: readonly string[]
 }
 

@@ -1,7 +1,9 @@
 /**
- * Combines the many log lines that one cause produces for different partitions and peers into a single line. A line
- * with the detail `partition` or `partitions` is held back until no similar line has arrived for two seconds, but for
- * at most ten seconds. Lines are similar if they have the same level, message and reason (`why` or `what`).
+ * Combines similar log lines into one line, because a single cause often produces a line for every partition and peer.
+ * Lines are similar if they have the same level, message and reason (`why` or `what`).
+ *
+ * Only lines with the detail `partition` or `partitions` are combined. Such a line is held back until no similar line
+ * has arrived for two seconds, but for at most ten seconds.
  */
 
 import type { Log } from '../kernel/log.ts'
@@ -22,7 +24,7 @@ interface Fold {
   readonly first: Details
   readonly numbers: Set<number>
   readonly peers: Set<string>
-  /** The number of affected partitions from log lines that gave only a count, without listing the partitions. */
+  /** The number of affected partitions whose ids are unknown, because their log lines gave only a count. */
   unnamed: number
   writes: number
   isFresh: boolean

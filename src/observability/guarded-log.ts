@@ -35,7 +35,7 @@ export class GuardedLog implements Log {
   #write(level: keyof Log, line: Line): void {
     try {
       const result: unknown = this.#log[level](...line)
-      // Applications may pass a log with async functions.
+      // An application's logger may be async, so a rejection also counts as a dropped line.
       if (result instanceof Promise) result.catch(() => this.#dropped(1))
     } catch {
       this.#dropped(1)

@@ -20,7 +20,10 @@ export class Histogram {
     this.#sum += seconds * weight
   }
 
-  /** The cumulative buckets with their bounds in the label `le`, then the sum and the count. */
+  /**
+   * Returns the histogram's Prometheus samples: one cumulative count per bucket, followed by the sum and the total
+   * count. The label `le` holds each bucket's upper bound.
+   */
   samples(labels: Labels): MetricSample[] {
     let count = 0
     const buckets = Array.from(this.#counts, (inBucket, i) => {

@@ -1,7 +1,7 @@
 /**
- * Builds a snapshot of a node's metrics, grouped by family, and stores the counters of rare events. Incrementing such a
- * counter updates a map, which happens a few times a minute. Components on the hot path keep their own counts, which
- * are read on request.
+ * Builds a snapshot of a node's metrics, grouped by family, and stores the counters of rare events. Each increment
+ * updates a map, which is cheap enough for a few events per minute. Components on the hot path keep their own counters
+ * instead, which are read when metrics are requested.
  */
 
 import { type CounterName, METRICS, type MetricFacts, type MetricName } from './metrics.ts'
@@ -79,7 +79,10 @@ export class FamilyBuilder {
   }
 }
 
-/** The labels of every possible series; empty when some label has no fixed set of values. */
+/**
+ * Returns every possible combination of the metric's label values. Returns an empty list if any label has no fixed set
+ * of values.
+ */
 function predefinedLabelSets({ labels }: MetricFacts): Labels[] {
   let all: Labels[] = [{}]
   for (const [label, values] of Object.entries(labels))

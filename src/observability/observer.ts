@@ -10,7 +10,7 @@ import { Counters, type Labels } from './metric-families.ts'
 import type { CounterName } from './metrics.ts'
 
 export interface Observer {
-  /** Reports an event. Repetitions with the same reason are one event; see EventLog. */
+  /** Reports an event. Repeated reports with the same reason are combined into one event (see EventLog). */
   raise(kind: EventKind, report: EventReport): void
   /** Reports that a problem is over. */
   settle(kind: EventKind, subject?: string): void

@@ -11,8 +11,8 @@ import type { ProxyOptions, ProxySettings } from './options.ts'
 import type { ProxyPorts } from './server/proxy-core.ts'
 
 /**
- * The options of the proxy's cache clients. Reads go to the primary, because a region may default to reading from
- * replicas, which could miss a connection's own writes.
+ * The options of the proxy's cache clients. Reads always go to the primary, even if the region's default is to read
+ * from replicas. A replica might not have the connection's own latest writes yet.
  */
 export const CLIENT_OPTIONS = {
   name: 'ringcache proxy',
@@ -45,7 +45,7 @@ export function clusterPorts(
       {},
       (form) => new ProxyCodec(form, hashes),
     )
-  // Validate the options now, so that even a proxy that connects lazily reports mistakes at startup.
+  // Validate the options now, so that invalid options fail at startup even if the proxy connects lazily.
   resolveSettings({ nodes, timeout, connectTimeout, ...(auth && { auth }) })
   if (embedded) {
     const { regions: given = [], ...rest } = embedded === true ? {} : embedded
@@ -76,8 +76,9 @@ export function clusterPorts(
   return {
     passwords: isExposed ? 'required' : 'cluster',
     async connect(token) {
-      // Present the proxy's TLS certificate only together with a token, because the token then determines the identity.
-      // Without a token, the Redis client would get the permissions of the proxy's certificate.
+      // If the Redis client has no token, connect without the proxy's TLS certificate. Otherwise the cluster would
+      // grant that client the permissions of the certificate. With a token, the certificate is harmless, because the
+      // token determines the identity.
       const client = await open(
         token === ''
           ? { nodes, tls: tls && (tls.ca ? { ca: tls.ca } : {}) }

@@ -10,8 +10,8 @@
 import type { EventMessage } from '../../wire/admin.ts'
 
 /**
- * The maximum time between two reports of the same event. Nodes see an event within seconds of each other, and the
- * remaining time allows for clock skew.
+ * Two reports can describe the same event only if their timestamps differ by at most this much. Nodes see an event
+ * within seconds of each other, so most of this time is a margin for clock skew.
  */
 const SAME_WITHIN_MS = 60_000
 const REMEMBERED_MAX = 2000

@@ -1,6 +1,6 @@
 /**
- * Merges the events of all nodes over repeated polls and returns each event once. A restarted process numbers its
- * events from 1 again, so all of its events are requested.
+ * Polls all nodes for events, and returns each event only once. After a node has restarted, the feed requests all of
+ * that node's events, because the new process numbers them from 1 again.
  */
 
 import type { EventMessage, ListEventsReply, ListEventsRequest } from '../../wire/admin.ts'
@@ -41,9 +41,9 @@ export class EventFeed {
       const before = this.#received.get(nodeId)
       const isOther = before !== undefined && before.incarnation !== incarnation
       const receivedId = before?.lastId ?? 0
-      // If the node has restarted, skip its reply, because the request's `afterId` referred to the old process.
-      // Otherwise drop the events that were already received. A reply can repeat them, because a request asks for all
-      // events while it is unknown which node has the address.
+      // Keep only new events. A reply can contain known events, because the feed requests all events until it knows
+      // which node is at an address. If the node has restarted, skip the whole reply, because the request used an event
+      // id of the old process.
       if (!isOther) fresh.push(...events.filter(({ id }) => id > receivedId))
       const lastId = isOther ? 0 : Math.max(receivedId, events.at(-1)?.id ?? 0)
       this.#received.set(nodeId, { incarnation, lastId })

@@ -1,4 +1,7 @@
-/** Merges what the nodes report of hot keys, big keys, slow calls and clients. Callers cut the lists to their limit. */
+/**
+ * Merges the nodes' reports of hot keys, big keys, slow calls and clients. The merged lists are not truncated, so
+ * callers must apply their own limit.
+ */
 
 import type * as api from '../../wire/admin.ts'
 import type { KeyMessage } from '../../wire/admin-inspection.ts'
@@ -7,8 +10,8 @@ import type { KeyMessage } from '../../wire/admin-inspection.ts'
 export type OnNode<T> = T & { readonly nodeId: string }
 
 /**
- * Merges the hot keys, hottest first, and sums the rates of a key that several nodes serve. Keys whose names are hidden
- * cannot be matched, and remain separate.
+ * Merges the nodes' lists of hot keys, hottest first. If several nodes report the same key, their rates are summed.
+ * Keys that are reported without their names cannot be matched, and stay separate.
  */
 export function mergedHotKeys(replies: readonly api.ListHotKeysReply[]): OnNode<api.HotKeyMessage>[] {
   const all = replies.flatMap(({ nodeId, keys }) => keys.map((key) => ({ ...key, nodeId })))
@@ -50,13 +53,13 @@ export function mergedClients(replies: readonly api.ListClientsReply[]): api.Cli
 }
 
 /**
- * Combines two connections of the same client. A missing transport `path` counts as `http2`, because the releases that
- * omit this field support only node:http2.
+ * Combines two connections of the same client. If a connection does not state its transport (`path`), `http2` is
+ * assumed. Only older releases omit the field, and they support no other transport.
  */
 export function joinedClient(first: api.ClientMessage, other: api.ClientMessage): api.ClientMessage {
   const paths = new Set([first.path, other.path].map((path) => path || 'http2'))
-  // Ignore the transport `local` if the client also uses another transport. The client of an embedded node uses `local`
-  // only for that one node.
+  // Ignore the in-process transport `local` if the client also uses a network transport. A client uses `local` only to
+  // reach the node that is embedded in its own process.
   if (paths.size > 1) paths.delete('local')
   return {
     ...first,
@@ -71,7 +74,8 @@ function nameOf(one: KeyMessage): string | object {
 }
 
 /**
- * Merges items with the same identity into the largest such item, and sorts the results in descending order of size.
+ * Combines the items that have the same identity by calling `add`, starting with the largest item of each group.
+ * Returns the results, largest first.
  */
 function summed<Size extends string, T extends Readonly<Record<Size, number>>>(
   items: T[],

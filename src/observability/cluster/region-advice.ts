@@ -82,9 +82,9 @@ function whySampleIsTooSmall(curves: readonly HitCurveMessage[]): string | undef
 }
 
 /**
- * Estimates the hit ratio at each memory size. If the simulation uses the region's actual eviction policy, the estimate
- * for the current size should equal the measured hit ratio. Any difference is sampling error, and is subtracted at all
- * sizes.
+ * Estimates the hit ratio at each memory size from the nodes' cache simulations. If they simulate the region's actual
+ * eviction policy, the estimate for the current size should equal the measured hit ratio. Any difference is treated as
+ * sampling error, and is subtracted from all estimates.
  */
 function hitRatios(curves: readonly HitCurveMessage[], hitRatio: number, isAssumed: boolean): number[] {
   const reads = sumOf(curves, 'reads')

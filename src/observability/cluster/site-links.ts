@@ -46,7 +46,7 @@ export function siteLinks(nodes: readonly { readonly families: readonly Family[]
 }
 
 /**
- * Returns how many partitions cross-site replication has had to empty, summed over all nodes. There is one row for each
+ * Counts the partitions that cross-site replication has had to clear, summed over all nodes. Returns one row for each
  * combination of region and cause.
  */
 export function siteEmptyings(nodes: readonly { readonly families: readonly Family[] }[]): SiteEmptying[] {

@@ -10,7 +10,7 @@ import { type Binary, type Reply, ReplyError } from '../resp/reply.ts'
 /** The execution plan of a command whose keys may be in several partitions. The plan has one step for each key. */
 export interface Steps<S = Step> {
   readonly steps: readonly S[]
-  /** Whether the steps of a partition take effect together even outside a transaction. */
+  /** Whether the steps for keys in the same partition must be atomic, even outside MULTI. */
   readonly isAtomic?: boolean
   combine(replies: Reply[]): Reply
 }
@@ -60,8 +60,8 @@ export function readValue(key: string, answer: (value: Value | undefined) => Rep
 }
 
 /**
- * Creates a read step like `readValue`, for a value that may be a large hash. Concurrent reads of the key share a
- * fetch.
+ * Plans a read like `readValue`, but lets concurrent reads of the key share one fetch. Use this function if the value
+ * may be a large hash.
  */
 export function readShared(key: string, answer: (value: Value | undefined) => Reply): Step {
   return Object.assign(readValue(key, answer), { answer })

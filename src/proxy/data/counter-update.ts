@@ -24,7 +24,9 @@ const NO_EXPIRY = { ttl: 'never' } as const
 const IF_PRESENT = { when: 'present' } as const
 const UNREAD_COUNTER: Item = { value: 0, ttlMs: Infinity, isTtlKept: true, isRelative: true }
 
-/** Returns whether the step is an increment, or otherwise maps to a single call of the cache client. */
+/**
+ * Returns whether the step is simple: either an increment, or a command that needs only one call of the cache client.
+ */
 export function isPlain(step: AnyStep): step is Step {
   return step.by !== undefined || step.direct !== undefined
 }
@@ -100,13 +102,14 @@ function runAll(steps: readonly Step[], draft: Draft): Reply[] {
 }
 
 /**
- * Reverts an increment after the counter has turned out to be fractional, which Redis treats as an error. A Node.js
- * client can store such a value. Checking the value beforehand would double the cost of every increment.
+ * Reverts an increment of a counter that has turned out not to be an integer. Redis refuses to increment such a value,
+ * but a Node.js client can store one. The proxy reverts instead of checking first, because a check would double the
+ * cost of every increment.
  */
 async function undo(cache: Cache<Value>, key: string, by: number): Promise<void> {
   await cache.count(key, -by, IF_PRESENT).catch((error: unknown) => {
-    // Ignore WRONG_TYPE, which means that the counter has been overwritten and needs no correction. Convert any other
-    // error to a reply. Otherwise the caller might assume that nothing has changed, and run the commands again.
+    // Ignore WRONG_TYPE: the counter has been overwritten, so there is nothing to revert. Rethrow any other error as a
+    // `ReplyError`. Given the original error, the caller might assume that the increment had no effect, and repeat it.
     if (!(error instanceof CacheError && error.code === 'WRONG_TYPE')) throw toReplyError(error)
   })
 }

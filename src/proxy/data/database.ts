@@ -24,7 +24,9 @@ const SCAN_PARTITIONS_MAX = 1024
 const SCAN_MS = 250
 const SCAN_WIDTH_MAX = 128
 const KEY_BYTES_GUESS = 32
-/** A running command charges its memory to the proxy's shared limit in steps of at least this many bytes. */
+/**
+ * A running command reports its memory use to the proxy's shared limit only in increments of at least this many bytes.
+ */
 const ACCOUNTING_BYTES = 16 * 1024
 /** The number of values that are read concurrently to determine their types. */
 const TYPE_READS_MAX = 16
@@ -86,7 +88,7 @@ export class Database {
   }
 
   /**
-   * Runs the steps like `runEach`, but atomically within each partition. The partition of the watched keys commits
+   * Runs the steps with one atomic commit per partition. If keys are being watched (WATCH), their partition commits
    * first.
    * @throws WatchFailure, Refusal
    */
@@ -118,7 +120,10 @@ export class Database {
     return partition
   }
 
-  /** Lists about `count` keys. A cursor is partition × 64 + bucket, so any proxy can continue from it. */
+  /**
+   * Lists about `count` keys. The cursor is `partition * 64 + bucket`. It refers to no state in this proxy, so any
+   * other proxy can continue the scan.
+   */
   async scan(from: number, pattern: string, count: number): Promise<{ cursor: number; keys: string[] }> {
     const { core, region } = this.#calls
     const { firstPartition, partitionCount } = region.group(core.router.topology)

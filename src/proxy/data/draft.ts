@@ -15,7 +15,10 @@ export interface Item {
   readonly ttlMs: number
   /** Whether `ttlMs` comes from the stored entry, rather than from a command. */
   readonly isTtlKept?: boolean
-  /** Whether `value` is an amount to add to a counter that has not been read. */
+  /**
+   * Whether `value` is an increment rather than an absolute value. This is the case if the stored counter has not been
+   * read.
+   */
   readonly isRelative?: boolean
   /** The stored entry from which this item was derived. A write preserves that entry's tags and access roles. */
   readonly entry?: Entry<Value>
@@ -32,8 +35,8 @@ export interface Step {
    */
   run(draft: Draft): Reply
   /**
-   * An alternative to `run` that uses a single call of the cache client. The effect of such a step may depend on
-   * whether the key exists, but not on its value.
+   * A shortcut that executes the step with a single call of the cache client, instead of through `run`. It is allowed
+   * only if the step's effect does not depend on the key's value. The effect may depend on whether the key exists.
    */
   readonly direct?: ((cache: Cache<Value>) => Promise<Reply>) | undefined
   /**
@@ -42,8 +45,8 @@ export interface Step {
    */
   readonly answer?: (value: Value | undefined) => Reply
   /**
-   * Whether the key's type must be checked before calling `direct`. The command must fail on a Redis hash, but `direct`
-   * would modify the hash.
+   * Whether the executor must check that the key holds no Redis hash before calling `direct`. The command must fail on
+   * a hash, but `direct` does not check the type and would modify the hash.
    */
   readonly needsTypeCheck?: boolean
   /**
@@ -64,8 +67,8 @@ export class Draft {
   /** The changed items, by key. An undefined item represents a deletion. */
   readonly changes: Map<string, Item | undefined> = new Map()
   /**
-   * The keys that were deleted at any point. Deleting a key requires a permission even if the key is then written
-   * again.
+   * All keys that were deleted in this draft, including keys that were then written again. The caller needs the
+   * permission to delete each of them.
    */
   readonly deleted: Set<string> = new Set()
   readonly wallMs: number

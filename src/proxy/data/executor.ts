@@ -52,8 +52,8 @@ interface Run {
 
 const CONFLICT_BACKOFF = { firstMs: 1, maxMs: 8 }
 /**
- * The maximum number of runs (consecutive jobs of one kind) that are executed separately. With more runs, one
- * transaction for the whole batch takes fewer round trips.
+ * A batch is split into groups of consecutive jobs of the same kind, which are executed one after the other. If there
+ * are more groups than this, the whole batch runs as one transaction instead, to save round trips.
  */
 const RUNS_MAX = 3
 
@@ -114,9 +114,10 @@ export class Executor {
   }
 
   /**
-   * Tries once to execute a group of jobs, and returns false after a conflict with another writer. Even on a retry,
-   * increments are first tried without a transaction, because the other writer may have turned the value into a
-   * counter.
+   * Makes one attempt to execute a group of jobs. Returns false if the attempt conflicted with another writer.
+   *
+   * Every attempt, including a retry, first tries to apply increments without a transaction. That works only on a
+   * counter, but the other writer may have just turned the value into a counter.
    */
   async #attempt(run: Run): Promise<boolean> {
     const jobs = this.#dropExpiredJobs(run.jobs)
@@ -133,7 +134,10 @@ export class Executor {
     return true
   }
 
-  /** Runs the jobs as one transaction and settles them. Returns false, without settling them, after a conflict. */
+  /**
+   * Runs the jobs as one transaction, and resolves or rejects each job. If the transaction conflicts with another
+   * writer, returns false and leaves the jobs pending.
+   */
   async #transact(jobs: readonly Job[]): Promise<boolean> {
     const [first] = jobs
     if (first === undefined) return true
@@ -162,8 +166,8 @@ export class Executor {
   }
 
   /**
-   * Splits a job that is too large for one commit, and executes each key's steps separately. Such a job must not be
-   * refused, because frameworks use MULTI and MSET with any number of values just to save round trips.
+   * Executes a job that is too large for one commit, with a separate commit for each key. Giving up atomicity is better
+   * than refusing the job, because frameworks send MULTI and MSET of any size just to save round trips.
    */
   async #keyByKey(job: Job): Promise<void> {
     const replies = new Map<AnyStep, Reply>()
@@ -228,9 +232,11 @@ function runsOf(jobs: readonly Job[]): Run[] {
 }
 
 /**
- * Selects the jobs to run ahead of the batch's transaction: single client calls that depend on a key's state from
- * before the batch. Including these jobs would force the transaction to read their keys. Blind writes such as MSET
- * could then conflict with the writes of other proxies.
+ * Splits off the jobs that should run before the batch's transaction. Such a job needs only one client call, depends on
+ * its key's current state, and does not follow a job of the transaction on that key.
+ *
+ * Inside the transaction, these jobs would force it to read their keys. A transaction that only writes, such as MSET,
+ * has the advantage that it cannot conflict with other proxies.
  */
 function splitOffLeadingCalls(jobs: readonly Job[]): [leading: Job[], others: Job[]] {
   const leading: Job[] = []

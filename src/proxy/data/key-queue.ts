@@ -16,7 +16,10 @@ interface Batch {
   readonly keys: string[]
   readonly jobs: Job[]
   readonly successors: Batch[]
-  /** The number of unfinished earlier batches, counted once per shared key. The batch begins when this reaches 0. */
+  /**
+   * How many earlier batches this batch still waits for. An earlier batch counts once for each key that the two share.
+   * This batch begins when the count reaches 0.
+   */
   awaited: number
 }
 
@@ -55,8 +58,8 @@ export class KeyQueue {
   }
 
   /**
-   * Returns a waiting batch that the job can join, if any. Without joining, commands with partly overlapping keys would
-   * each take a round trip.
+   * Returns a waiting batch to which the job can be added, if there is one. Sharing a batch saves round trips for
+   * commands whose keys partly overlap.
    */
   #batchToJoin(keys: readonly string[], job: Job): Batch | undefined {
     let batch: Batch | undefined

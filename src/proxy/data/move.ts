@@ -2,13 +2,13 @@
  * Implements RENAME and RENAMENX when they cannot run atomically, by copying the entry and then deleting the source.
  *
  * Invariants:
- * - The source is deleted only if it still has the version that was copied to all in-sync replicas of the new key. A
+ * - The source is deleted only after all in-sync replicas have the copy, and only if the source is still unchanged. A
  *   failure or a competing command can therefore leave both keys, but cannot lose the value.
- * - If another command removes the source first, the copy is undone, provided that the copy created the new key and no
- *   other command has written that key since. A competing rename to the same key writes its own version, which
- *   therefore stays.
+ * - If another command removes the source first, the copy is deleted again. The destination is kept, however, if it
+ *   existed before, or if another command (such as a competing rename) has written it since.
  * - Nothing is undone after an error, because this command may already have deleted the source.
- * - The destination is overwritten only directly after a read of the source. A write to it between these steps is lost.
+ * - The source is always read immediately before the destination is overwritten. Another client's write to the
+ *   destination between these two steps is lost.
  */
 
 import type { Cache } from '../../client/cache.ts'
@@ -38,8 +38,8 @@ export async function move(
   replaces: boolean,
 ): Promise<boolean> {
   let copy: Copy | undefined
-  // Check first whether the destination exists. If it does, a create-only write would upload the value in vain, and
-  // would also download the old value.
+  // Check first whether the destination exists, to avoid a create-only write that is bound to fail. Such a write would
+  // needlessly upload the new value and download the old value.
   let overwrites = replaces && (await unlessDenied(cache.has(to))) !== false
   for (let copies = 0; copies < COPIES_MAX; copies++) {
     const [entry, ttlMs] = await Promise.all([cache.getEntry(from), cache.ttl(from)])

@@ -40,9 +40,10 @@ export function textOf(name: Binary): string {
 }
 
 /**
- * Filters out false glob matches of the empty key. The proxy stores the empty key as one placeholder character, which a
- * pattern such as `?` would match. In Redis, only `*` and the empty pattern match that key. Both arguments are results
- * of `keyOf`.
+ * Given a key that matches a glob pattern in ringcache, returns whether it would also match in Redis. The two differ
+ * only for the empty key, which the proxy stores as one placeholder character. A pattern such as `?` matches the
+ * placeholder, whereas in Redis only `*` and the empty pattern match the empty key. Both arguments are results of
+ * `keyOf`.
  */
 export function isMatchInRedis(key: string, pattern: string): boolean {
   return key !== EMPTY || pattern === '*' || pattern === EMPTY

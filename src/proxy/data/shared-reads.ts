@@ -25,8 +25,8 @@ interface Reads {
  */
 const BUSY_FETCH_COUNT = 4
 /**
- * The maximum number of reads that wait for one shared fetch. Their replies are built without yielding to the event
- * loop, and each reply can be as large as the hash.
+ * The maximum number of reads that share one fetch. The limit is needed because all their replies are built without
+ * yielding to the event loop, and each reply can be as large as the whole Redis hash.
  */
 const WAITING_MAX = 64
 
