@@ -12,9 +12,15 @@ export const LOGIN_MS = 10_000
 export const ACCOUNT_IDLE_MS = 600_000
 export const DATABASE_COUNT = 16
 
-/** The maximum size of one command, of a transaction's queued commands, or of one connection's running commands. */
+/**
+ * A size limit that applies separately to a single command, to the commands queued in one MULTI, and to all running
+ * commands of one connection.
+ */
 export const REQUEST_BYTES_MAX: number = 64 * MIB
-/** The maximum size of a command on a connection that has not authenticated yet. The longest token has 32 KiB. */
+/**
+ * The maximum size of a command on a connection that has not authenticated yet. It leaves room for the longest login
+ * token, which has 32 KiB.
+ */
 export const UNAUTHENTICATED_BYTES_MAX: number = 64 * KIB
 /** The memory overhead that is charged for each argument, in addition to its length. */
 export const ARGUMENT_BYTES = 64

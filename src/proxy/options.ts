@@ -58,8 +58,8 @@ export interface ProxySettings {
 
 export const LISTEN_DEFAULT = '127.0.0.1:6379'
 /**
- * The minimum memory of an embedded proxy. A smaller node, once full, lacks the free memory that an atomic group of
- * writes needs.
+ * The minimum memory for a node that is embedded in the proxy. A smaller node would not have enough free memory for
+ * atomic writes once its cache is full.
  */
 const MEMORY_BYTES_MIN = 64 * 1024 * 1024
 

@@ -1,9 +1,9 @@
 /**
- * One attempt at an optimistic transaction on keys of one partition: it reads the entries, runs the steps on a draft,
- * and commits the changes on the condition that every entry still has the version that was read. Scripts, MULTI and the
- * commands for which the client has no call all work this way.
+ * One attempt at an optimistic transaction on keys of one partition. The transaction reads the entries, runs the
+ * commands on a local copy, and commits the changes only if no entry has changed since the read. The proxy uses
+ * transactions for scripts, for MULTI, and for commands that have no equivalent in the cache client.
  *
- * The commit is a single write of the client, so it takes effect once or not at all, also across a failover.
+ * The commit is a single write, so it takes effect once or not at all, even across a failover.
  */
 
 import type { Cache } from '../../client/cache.ts'
@@ -43,8 +43,8 @@ export class TooLargeToCommit extends Refusal {
 }
 
 /**
- * The maximum assumed age of a time to live when it arrives from a node. If a read took longer, it presumably spent the
- * extra time waiting for a failover, before the node measured the time to live.
+ * A remaining time to live that a node reports is assumed to be at most this old when it arrives. A slower read has
+ * presumably waited for a failover, and the node measured the time to live only after that wait.
  */
 const ROUND_TRIP_MS_MAX = 10
 
@@ -93,7 +93,8 @@ export class Transaction {
     if (keys.length > ATOMIC_MEMBERS_MAX) throw new TooLargeToCommit()
     const sentMs = this.#ports.clock.monotonicMs()
     const reads = keys.map(async (key) => {
-      // Ask for `ttl` separately, because the expiry time in an entry depends on the wall clocks of two machines.
+      // Fetch the remaining time to live with a separate `ttl` call. Computing it from the entry's expiry time would be
+      // wrong if the wall clocks of the node and the proxy differ.
       const [entry, ttlMs] = await Promise.all([this.#cache.getEntry(key), this.#cache.ttl(key)])
       const isFound = entry !== undefined && ttlMs !== undefined
       this.#found.set(
@@ -143,7 +144,8 @@ export class Transaction {
   /** Adds the write of one item to the atomic group. @param entry the key's stored entry before this write */
   #write(group: Atomic<Value>, key: string, item: Item, entry: Item['entry']): void {
     if (entry !== undefined && item.entry === entry) {
-      // Write a changed counter as an increment, which preserves the exact expiry even on nodes of earlier releases.
+      // If a counter has changed, write the difference as an increment instead of setting the new value. An increment
+      // preserves the exact expiry, even on nodes that run an older release.
       const by =
         typeof item.value === 'number' && typeof entry.value === 'number'
           ? item.value - entry.value

@@ -47,8 +47,8 @@ export class ProxyCodec extends ValueCodec {
   }
 
   protected override decodePlain(codec: number, bytes: Uint8Array, start: number, end: number): unknown {
-    // Bypass the cache of decoded hashes when this method is called again with the decompressed bytes. A compressed
-    // hash is thus cached only once, under its compressed bytes.
+    // For a compressed hash, this method is called a second time with the decompressed bytes. Skip the cache of decoded
+    // hashes in that second call, so that the hash is cached only under its compressed bytes.
     if ((codec & ~Codec.lz4) !== HASH_CODEC || this.#isDecodingHash)
       return this.#decode(codec, bytes, start, end)
     const stored = asBuffer(bytes).subarray(start, end)
@@ -65,7 +65,8 @@ export class ProxyCodec extends ValueCodec {
   }
 
   #decode(codec: number, bytes: Uint8Array, start: number, end: number): unknown {
-    // The base class calls `decodePlain` again with what it has decompressed.
+    // Let the base class handle counters and compressed values. After decompressing a value, it calls `decodePlain`
+    // again.
     if (codec & Codec.lz4 || codec === Codec.counter)
       return super.decodePlain(codec, bytes, start, end, false, undefined)
     const format = codec & Codec.mask
@@ -94,7 +95,10 @@ class PackedNumber extends RawValue {
   }
 }
 
-/** The bytes that a Redis client sees. @throws ReplyError for a hash or an encrypted value */
+/**
+ * Returns the value as the bytes that a Redis client receives.
+ * @throws ReplyError if the value is a hash or is encrypted
+ */
 export function bytesOf(value: Value): Binary {
   if (typeof value !== 'object') return String(value)
   if (value instanceof PackedNumber) return value.text

@@ -1,10 +1,10 @@
 /**
- * Caches the data that a script with SCAN or KEYS has read from its database: pages of keys, and the entries that the
- * script needs.
+ * Caches the key lists and entries that have been read for a Lua script that calls SCAN or KEYS.
  *
- * A look-up of data that is not cached yet returns an empty placeholder and is recorded. `fetch` then reads the missing
- * data from the cluster, and the script runs again. Each fetch reads ahead by a multiple of the data already cached, so
- * the total time of all runs is proportional to the time of the last run.
+ * If the script asks for data that is not cached yet, it gets an empty placeholder, and the data is noted as missing.
+ * `fetch` then reads the missing data from the cluster, and the script runs again. Each fetch also reads ahead, so that
+ * the cached data grows geometrically. The total time of all runs is therefore proportional to the time of the last
+ * run.
  */
 
 import type { Database } from '../data/database.ts'
@@ -51,7 +51,7 @@ export class FoundKeys {
     this.#listKeys = listKeys
   }
 
-  /** Whether all look-ups since the last `fetch` returned real data rather than placeholders. */
+  /** Whether all data that the script has asked for since the last `fetch` was already cached. */
   get isComplete(): boolean {
     return this.#missingPages.size + this.#missingItems.size === 0
   }
@@ -71,9 +71,10 @@ export class FoundKeys {
   }
 
   /**
-   * Returns the cached entry of a key, or records the key as missing and returns undefined.
-   * @param needsValue false if only the key's existence matters, which is already known for a key that a scan has
-   * listed
+   * Returns the cached entry of a key. If the entry has not been fetched yet, notes the key for the next `fetch` and
+   * returns undefined.
+   * @param needsValue false if the command only needs to know whether the key exists. A key that a scan has listed then
+   * needs no fetch.
    */
   item(key: string, needsValue: boolean): Item | undefined {
     if (this.#items.has(key)) return this.#items.get(key)

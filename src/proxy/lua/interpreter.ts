@@ -48,7 +48,7 @@ export class Stalled extends Refusal {}
 
 export class Interpreter {
   readonly #c: LuaModule
-  /** The pointer to the Lua state, whose stack holds the `run` function that the sandbox code has returned. */
+  /** The pointer to the Lua state. The state's stack holds the sandbox's `run` function. */
   readonly #state: number
   readonly #lengthPointer: number
   readonly #context = createContext()
@@ -57,8 +57,8 @@ export class Interpreter {
   #heap: Buffer = Buffer.alloc(0)
   #usedBytes = 0
   /**
-   * The total size of the values converted from Lua in the current read. It needs a limit, because a small table can
-   * refer to the same large table many times.
+   * The bytes produced so far while converting a Lua value to JavaScript. This size must be limited, because a small
+   * table can refer to the same large table many times.
    */
   #readBytes = 0
   isBroken = false

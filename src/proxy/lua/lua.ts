@@ -1,6 +1,8 @@
 /**
- * Manages the proxy's single Lua interpreter, and replaces it after a script has left it unusable. The scripts of one
- * event-loop turn share a watchdog, because starting the watchdog's thread takes longer than most scripts run.
+ * Manages the proxy's single Lua interpreter, and replaces it after a script has left it unusable.
+ *
+ * A watchdog thread enforces the time limit of scripts. Starting that thread takes longer than most scripts run, so all
+ * scripts of one event-loop turn share one watchdog.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -27,7 +29,10 @@ export interface LuaPorts {
 interface Run {
   readonly args: readonly LuaValue[]
   readonly host: Host
-  /** Time to add to the script's time limit. A run with extra time gets its own watchdog. */
+  /**
+   * Extra time to add to the script's time limit. A script with extra time does not share its watchdog timer with other
+   * scripts.
+   */
   readonly extraMs: number
   resolve(result: LuaValue): void
   reject(error: unknown): void

@@ -1,9 +1,10 @@
 /**
- * The Lua code that runs a script. It receives the host function, and returns `run(script, KEYS, ARGV)`.
+ * The Lua source of the sandbox in which scripts run. This code takes a function for calling into JavaScript (`host`),
+ * and returns the function `run(script, KEYS, ARGV)`.
  *
- * A script sees only the names listed here. It gets its own copy of each library, and no function that reaches an
- * environment or loads code, so it can leave nothing behind for the next script. The libraries for files, processes and
- * debugging are never opened.
+ * A script sees only the globals listed here, and gets its own copy of each library. It has no functions for accessing
+ * environments or loading code. A script therefore cannot leave any state behind for the next script. The libraries for
+ * files, processes and debugging are never opened.
  */
 
 import { STANDARD_LIBRARY } from './standard-library.ts'

@@ -27,11 +27,11 @@ import { type Invocation, type Scanner, ScriptRun } from './script-run.ts'
 
 const RUNS_MAX = 32
 /**
- * The time limit for waiting in the queue and reading the script's data. Sending the script's writes does not count
- * towards this limit.
+ * The time limit for a script to wait in the queue and fetch the data that it needs. The time for sending its writes is
+ * not included.
  */
 const READ_MS_MAX = 60_000
-/** The time that is added to a run's time limit for each key that the script's scans have found. */
+/** A script's time limit grows by this much for each key that its SCAN or KEYS calls have found. */
 const KEY_MS = 0.03
 const WITHOUT_VALUE = ['del', 'unlink', 'exists', 'touch']
 

@@ -2,9 +2,9 @@
  * Runs a Lua script once, and provides the functions that the script can call. The script's commands work on a draft,
  * which is an uncommitted copy of the entries.
  *
- * As in Redis, a script that fails keeps the changes that it has made so far. The exception is a request that Redis
- * would accept but the proxy refuses. The script then changes nothing and fails even if it catches the error, because
- * its author did not expect that error.
+ * As in Redis, a script that fails keeps the changes that it has made so far. There is one exception. If the proxy
+ * refuses a command that Redis would accept, the script fails and all its changes are discarded. Catching the error
+ * does not help, because a script written for Redis is not prepared for that error.
  */
 
 import { createHash } from 'node:crypto'
@@ -47,7 +47,7 @@ export interface Scanner {
 
 export class CompileError extends ReplyError {}
 
-/** Thrown when a script calls SCAN or KEYS in a run that has no `Scanner`. */
+/** Thrown when a script calls SCAN or KEYS where these commands are unavailable, for example inside MULTI. */
 export class ScanRefusal extends Refusal {
   constructor() {
     const advice =
@@ -61,7 +61,10 @@ const LISTING_ARITIES = new Map([
   ['keys', 2],
 ])
 
-/** The table fields that make Redis convert a script's result to a RESP3 type, as in `{ double = 1.5 }`. */
+/**
+ * If a script returns a table with one of these fields, such as `{ double = 1.5 }`, Redis replies with the
+ * corresponding RESP3 type.
+ */
 const RESP3_TYPES = ['double', 'map', 'set', 'big_number', 'verbatim_string']
 
 export function sha1(text: Binary): string {

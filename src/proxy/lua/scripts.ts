@@ -16,8 +16,8 @@ import { ScanningScript } from './scanning-script.ts'
 import { CompileError, compile, ScanRefusal, ScriptRun, sha1 } from './script-run.ts'
 
 /**
- * A script whose source mentions SCAN or KEYS. Through `run`, the script is atomic but cannot call these two commands.
- * Through `runAlone`, it can call them.
+ * A script that may call SCAN or KEYS, judging by its source. `run` executes the script atomically, but refuses these
+ * two commands. `runAlone` allows them.
  */
 export interface ScanningStep extends AnyStep {
   /**
@@ -69,8 +69,9 @@ export class Scripts {
     const step: AnyStep = { keys, access: 'change', run }
     if (!mayScan) return step
     const runAlone: ScanningStep['runAlone'] = async (database, listKeys) => {
-      // The script is first tried atomically. The non-atomic mode is used only if the script really calls SCAN or KEYS,
-      // or if its keys span partitions. The latter happens with WordPress, which passes group names in the KEYS array.
+      // Try to run the script atomically first. Fall back to a non-atomic run only if the script really calls SCAN or
+      // KEYS, or if its declared keys span several partitions. WordPress causes the second case, because it declares
+      // the names of cache groups as keys.
       const atomic = await Promise.resolve()
         .then(() => database.run(step))
         .catch(toReplyError)

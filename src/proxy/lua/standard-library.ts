@@ -6,8 +6,8 @@
  */
 
 /**
- * Returns Lua code that wraps the function at `path`, so that `convert` is applied to its arguments `first` to `last`.
- * If these arguments all fit in 32 bits, the wrapper passes them on without copying.
+ * Returns Lua code that wraps the library function at `path`. The wrapper uses `convert` to reduce the arguments at
+ * positions `first` to `last` to 32 bits. If they all fit already, the wrapper passes them on without copying.
  */
 function narrowing(path: string, convert: 'clamped' | 'int32', first: number, last = first): string {
   const name = path.split('.').at(-1)

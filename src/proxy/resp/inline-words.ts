@@ -2,7 +2,10 @@
 
 import type { Binary } from './reply.ts'
 
-/** Matches one word: unquoted characters, followed by at most one quoted part, which must end the word. */
+/**
+ * Matches one word of an inline command: unquoted characters, optionally followed by one quoted part. Nothing may
+ * follow the closing quote within the word.
+ */
 const WORD =
   /[ \t-\r]*(?![ \t-\r])([^ \t\r"']*)(?:(?:"((?:\\.|[^"\\])*)"|'((?:\\'|\\(?!')|[^'\\])*)')(?![^ \t-\r])|(?![^ \t\r]))/gsy
 const ESCAPES: Readonly<Record<string, Binary>> = { n: '\n', r: '\r', t: '\t', b: '\b', a: '\x07' }

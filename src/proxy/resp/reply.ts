@@ -71,8 +71,8 @@ function encodeVerbatim(text: Binary, protocol: Protocol): Binary {
 }
 
 function encodeAll(replies: readonly Reply[], protocol: Protocol): Binary {
-  // `join` produces a flat string. Concatenation with `+` would produce a tree of the parts (a rope), which takes many
-  // times the memory if the parts are short.
+  // Use `join` rather than `+` to get a flat string. With `+`, V8 would keep a tree of the parts (a rope), which takes
+  // many times as much memory if the parts are short.
   return replies.map((reply) => encodeReply(reply, protocol)).join('')
 }
 

@@ -28,7 +28,7 @@ export interface AccountsPorts extends AccountPorts {
   isMajorityMissing?(): Promise<boolean>
 }
 
-/** The minimum time for which an unused account stays open, so that the account is not closed during a slow login. */
+/** An account without connections stays open for at least this long, because a slow login may be about to use it. */
 const LOGIN_GRACE_MS = 30_000
 
 export class Accounts {
@@ -38,7 +38,10 @@ export class Accounts {
   readonly #opening = new Map<string, Promise<Account>>()
   #contact: Promise<void> | undefined
   #isClosed = false
-  /** Whether the cluster was available when last observed, either in a client's status or in an attempt to connect. */
+  /**
+   * Whether the cluster was available at the last check. The value comes from a cache client's status or from a
+   * connection attempt.
+   */
   #hasCluster = true
   needsPassword: boolean
 
@@ -78,8 +81,8 @@ export class Accounts {
       const known = this.#open.get(token)
       if (known === undefined) return await this.#connect(token)
       known.usedMs = this.#ports.clock.monotonicMs()
-      // A test call checks whether the token has expired or been revoked. Other errors are ignored, because they say
-      // nothing about the password.
+      // Make a test call to find out whether the token has expired or been revoked. Ignore all errors except an
+      // authentication failure, because they say nothing about the token.
       await known.client.has('login').catch((error: unknown) => {
         if (isUnauthenticated(error)) throw error
       })
@@ -102,8 +105,8 @@ export class Accounts {
       isInContact ||= present.length > 0
     }
     if (isInContact || this.anonymous !== undefined) return false
-    // There is no usable token, so the proxy connects without credentials. Even a rejection proves that the cluster is
-    // reachable.
+    // No logged-in client is available for the check, so try to connect without credentials. Even a rejection proves
+    // that the cluster is reachable.
     return this.contact()
       .then(() => this.#isAccepted(''))
       .then(

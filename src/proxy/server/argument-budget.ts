@@ -4,9 +4,9 @@
  *
  * Invariants:
  * - When the budget is exhausted, connections wait in a single queue, so a command with many arguments cannot starve.
- * - The connection at the head of the queue starts as many commands as it may run concurrently (its window, see
- *   connection.ts). Otherwise a pipeline would have to pass through the queue once per command. The budget can
- *   therefore be exceeded by at most one window of commands.
+ * - When a connection's turn comes, it may start as many commands as its own concurrency limit allows (connection.ts).
+ *   Otherwise a pipeline would have to queue again for every command. Only the commands started in such a turn can
+ *   exceed the budget.
  */
 
 import type { Scheduler } from '../../kernel/scheduler.ts'

@@ -63,12 +63,14 @@ interface Slot {
 
 const WINDOW_FIRST = 8
 /**
- * The window of concurrent commands shrinks to this size when the connection is idle, because the next pipeline may
- * have much larger replies.
+ * When a connection becomes idle, its limit on concurrent commands drops to at most this value. The limit was tuned to
+ * past replies, and the next pipeline may have much larger replies.
  */
 const WINDOW_IDLE_MAX = 128
 const WINDOW_BYTES = 16 * 1024 * 1024
-/** While no command can start, the socket is still read until this many bytes are buffered. */
+/**
+ * Even while no command can start, the connection keeps reading from the socket until it has buffered this many bytes.
+ */
 const READ_AHEAD_BYTES = 64 * 1024
 /** The maximum number of queued replies. Fast replies, for example to PING, can pile up behind a slow command. */
 const SLOTS_MAX = 8 * PIPELINE_MAX
@@ -97,9 +99,14 @@ export class Connection {
   #next: Action | DeferredAction | undefined
   #nextBytes = 0
   #nextName: Binary = ''
-  /** Releases the share of the argument budget that is reserved for `#next`. */
+  /**
+   * Releases the reservation that the command `#next` holds in the proxy-wide limit on arguments (`ArgumentBudget`).
+   */
   #releaseNext: (() => void) | undefined
-  /** The time at which `#next` began to wait for room in the argument budget. */
+  /**
+   * The time since which the command `#next` has been waiting because of the proxy-wide limit on arguments
+   * (`ArgumentBudget`).
+   */
   #waitingSinceMs: number | undefined
   /** The sum of `Action.weight` over the running commands, kept separately for each value of `Action.order`. */
   readonly #running = { keys: 0, message: 0, alone: 0 }
@@ -108,8 +115,9 @@ export class Connection {
   #replyBytes = 0
   #isTurnDue = false
   /**
-   * The times from which two timeouts are measured. `#admittedMs` stops advancing while the connection waits for a
-   * password. `#flowingMs` stops advancing while the connection waits for the client to read replies.
+   * The start times of two timeouts. `#admittedMs` is when the connection began to wait for a password. `#flowingMs` is
+   * when it began to wait for the client to read its replies. While there is no such wait, `check` keeps setting the
+   * field to the current time.
    */
   #admittedMs: number
   #flowingMs: number
@@ -143,8 +151,8 @@ export class Connection {
     })
     socket.on('end', () => this.drain())
     socket.on('error', () => {})
-    // Commands that have arrived still run after the client has closed the socket, because a process may send its last
-    // invalidations and exit without reading the replies.
+    // Run the commands that have already arrived, even though the client has closed the socket. A client may send its
+    // last invalidations and exit without reading the replies.
     socket.on('close', () =>
       socket.writableEnded || this.#session.isStranger ? this.#close() : this.drain(),
     )
@@ -209,8 +217,8 @@ export class Connection {
   }
 
   #tryPrepare({ budget: kind, argumentCount, prepare }: DeferredAction): void {
-    // A command with very many arguments reserves its budget only after earlier commands have finished, so that it does
-    // not hold a large share while it waits.
+    // A command with very many arguments first waits for the connection's earlier commands to finish. If it reserved
+    // its arguments now, it would tie up much of the shared budget while it waits.
     if (kind === 'long' && this.#running.keys + this.#running.message > 0) return
     const budget = this.#ports.budgets[kind]
     if (!budget.tryReserve(argumentCount, this.#resume)) {
@@ -240,8 +248,8 @@ export class Connection {
       const { queuedBytes } = this.#dispatcher
       const action = this.#dispatcher.prepare(words, requestBytes)
       this.#nextName = words[0] ?? ''
-      // The change in `queuedBytes` is subtracted so that every byte is counted once. A command queued after MULTI
-      // counts only in `queuedBytes`. When EXEC empties the queue, the queued bytes count as part of the EXEC command.
+      // Subtract the growth of the MULTI queue (`queuedBytes`), so that no byte is counted twice. A queued command thus
+      // counts only in `queuedBytes`. When EXEC empties the queue, those bytes are charged to the EXEC command instead.
       this.#nextBytes = requestBytes + queuedBytes - this.#dispatcher.queuedBytes
       this.#requestBytes += this.#nextBytes
       return action
@@ -282,13 +290,14 @@ export class Connection {
   #failed(command: Binary, error: ReplyError): void {
     const { address, refusals } = this.#ports
     const { name, isStranger } = this.#session
-    // Errors of unauthenticated connections are not logged, so that they cannot exhaust the limits of the refusal log.
+    // Log refused commands only for authenticated connections. The log tracks a limited number of distinct errors, and
+    // unauthenticated clients must not be able to use that number up.
     if (!isStranger) refusals.add(command, error, name === '' ? address : `${quoted(name)} at ${address}`)
   }
 
   /**
-   * Ends the connection because subscribed messages may have been lost. Running commands get their replies first, so
-   * that the client does not repeat them on its next connection.
+   * Ends the connection, to signal to a subscriber that published messages may have been lost. Running commands get
+   * their replies first, so that the client does not repeat those commands after reconnecting.
    */
   #interrupted(): void {
     this.#ports.metrics.messageGaps++
@@ -317,8 +326,8 @@ export class Connection {
     slot.text = offHeapIfLong(text)
     this.#replyBytes += text.length + SLOT_BYTES
     if (this.#unreadBytes > OUTPUT_BYTES_MAX) this.drop('output')
-    // The memory of a large reply is accounted for at once, because many such replies can arrive before the next
-    // event-loop turn.
+    // Count a large reply towards the memory limit immediately. Waiting for the next event-loop turn would let many
+    // large replies pile up unnoticed.
     else if (text.length > LARGE_REPLY_BYTES) this.#updateHeldBytes()
     this.#turnSoon()
   }

@@ -30,8 +30,8 @@ export interface Action {
 }
 
 /**
- * A command with many arguments, which is turned into an `Action` only when the argument budget has room
- * (argument-budget.ts).
+ * A command with so many arguments that it must first reserve room in the proxy-wide limit on arguments
+ * (argument-budget.ts). `prepare` then turns it into an `Action`.
  */
 export interface DeferredAction {
   readonly order: 'deferred'
@@ -54,9 +54,9 @@ export const ARITIES: ReadonlyMap<string, number> = new Map([
 
 const WITHOUT_PASSWORD = ['auth', 'hello', 'quit', 'reset']
 /**
- * The commands that update the session before the proxy logs in to the cluster. If the login fails, the session thus
- * remembers that the SELECT or WATCH has failed. A client that ignores the error then cannot write to the wrong
- * database, or commit without a check for conflicts.
+ * The commands whose failure the session must remember, because some clients ignore errors. After a failed SELECT, such
+ * a client must not write to the previous database. After a failed WATCH, its EXEC must not commit unchecked. These
+ * commands therefore update the session first, before the login to the cluster can fail.
  */
 const REMEMBERING_FAILURE = ['select', 'watch']
 const WHILE_SUBSCRIBED = /^(p?(un)?subscribe|ping|quit|reset)$/
@@ -129,8 +129,8 @@ export class Dispatcher {
       this.#multi = { commands: [], bytes: 0, hasFailed: false }
       return answer(OK)
     }
-    // WATCH bypasses the argument budget and has its own limit. If the budget refused WATCH, a client that ignores the
-    // error would commit without the check for conflicts.
+    // WATCH is exempt from the proxy-wide limit on arguments, and has its own limit. If WATCH were refused here, a
+    // client that ignores the error would commit its transaction without a check for conflicts.
     if (name === 'watch') return this.#onSession(name, args)
     return withinBudget(args.length, () =>
       SESSION_COMMANDS.has(name) ? this.#onSession(name, args) : this.#onData(account, name, args),
@@ -244,8 +244,8 @@ export class Dispatcher {
 }
 
 /**
- * Builds the reply of each command of a committed transaction from the replies of its steps. Commands without steps,
- * such as PUBLISH, are run now.
+ * Builds the replies to EXEC after the transaction has committed. The reply of each queued command is assembled from
+ * its per-key results in `stepReplies`. Commands that touch no keys, such as PUBLISH, run only now.
  */
 async function assemble(parts: readonly (Plan | Action)[], stepReplies: readonly Reply[]): Promise<Reply[]> {
   const replies: Reply[] = []

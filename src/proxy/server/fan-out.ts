@@ -1,15 +1,15 @@
 /**
- * Shares one subscription at the nodes among all connections that use the same token and the same channel or pattern.
+ * Lets Redis connections share one cluster subscription if they use the same token and the same channel or pattern.
  *
  * Invariants:
  * - A subscriber gets every readable message between `join` and `leave`, or is notified that messages may have been
  *   lost.
- * - Once `join` or `leave` has resolved, the nodes know the number of subscribers, which is sent as the subscription's
- *   weight.
+ * - Once `join` or `leave` has resolved, the nodes know how many subscribers share the subscription. This number is
+ *   sent as the subscription's weight.
  *
- * A node with a protocol version below 10 counts each subscription as one subscriber. While such a node exists, each
- * further subscriber gets a placeholder subscription of weight 0, which newer nodes ignore. The count is therefore
- * right in any mix of releases.
+ * Nodes with a protocol version below 10 ignore weights, and count each subscription as one subscriber. While the
+ * cluster has such a node, the proxy adds a placeholder subscription for each further subscriber. Placeholders have
+ * weight 0, so old and new nodes arrive at the same count.
  */
 
 import { RegionCalls } from '../../client/calls/region-calls.ts'
@@ -47,7 +47,10 @@ export interface Subscriber {
   missed(): void
   /** Called when messages for this subscriber may have been lost. */
   interrupted(): void
-  /** Called when the cluster is unreachable or rejects the token, which a subscriber cannot notice by itself. */
+  /**
+   * Called when the cluster is unreachable or rejects the token. A Redis client that only waits for messages would not
+   * otherwise notice the problem.
+   */
   disconnected(): void
 }
 
@@ -59,8 +62,8 @@ interface Topic {
   shared?: OpenSubscription
   readonly placeholders: OpenSubscription[]
   /**
-   * The latest update of the subscription at the nodes. Updates run one at a time, and all changes made during an
-   * update are combined into the next update.
+   * The latest request that updates this subscription on the nodes. Only one such request runs at a time, and changes
+   * made meanwhile are combined into the next request.
    */
   lastUpdate: Promise<void>
   isUpdateDue: boolean
@@ -145,7 +148,7 @@ function deliver({ prefix, name, subscribers }: Topic, message: Value, channel: 
   try {
     items.push(bytesOf(message))
   } catch {
-    // The message is encrypted, so it is not meant for Redis clients.
+    // Skip an encrypted message, because it is not meant for Redis clients.
     for (const one of subscribers) one.missed()
     return
   }

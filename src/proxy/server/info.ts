@@ -9,7 +9,10 @@ import type { DatabaseStats } from './usage.ts'
 
 /** The Redis version that the proxy reports. Clients use it to decide which commands they can send. */
 export const REDIS_VERSION = '7.0.0'
-/** The maximum age of cached statistics for an INFO without a section name, which clients send when they connect. */
+/**
+ * A plain INFO command, without arguments, may be answered from cached statistics up to this age. Clients send that
+ * command whenever they connect.
+ */
 const AGE_MS_MAX = 1000
 
 export async function info({ ports, account }: Session, args: readonly Binary[]): Promise<Reply> {
@@ -39,8 +42,8 @@ export async function info({ ports, account }: Session, args: readonly Binary[])
       // to the nodes and regions.
       'maxmemory:0',
       'maxmemory_human:0B',
-      // The reported policy says that keys can be evicted. This warns libraries that must not lose keys, which expect
-      // `noeviction` here.
+      // Report a policy that evicts keys. Libraries that must not lose keys check this field for `noeviction`, and thus
+      // learn that their keys are not safe here.
       'maxmemory_policy:allkeys-lru',
     ],
     Persistence: ['loading:0'],
