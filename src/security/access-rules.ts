@@ -11,7 +11,8 @@ const PATTERN_BYTES_MAX = 1024
 const ON_CLUSTER: readonly Permission[] = ['admin', 'monitor']
 
 /**
- * Validates a rule. @returns a message that explains the mistake and its correction, or undefined if the rule is valid
+ * Validates an access rule.
+ * @returns a message that says what is wrong and how to fix it, or undefined if the rule is valid
  */
 export function mistakeIn(rule: AccessRule): string | undefined {
   const { pattern, regions, channels, permissions, roles } = rule
@@ -49,8 +50,8 @@ export function withRule(rules: readonly AccessRule[], added: AccessRule): reado
 }
 
 /**
- * Returns a copy of `rules` in which the roles in `taken.roles` have lost the permissions in `taken.permissions`. A
- * rule is affected only if it has the same pattern, regions and channels as `taken`.
+ * Revokes `taken.permissions` from `taken.roles`, and returns the resulting copy of `rules`. Only rules with the same
+ * pattern, regions and channels as `taken` are affected.
  */
 export function withoutRule(rules: readonly AccessRule[], taken: AccessRule): readonly AccessRule[] {
   return rules.flatMap((one) => {

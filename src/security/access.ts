@@ -160,7 +160,7 @@ export class Access {
 export class AccessTable {
   /** A counter that increases whenever the access rules change. */
   version = 0
-  /** Whether all nodes support entries that only certain roles may access. */
+  /** Whether every node supports restricting individual entries to certain roles. */
   hasReservations = false
   #rules: readonly AccessRule[] = []
   #regions: readonly RegionRecord[] = []
@@ -178,8 +178,8 @@ export class AccessTable {
     if (isSame && areSameRegions) return
     this.#rules = rules
     this.#byRoles.clear()
-    // The version always increases if the rules have changed. If only the regions have changed, it increases only if
-    // there are rules, because without rules the regions do not affect permissions.
+    // Increase the version if permissions may have changed. A change of the regions alone affects permissions only if
+    // there are access rules.
     if (!isSame || rules.length > 0) this.version++
   }
 

@@ -1,6 +1,6 @@
 /**
- * The table of the admin calls: which permission a request needs, what the audit log records of it, and whether a
- * client may repeat it on another node. The compiler demands a row for each call of proto/admin.proto.
+ * Lists for each admin call which permission it needs, what the audit log records about it, and whether a client may
+ * retry it on another node. Omitting a call of proto/admin.proto causes a compile error.
  */
 
 import { settingsIn } from '../topology/region-settings.ts'

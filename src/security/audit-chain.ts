@@ -56,8 +56,8 @@ export function bodyOf(
     ...(address === undefined ? {} : { address: shortened(address) }),
     ...(details === undefined ? {} : { details: boundedDetails(details) }),
   }
-  // Terminal control characters are escaped. The JSON stays valid, because such characters occur only inside its
-  // strings.
+  // Escape terminal control characters. The JSON stays valid, because such characters can occur only inside string
+  // literals.
   return escapeControlCharacters(JSON.stringify(body)).slice(1, -1)
 }
 

@@ -2,9 +2,9 @@
  * Verifies the hash chain of an audit log, to detect entries that were changed, removed or inserted. The caller adds
  * the lines in order.
  *
- * A changed entry no longer has the hash that the next entry holds. The last entry has no successor, so the chain alone
- * proves neither that this entry is intact nor that it really was the last. An entry's hash that was stored elsewhere
- * proves the integrity of all entries up to that entry.
+ * Each entry holds the hash of the previous entry, which reveals any change to that previous entry. The chain alone
+ * cannot reveal that the last entry was changed, or that entries were cut off the end. For that, the caller can supply
+ * an entry's hash that was stored elsewhere, which proves that the log is intact up to that entry.
  */
 
 import { type AuditRecord, type ChainEnd, hashOf, parseLine } from './audit-chain.ts'
@@ -34,7 +34,7 @@ export interface AuditVerdict {
   /** Whether the log is intact, meaning that `findings` is empty. */
   readonly whole: boolean
   readonly entries: number
-  /** The sequence number of the oldest entry. Earlier entries were removed because the log had too many files. */
+  /** The sequence number of the oldest remaining entry. Any earlier entries were removed by log rotation. */
   readonly first: number
   readonly since: string | undefined
   readonly until: string | undefined
@@ -59,8 +59,8 @@ export class AuditCheck {
   #end: ChainEnd | undefined
   #proven: number | undefined
   /**
-   * The finding for the latest line, if that line lacks its line feed. The finding counts as a defect only if more
-   * lines follow, because an incomplete last line just means that the node is still writing or has crashed.
+   * A tentative finding that the latest line lacks its line feed. It is reported only if more lines follow. At the end
+   * of the log, an incomplete line just means that the node is still writing or has crashed.
    */
   #incomplete: AuditFinding | undefined
 

@@ -65,8 +65,8 @@ const REACHED_MS = 3_600_000
 const REPEATS_MS = 10_000
 
 /**
- * The actions whose repeats are combined into summary entries, as is done for refused requests. Clients and
- * unauthenticated callers can trigger these actions at will, and could otherwise flood the log.
+ * The actions that could flood the audit log, because clients and unauthenticated callers can trigger them at will. As
+ * with refused requests, their repetitions are combined into summary entries.
  */
 const FREQUENT: readonly AuditAction[] = ['connection.opened', 'lock.broken']
 
@@ -172,7 +172,7 @@ export class AuditLog implements Audit {
     this.#ports.reports.lost(1)
   }
 
-  /** Queues an `audit.missing` entry in place of the dropped entries, if there are any. */
+  /** If entries have been dropped, queues an `audit.missing` entry that records the loss. */
   #noteMissing(): void {
     if (this.#missing === undefined) return
     const { entries, sinceMs, untilMs } = this.#missing
@@ -207,8 +207,8 @@ export class AuditLog implements Audit {
     const { end, removedBytes, isDamaged } = await this.#ports.medium.open()
     this.#isOpen = true
     this.#end = end
-    // Entries that report a damaged log file go to the front of the queue. Their timestamp is the time at which this
-    // log started, so this position keeps the log in chronological order.
+    // If the log file was damaged, insert the entries that report the damage before all waiting entries. They carry the
+    // log's start time, so they must come first to keep the log in chronological order.
     const waiting = this.#waiting
     this.#waiting = []
     if (removedBytes > 0)

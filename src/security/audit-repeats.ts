@@ -1,15 +1,15 @@
 /**
- * Summarizes events that clients and unauthenticated callers can cause as often as they like, mainly refusals, so that
- * these events cannot push everything else out of the audit log.
+ * Summarizes events that clients and unauthenticated callers can cause as often as they like, mainly refused requests.
+ * These events could otherwise push everything else out of the audit log.
  *
- * Refusals form a series if they have the same action, caller, host and details, apart from keys and wording. The first
- * refusal of a series is recorded at once. Repetitions are counted, and recorded as one entry after a minute and then
- * every 15 minutes.
+ * Events with the same action, caller, host and details form a *series*. Cache keys and error texts are ignored in this
+ * comparison. The first event of a series is recorded at once, and for successful actions the first DONE_MAX events
+ * are. Further events are only counted. The count is recorded after a minute, and then every 15 minutes.
  *
- * A host with too many series gets a catch-all series for its other refusals. If there are too many hosts, each action
- * gets a catch-all series. A series lasts at least an hour, so nobody can cause more than (SERIES_MAX + number of
- * actions) × 6 entries per hour. In addition, a series of successful actions has its first DONE_MAX entries recorded in
- * full.
+ * The number of series is limited. If a host has too many series, its further events share one catch-all series. If
+ * there are too many hosts, further events share one catch-all series per action. A series lasts at least an hour, so
+ * callers can cause at most (SERIES_MAX + number of actions) × 6 entries per hour, plus the successful actions that are
+ * recorded in full.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -28,7 +28,7 @@ const DONE_MAX = 20
 const VARIABLE: readonly string[] = ['key', 'reason', 'operations', 'failures']
 
 interface Series {
-  /** The fields that all entries of the series have in common. */
+  /** The fields that all repetitions of this audit entry have in common. */
   readonly entry: AuditEntry
   readonly host: string
   readonly endsMs: number

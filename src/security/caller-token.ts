@@ -40,7 +40,7 @@ export function readCallerToken(key: string, token: string, nowMs: number): Iden
 }
 
 function signatureOf(key: string, text: string): Buffer {
-  // The signature uses a derived key that serves only for caller tokens.
+  // Sign with a derived key, so that the signing key is used for nothing but caller tokens.
   const derived = createHmac('sha256', key).update('ringcache caller token').digest()
   return createHmac('sha256', derived).update(text).digest()
 }

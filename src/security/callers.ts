@@ -39,8 +39,8 @@ export interface VouchedToken {
 const READY_CHECK_MS = 25
 const EMPTY_TOKEN_MS = 1_000
 /**
- * How long the former signing key is still accepted after a key change. This exceeds the lifetime of a token signed by
- * a node.
+ * How long the former signing key is still accepted after a key change. The time is long enough for all tokens signed
+ * with that key to expire.
  */
 const FORMER_KEY_MS = 2 * CALLER_TOKEN_MS
 
@@ -49,14 +49,14 @@ export class Callers {
   readonly #delays: FailureDelays
   #topology: Topology | undefined
   /**
-   * The keys for the tokens that nodes sign. The current key comes first, followed by the fallback key that was used
-   * before the topology record had a `callerKey`.
+   * The keys with which nodes sign tokens for their callers. The current key comes first. It may be followed by the
+   * fallback key, which nodes use until the topology provides a `callerKey`.
    */
   #keys: readonly string[] = []
   /** The time until which the fallback key in `#keys` is accepted, because other nodes may still sign with it. */
   #formerUntilMs = Number.NEGATIVE_INFINITY
   #security: SecurityRecord | undefined
-  /** When each revocation ends, by the id of the credential. */
+  /** Maps the id of each revoked credential to the time at which its revocation ends. */
   #revoked: ReadonlyMap<string, number> = new Map()
 
   constructor(ports: CallersPorts) {
@@ -135,9 +135,12 @@ export class Callers {
   }
 
   /**
-   * Returns a function that issues tokens with which a client in this process acts on behalf of `identity`, at any
-   * node. Until a topology is known, the process's own identity gets an empty token.
-   * @throws CacheError NOT_READY from the returned function for any other identity, until a topology is known
+   * Returns a function that issues tokens for `identity`. With such a token, a client in this process can act as that
+   * identity at any node.
+   *
+   * Tokens cannot be signed until the node knows the topology. Until then, the function returns an empty token for the
+   * process's own identity, and throws for any other identity.
+   * @throws CacheError NOT_READY from the returned function
    */
   tokensOf(identity: Identity): () => VouchedToken {
     return () => {

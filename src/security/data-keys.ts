@@ -29,7 +29,8 @@ export interface DataKey {
 }
 
 /**
- * Checks that the runtime supports AES Key Wrap. Without this check, every encrypted value would seem damaged.
+ * Checks that the runtime supports AES Key Wrap. Without this check, a lack of support would show only as misleading
+ * errors about damaged values.
  * @throws CacheError CONFIGURATION if this runtime cannot wrap keys
  */
 export function requireKeyWrap(): void {

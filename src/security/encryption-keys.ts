@@ -26,7 +26,8 @@ export interface EncryptionKey {
 export type GivenKeys = string | readonly EncryptionKey[]
 
 /**
- * Returns the current master keys. The provider is called again periodically, and whenever data names an unknown key.
+ * Returns the current master keys. ringcache calls this function periodically, and whenever it finds data that was
+ * encrypted with an unknown key.
  */
 export type KeyProvider = () => GivenKeys | Promise<GivenKeys>
 
@@ -42,7 +43,8 @@ const ID = /^[A-Za-z0-9._-]{1,32}$/
 const HOW = 'create one with `openssl rand -base64 32`'
 
 /**
- * Parses and validates master keys. @throws CacheError CONFIGURATION that explains the mistake without showing a key
+ * Parses and validates master keys.
+ * @throws CacheError CONFIGURATION for invalid keys. The message never contains a key.
  */
 export function readKeys(given: unknown): readonly MasterKey[] {
   const keys = (typeof given === 'string' ? pairsOf(given) : listOf(given)).map(readKey)
@@ -67,7 +69,8 @@ function pairsOf(text: string): EncryptionKey[] {
     .filter((pair) => pair !== '')
   return pairs.map((pair, i) => {
     const colon = pair.indexOf(':')
-    // The error gives the position instead of the text, because text without an id may be the secret key itself.
+    // Identify the invalid item by its position. Do not quote it, because an item without an id may be the secret key
+    // itself.
     if (colon < 0)
       throw configurationError(`encryption key ${i + 1} has no id: write id:key, such as 2026-01:…`)
     return { id: pair.slice(0, colon).trim(), key: pair.slice(colon + 1).trim() }

@@ -1,6 +1,6 @@
 /**
- * Slows down callers that send wrong credentials: each further refusal of an address takes longer, up to half a second.
- * Correct credentials from the same address are accepted at once.
+ * Slows down callers that send wrong credentials. With each failure from the same address, the error is delayed longer,
+ * up to half a second. Correct credentials from that address are still accepted at once.
  */
 
 import { type Backoff, backoffMs } from '../kernel/backoff.ts'

@@ -43,8 +43,8 @@ export class Listener {
       socket.on('error', () => {})
       this.#sockets.add(socket)
       socket.once('close', () => this.#sockets.delete(socket))
-      // With TLS, the socket may stay half-open only after the handshake, because a client that leaves earlier has no
-      // replies to receive.
+      // A half-open socket lets a client receive replies after it has closed its sending side. With TLS, allow that
+      // only after the handshake, because a client that leaves earlier has no replies to receive.
       socket.allowHalfOpen = tls === undefined
       if (tls === undefined) accept(socket)
       else tls.take(socket)

@@ -17,8 +17,8 @@ export async function publish(session: Session, [channel = '', message]: readonl
   try {
     return await cache.publish(channelOf(channel), message)
   } catch (error) {
-    // OUTCOME_UNKNOWN means that the channel's node has failed. Delivery is at most once, so the message is not sent
-    // again and the client gets no error.
+    // OUTCOME_UNKNOWN means that the channel's node has failed, so the message may be lost. At-most-once delivery
+    // allows such a loss, so the proxy neither resends the message nor returns an error.
     if (toCacheError(error).code !== 'OUTCOME_UNKNOWN') throw error
     session.ports.missed()
     return 0
@@ -84,8 +84,8 @@ function suggestsNotifications(pattern: Binary): boolean {
 }
 
 /**
- * Returns whether the pattern matches any of the channels. A pattern of only wildcards does not count, because it
- * reveals nothing about its purpose.
+ * Returns whether the pattern matches any of the channels. Returns false for a pattern that consists only of wildcards,
+ * because such a pattern is not aimed at these channels in particular.
  */
 function matches(pattern: Binary, channels: readonly string[]): boolean {
   const glob = new Glob(Buffer.from(pattern, 'latin1'))

@@ -1,17 +1,18 @@
 /**
  * Buffers the replies that a client has not read yet, with little memory overhead.
  *
- * Leaving short replies to a full socket would use many times their size in memory: the socket keeps a separate object
- * for each write, and V8 stores a concatenated string as a tree of its parts. Data that the socket cannot accept at
- * once is therefore copied into buffers here.
+ * Data that the socket cannot accept at once is copied into buffers here. Short replies would take many times their
+ * size in the socket's own queue, because the socket keeps a separate object for each write. Concatenating them would
+ * not help, because V8 stores the result as a tree of its parts.
  */
 
 import type { Duplex } from 'node:stream'
 import type { Binary } from '../resp/reply.ts'
 
 /**
- * Strings of at least this length are copied into a buffer before they are written. Node.js would keep two copies of
- * such a long string during the write, whereas it writes shorter strings through temporary stack memory.
+ * Strings of at least this length are converted to a buffer before they are written to the socket. Otherwise Node.js
+ * would keep two copies of the string during the write. Shorter strings need no conversion, because Node.js copies them
+ * only to the stack.
  */
 const CHUNK_BYTES = 16 * 1024
 const EMPTY: Buffer = Buffer.alloc(0)

@@ -177,8 +177,9 @@ export class ProxyCore {
     this.#accounts.sweep()
     if (this.#accounts.hasCluster() === this.#hasCluster) return
     this.#hasCluster = !this.#hasCluster
-    // This bypasses the filter for repeated warnings, so that the last log line always shows the current state. The log
-    // cannot flood, because the cluster counts as lost only after a whole timeout.
+    // Log every change in the cluster's availability, bypassing the filter for repeated warnings, so that the last line
+    // always shows the current state. This cannot flood the log, because the cluster counts as lost only after a whole
+    // timeout.
     this.#ports.warn(this.#hasCluster ? CLUSTER_REGAINED : CLUSTER_LOST)
   }
 

@@ -1,9 +1,10 @@
 /**
- * Logs and counts the commands that the proxy refuses, because some clients turn an error reply into `false` and
- * continue silently.
+ * Logs and counts the commands that the proxy refuses. Without the log, a refusal could go unnoticed, because some
+ * clients turn an error reply into `false` and continue.
  *
  * Invariants:
- * - A command is logged once per distinct reason, so that one refused script does not hide the next.
+ * - A command is logged once per distinct reason, so that two scripts that are refused for different reasons both
+ *   appear.
  * - Command names come from clients, so the log tracks a limited number of names and contains only printable ASCII.
  */
 
@@ -55,8 +56,8 @@ export class RefusalLog {
   }
 
   /**
-   * Forgets which refusals were logged under the catch-all name OTHER, so that such refusals can be logged again.
-   * Commands get that name once the log tracks too many distinct names.
+   * Resets the duplicate filter for commands that are grouped under the name OTHER, so that their refusals are logged
+   * again. Commands are grouped there once the log has reached its limit of distinct command names.
    */
   forgetOthers(): void {
     this.#logged.get(OTHER)?.clear()

@@ -108,8 +108,8 @@ async function hello(
 }
 
 function client(session: Session, [word = '', ...args]: readonly Binary[]): Reply {
-  // CLIENT MAINT_NOTIFICATIONS gets a plain error, as in Redis 7.0. A `Refusal` would log a needless warning, because
-  // current clients try this subcommand on every connection.
+  // Answer CLIENT MAINT_NOTIFICATIONS with an ordinary error, as Redis 7.0 does. Do not throw a `Refusal`, which would
+  // log a warning: current clients routinely try this subcommand on every connection.
   if (word.toLowerCase() === 'maint_notifications')
     throw new ReplyError(`ERR unknown subcommand ${quoted(word)}`)
   switch (`${word.toLowerCase()} ${args.length}`) {

@@ -42,8 +42,8 @@ export class Session {
   protocol: Protocol = 2
   name: Binary = ''
   /**
-   * The database number of the latest SELECT, even if that SELECT failed. Some clients report the error and continue,
-   * and their writes must not go to a different database.
+   * The database number of the latest SELECT, even if that SELECT failed. Some clients carry on after the error, and
+   * their writes must not go to the previously selected database.
    */
   index = 0
   watch: Watch | undefined

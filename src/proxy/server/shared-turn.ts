@@ -1,7 +1,9 @@
 /**
- * Lets all connections start their commands together, so that the commands share frames to the nodes. This saves socket
- * writes, which take about half of a proxy's time. No timer is involved: the tasks run as soon as an event-loop turn
- * has added no new task.
+ * Starts the commands of all connections together, so that they are sent to the nodes in shared frames. This saves
+ * socket writes, which take about half of a proxy's time.
+ *
+ * No timer is involved. The class collects tasks until an event-loop turn adds no new task, but for at most `TURNS_MAX`
+ * turns.
  */
 
 import type { Scheduler } from '../../kernel/scheduler.ts'

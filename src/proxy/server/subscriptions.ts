@@ -44,8 +44,8 @@ export class Subscriptions {
       await Promise.all(fresh.map((name) => fanOut.join(prefix, name, this.#subscriber)))
     } catch (error) {
       await this.remove(prefix, fresh)
-      // Published messages may already be queued behind the error reply. A client that has no subscriptions would
-      // mistake these messages for command replies, so the connection is closed in that case.
+      // Subscribing has failed, but some published messages may already be queued for the client. If the client has no
+      // other subscription, it would mistake these messages for command replies, so close the connection.
       if (this.count === 0 && this.#received > received) this.#subscriber.disconnected()
       throw error
     }

@@ -1,6 +1,8 @@
 /**
- * Fetches the database statistics that INFO shows to the connections of one token. Many clients send INFO whenever they
- * connect. A fetch therefore never rejects and never waits for a failover, and several connections can share one fetch.
+ * Fetches the database statistics for the INFO command. There is one instance per login token.
+ *
+ * Many clients send INFO whenever they connect, so it must be fast and must not fail. A fetch therefore never rejects
+ * and never waits for a failover, and several connections can share one fetch.
  */
 
 import type { Stats } from '../../client/operations/stats.ts'
@@ -13,8 +15,8 @@ export type DatabaseStats = ReadonlyMap<number, Stats>
 
 const TIMEOUT_MS = 500
 /**
- * How long the proxy waits after PERMISSION_DENIED before it requests a database's statistics again. The pause is
- * needed because the nodes record refused requests in their audit log.
+ * How long the proxy waits after PERMISSION_DENIED before it requests a database's statistics again. Without the pause,
+ * the refused requests would clutter the nodes' audit logs.
  */
 const REFUSED_MS = 60_000
 
