@@ -1,10 +1,10 @@
 /**
- * Holds the master keys of one process. The keys are read from a provider at startup, when they become old, and when
- * data names an unknown key.
+ * Holds the master keys of one process. The keys are read from a provider at startup and after `refreshMs`. They are
+ * also reloaded when the process finds data that was encrypted with an unknown key.
  *
- * - A reload never removes a key by accident: if the reload fails, the current keys stay in use.
- * - Reloads run one at a time, each with a deadline. Anybody can write data with an unknown key id, so such ids cause
- *   at most one reload per ASK_PAUSE_MS.
+ * - If a reload fails, the current keys stay in use.
+ * - Reloads run one at a time, each with a deadline.
+ * - Unknown key ids cause at most one reload per ASK_PAUSE_MS, because anybody can write data with such an id.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -80,7 +80,7 @@ export class KeyRing {
   /** Starts a background reload if the keys are older than `refreshMs`. Otherwise, the call costs only a comparison. */
   renew(nowMs: number): void {
     if (nowMs - this.#readMs < this.#options.refreshMs || this.#reading !== undefined) return
-    // The time is set before the reload, so that a failed reload is also retried only after `refreshMs`.
+    // Record the time before the reload, so that the next attempt waits for `refreshMs` even if this reload fails.
     this.#readMs = nowMs
     void this.refresh()
   }
@@ -127,7 +127,8 @@ export class KeyRing {
   }
 
   /**
-   * Returns whether `learn` might find the key. The result is false if the provider was just asked and lacked this id.
+   * Returns whether it is worth calling `learn` to reload the keys for this id. Returns false if a very recent reload
+   * did not find the id.
    */
   mayLearn(id: string): boolean {
     return !this.#missed.has(id) || this.#ports.clock.monotonicMs() - this.#askedMs >= ASK_PAUSE_MS
@@ -161,8 +162,8 @@ export class KeyRing {
 
   #callProvider(): Promise<unknown> {
     const { provider, timeoutMs } = this.#options
-    // The provider is called in a microtask instead of synchronously. The provider may use the cache client, and must
-    // not re-enter the client's codec while that codec is processing a value.
+    // Call the provider in a microtask. The cache client's codec may be in the middle of a value right now, and a
+    // provider that uses the client must not re-enter that codec.
     const provided = Promise.resolve().then(() => provider())
     const given = provided.catch((cause: unknown) => {
       if (cause instanceof CacheError) throw cause

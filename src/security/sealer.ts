@@ -54,7 +54,7 @@ export class Sealer {
   }
 }
 
-/** Decrypts the pieces that a `Sealer` has encrypted. An opener never encrypts. */
+/** Decrypts the data that a `Sealer` has encrypted. This class never encrypts. */
 export class Opener {
   readonly #dataKey: DataKey
 

@@ -1,14 +1,14 @@
 /**
- * The importer's local copy of the receiving cluster's *announcements*, which are the log records that list tag
- * invalidations. Each announcement has an *invalidation stamp*, a number that grows with every invalidation.
+ * Holds the importer's local copy of the receiving cluster's log of tag invalidations. The records of that log are
+ * called *announcements*. Each has a serial number, its *invalidation stamp*.
  *
- * Each imported value needs *write stamps*, which place the value in that numbering: the cluster refuses the value if
- * one of its tags was invalidated with a higher stamp. This copy lets the importer compute write stamps without a round
- * trip (X12).
+ * The cluster must refuse an imported value that is older than an invalidation of one of its tags. For that purpose,
+ * the importer dates each value with *write stamps*, which use the same numbering. An invalidation with a higher number
+ * counts as newer than the value. The local copy lets the importer compute write stamps without a round trip (X12).
  *
- * Invariant: every announcement with an invalidation stamp up to `#highest` is in the copy, or is covered by a later
- * announcement for the wildcard tag ANY. Write stamps are therefore safe however old the copy is, because all missing
- * announcements have higher invalidation stamps.
+ * Invariant: the copy is complete up to the number `#highest`. Each announcement up to that number is either in the
+ * copy, or is covered by an announcement for the wildcard tag ANY. Even an outdated copy is therefore safe, because the
+ * announcements that it lacks count as newer than the value.
  */
 
 import { type Cursor, cursorOf, hasSeen, isAfter, type Position, START } from '../wire/site-changes.ts'
@@ -73,9 +73,10 @@ export class Announcements {
   }
 
   /**
-   * Computes the write stamps of an imported value that has `tags`. The cluster uses these numbers to decide which tag
-   * invalidations are newer than the value.
-   * @param seen the log positions of the latest invalidations that the writing site knew of when it wrote the value
+   * Dates an imported value relative to the cluster's tag invalidations, which have serial numbers. The cluster treats
+   * any invalidation with a higher number than the returned stamps as newer than the value.
+   * @param seen identifies the invalidations that the value's site knew of when it wrote the value, as log positions
+   * @param tags the value's tags
    * @returns undefined until the cluster's invalidations have been read once
    */
   stampsOf(seen: readonly Cursor[], tags: readonly string[]): Stamps | undefined {
@@ -95,7 +96,8 @@ export class Announcements {
     const known: OfSite = this.#sites.get(site) ?? { all: [], lastOfTag: new Map() }
     this.#sites.set(site, known)
     const { all, lastOfTag } = known
-    // An announcement that is older than the site's latest announcement is a duplicate, and is ignored.
+    // Ignore an invalidation that is older than the latest known invalidation from the same site, because it is a
+    // duplicate.
     if (isAfter(all.at(-1)?.position ?? START, one.position)) return
     lastOfTag.set(one.tag, one)
     if (all.push(one) <= TAGS_MAX) return

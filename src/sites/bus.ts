@@ -2,8 +2,9 @@
  * A bus carries the messages of one site to the other sites, and treats them as opaque bytes.
  *
  * The bus must preserve the order of the messages that one site sends to another. It may duplicate or lose messages.
- * The receiver detects every gap, because each message names the log range that it covers and a heartbeat follows every
- * second. The sender stores its log position in its own cluster, and advances it when `send` has resolved.
+ * The receiver detects every loss, because each message states the log range that it covers, and even an idle sender
+ * sends a heartbeat every second. The sender records its progress in its own cluster, and counts a message as delivered
+ * once `send` has resolved.
  */
 
 import type { Cache } from '../client/cache.ts'

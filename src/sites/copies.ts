@@ -30,7 +30,8 @@ import { clientOf, type Membership, REMOTE_CALL_OPTIONS, SiteClient } from './si
 import type { SyncOptions, SyncProgress, SyncSelection } from './synchronizer-types.ts'
 
 /**
- * The number of keys per batch, which amounts to at most 16 MiB of values. Large values are sent one at a time instead.
+ * The number of keys per batch. A batch holds at most 16 MiB of values, because large values are sent separately, one
+ * at a time.
  */
 const BATCH_KEYS = 256
 const DELIVERY_MS = 30_000
@@ -131,8 +132,8 @@ export class Copies {
   }
 
   /**
-   * Returns whether a site has the key. Also returns true if the site cannot be asked, because the bus does not reach
-   * its cluster or the caller may not read there.
+   * Returns whether another site has the key. If the site cannot be asked, the key is assumed to be there. This happens
+   * if the bus has no direct connection to the site, or if the caller lacks read permission there.
    */
   async #holds(site: SiteMember, key: string, options: CallOptions): Promise<boolean> {
     if (this.#others === undefined) return true

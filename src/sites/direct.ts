@@ -1,4 +1,7 @@
-/** The direct bus: the sender is a client of the other clusters, and imports its changes there. */
+/**
+ * A bus that needs no message broker. The sending site connects to each other cluster as a client, and imports the
+ * changes into that cluster.
+ */
 
 import type { Cache } from '../client/cache.ts'
 import { connect } from '../client/connect.ts'
@@ -73,8 +76,8 @@ class DirectClients implements SiteClients {
   readonly #shared: ConnectOptions
   readonly #region: string
   /**
-   * The opened clients, by site name and address. Failures are cached too, because a lazy `connect` fails only for
-   * invalid options.
+   * The opened clients, by site name and address. A failed `connect` is cached too. It connects lazily, so it fails
+   * only for invalid options, and a retry would fail again.
    */
   readonly #opened = new Map<string, Promise<Cache>>()
 

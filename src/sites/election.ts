@@ -57,8 +57,9 @@ export class Election {
     if (membership === undefined) return
     const cache = new CacheClient(core, calls.region)
     this.#lock = await cache.tryLock(LOCK_KEY, { ttl: LOCK_MS })
-    // This process also counts as elected if `tryLock` fails although nobody holds the lock. That happens for 30 s
-    // after the lock's partition has lost its data, and replication to other sites cannot pause for that long.
+    // Step down only if some process really holds the lock. For 30 s after the lock's partition has lost its data,
+    // `tryLock` fails although nobody holds the lock. This process then acts as elected, because replication to other
+    // sites cannot pause for that long.
     const isTaken = this.#lock === undefined && (await cache.locks.find(LOCK_KEY)) !== undefined
     const nowMs = core.clock.nowMs()
     this.#takenMs = isTaken ? (this.#takenMs ?? nowMs) : undefined

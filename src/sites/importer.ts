@@ -1,9 +1,10 @@
 /**
- * Imports the changes of one site into another cluster, with pipelined calls (X4). Changes arrive in sections, each of
- * which covers a range of one partition's stream of changes.
+ * Imports the changes of one site into another cluster, with pipelined calls (X4). Each partition of the sending site
+ * has its own *stream* of changes, which arrives in batches called *sections*.
  *
- * Invariant: a section is sent with `isFirst` only if all earlier sections of its stream have been imported. A section
- * that overtakes another, for example after a retry, is therefore sent again and never mistaken for a gap.
+ * Invariant: the importer sets `isFirst` on a section only if all earlier sections of the stream have been imported.
+ * The cluster concludes that changes were lost only if it finds a gap before such a section. Any other section that
+ * arrives too early, for example because of a retry, is refused and later sent again.
  *
  * The bytes in flight are limited by a window that adapts to the speed of the link. Without the window, queued calls
  * would time out, and their retries would take bandwidth from the other calls.
@@ -43,7 +44,8 @@ interface Item {
 interface Stream {
   readonly items: Item[]
   /**
-   * Set after a failed import. No further section of this stream is sent until all its outstanding calls have returned.
+   * Set after an import call has failed. The importer then sends no more changes of this stream until all of the
+   * stream's outstanding calls have returned.
    */
   isBlocked: boolean
 }
@@ -56,7 +58,7 @@ export class Importer {
   readonly #origin: Origin
   readonly #tags: TagImporter
   readonly #streams = new Map<number, Stream>()
-  /** The streams that may have sections ready to send. */
+  /** The streams that may have changes ready to send. */
   readonly #due = new Set<Stream>()
   #failures = 0
   #windowBytes = 4 * WINDOW_BYTES_MIN
@@ -69,7 +71,10 @@ export class Importer {
     this.#tags = new TagImporter(client, services, origin, () => this.flush())
   }
 
-  /** Queues a section for import. @param done called once the section has been imported */
+  /**
+   * Queues a section (a batch of changes from one stream) for import.
+   * @param done called once the section has been imported
+   */
   add(section: Section, bytes: number, done: () => void): void {
     if (section.stream === this.#origin.partitionCount) {
       this.#tags.add(section, done)
@@ -113,13 +118,13 @@ export class Importer {
     try {
       return this.#client.byPrimary(ready, ({ section }) => section.stream)
     } catch {
-      // Grouping fails if the cluster lacks the region. The sections are then sent as one group, so that the import
-      // call reports the error.
+      // Grouping by primary fails if the cluster lacks the region. Send everything as one group in that case, so that
+      // the import call reports the error.
       return [ready]
     }
   }
 
-  /** Returns the sections of the stream that can be sent now, and marks them as sent. */
+  /** Returns the stream's sections (batches of changes) that can be sent now, and marks them as sent. */
   #ready(stream: Stream): Ready[] {
     const ready: Ready[] = []
     this.#due.delete(stream)
@@ -134,13 +139,13 @@ export class Importer {
         this.#due.add(stream)
         break
       }
-      // A section with a large value is never in flight together with another section of its stream, because its upload
-      // travels separately and at a different speed.
+      // Send a section (batch of changes) with a large value only on its own, with nothing else from its stream in
+      // flight. The large value is uploaded separately, so the sections could arrive out of order.
       const before = stream.items[i - 1]
       if (before !== undefined && (isLarge(item.section) || isLarge(before.section))) break
-      // If changes are missing before this section, it waits until all earlier sections of its stream are imported. The
-      // cluster accepts a gap only before a section marked `isFirst`, so sending the sections together would get all of
-      // them refused on every retry.
+      // If changes are missing before this section (batch of changes), hold the section back until all earlier sections
+      // are imported. Only then can it be marked `isFirst`, which the cluster requires after a gap. If the sections
+      // were sent together, the cluster would refuse all of them on every retry.
       if (before !== undefined && isAfter(item.section.from, before.section.to)) break
       item.isSent = true
       this.#sentBytes += item.bytes
@@ -151,7 +156,7 @@ export class Importer {
   }
 
   /**
-   * Runs one import call, and queues the sections that were not imported for a retry.
+   * Runs one import call. Any sections (batches of changes) that the call did not import are queued for a retry.
    * @param call resolves to the streams whose sections were imported
    */
   async #carryOut(sections: readonly Ready[], call: () => Promise<ReadonlySet<number>>): Promise<void> {
@@ -267,9 +272,9 @@ function joined(sections: readonly ImportedSection[]): ImportedSection[] {
 }
 
 /**
- * Returns whether a section directly follows `last` in the same stream and epoch, so that the two can be merged. The
- * epochs must match because the sending partition may have restarted its log in the new epoch, and may thereby have
- * forgotten changes that it had received from other sites.
+ * Returns whether a section (batch of changes) can be merged with the section `last`. It must directly follow `last` in
+ * the same stream and the same epoch. In a new epoch, the sending partition may have restarted its log and forgotten
+ * the changes that it had received from other sites.
  */
 function continues(last: Section, { stream, from, to }: Section): boolean {
   return (

@@ -1,9 +1,10 @@
 /**
- * Queues the sections (ranges of changes) that wait to be sent to one site or to the broker (X8).
+ * Queues the changes that wait to be sent to one site or to the broker (X8). There is one *stream* of changes per
+ * partition, plus one for tag invalidations. Changes are queued in batches called *sections*.
  *
- * When the queue exceeds its size limit, its streams are *collapsed* one by one: all sections of a stream are replaced
- * by a single section that only removes the affected keys and tags. If even that section is too large, it is discarded,
- * and the receiver detects a gap at the stream's next section.
+ * When the queue exceeds its size limit, it *collapses* one stream after another. Collapsing replaces the stream's
+ * sections by a single section that only deletes the affected keys and invalidates the affected tags. If even that
+ * section is too large, it is discarded, and the receiver later detects the gap.
  */
 
 import { ByteWriter } from '../kernel/bytes.ts'
@@ -25,25 +26,25 @@ import { decode, encode } from '../wire/site-requests.ts'
 import { persist, type Services } from './site-client.ts'
 
 /**
- * The maximum size of a collapsed stream, that is, a stream whose queued changes were replaced by deletes of their keys
- * to save memory. The receiver imports these deletes as one log record.
+ * A full queue saves memory by replacing a partition's queued changes with deletes of their keys. This constant limits
+ * the total size of those deletes, because the receiver imports them as one log record.
  */
 const NAMES_BYTES_MAX = 128 * 1024
 const NAMES_BYTES_MIN = 1024
 /**
- * The equivalent of NAMES_BYTES_MAX for the stream of tag invalidations. The limit is higher, because the receiver must
- * clear the whole region if any queued invalidation is discarded.
+ * The bytes of tag invalidations that a full queue may keep. This limit is higher than NAMES_BYTES_MAX, because
+ * discarding an invalidation forces the receiver to clear the whole region.
  */
 const TAGS_BYTES_MAX = 1024 * 1024
-/** The memory overhead of a queued section, in addition to its encoded bytes. */
+/** The memory overhead of each queued batch of changes, in addition to its encoded bytes. */
 const OVERHEAD_BYTES = 256
 
-/** An encoded section of changes that waits to be sent. */
+/** An encoded section (a batch of changes from one stream) that waits to be sent. */
 export interface Queued {
   readonly stream: number
   readonly to: Position
   readonly bytes: Uint8Array
-  /** The time at which the section was queued. */
+  /** The time at which these changes were queued. */
   readonly sinceMs: number
 }
 
@@ -57,9 +58,9 @@ export interface OutboxOptions {
   readonly streams: number
   readonly bytesMax: number
   readonly inFlightMax: number
-  /** The size limit of a message. A section that would exceed the limit starts the next message. */
+  /** The size limit of a message. A batch of changes that does not fit goes into the next message. */
   readonly messageBytes: number
-  /** Sends a list of encoded sections, and resolves once they have been delivered. */
+  /** Sends the encoded batches of changes in `sections`, and resolves once they have been delivered. */
   send(sections: Uint8Array): Promise<void>
 }
 
@@ -70,12 +71,12 @@ export function queued(section: Section, sinceMs: number): Queued {
 export class Outbox {
   readonly #services: Services
   readonly #options: OutboxOptions
-  /** The queued sections by stream number. The stream that has waited longest comes first. */
+  /** The queued batches of changes, by stream number. The stream that has waited longest comes first. */
   readonly #queues = new Map<number, Queued[]>()
   readonly #delivered: Position[] = []
   #bytes = 0
   readonly #inFlight = new Set<Message>()
-  /** The stream that was last passed to `#collapse`. Streams are collapsed in round-robin order. */
+  /** The stream that `#collapse` last shrank to free memory. The streams take turns in round-robin order. */
   #collapsed = 0
 
   constructor(services: Services, options: OutboxOptions) {
@@ -87,7 +88,7 @@ export class Outbox {
     return this.#bytes
   }
 
-  /** The age of the oldest section that has not been delivered yet. */
+  /** The age of the oldest queued change that has not been delivered yet. */
   get waitedMs(): number {
     const nowMs = this.#services.core.clock.nowMs()
     let oldestMs = nowMs
@@ -113,7 +114,7 @@ export class Outbox {
     }
   }
 
-  /** Sends queued sections until `inFlightMax` messages are in flight. */
+  /** Sends queued changes until `inFlightMax` messages are in flight. */
   flush(): void {
     while (
       this.#queues.size > 0 &&
@@ -132,8 +133,8 @@ export class Outbox {
   #take(): Queued[] {
     const taken: Queued[] = []
     let bytes = 0
-    // The stream of tag invalidations, which has the last number, is sent first. The receiver holds values back until
-    // it has the invalidations that preceded them.
+    // Send tag invalidations (the stream with the highest number) first. The receiver cannot import a value until it
+    // has the invalidations that preceded the value.
     for (const stream of [this.#options.streams - 1, ...this.#queues.keys()]) {
       const queue = this.#queues.get(stream) ?? []
       let count = 0
@@ -176,15 +177,18 @@ export class Outbox {
       ),
       queue[0]?.sinceMs ?? 0,
     )
-    // Each partition's stream may keep only its share of half the queue's capacity, so that collapsing the streams
-    // frees a substantial amount of memory.
+    // Keep the resulting deletes only if they fit this stream's share of the queue. The shares add up to half of the
+    // queue's capacity, so that a substantial amount of memory is freed.
     const share = Math.min(NAMES_BYTES_MAX, Math.max(NAMES_BYTES_MIN, bytesMax / 2 / streams))
     const ofTags = stream === streams - 1 ? Math.min(TAGS_BYTES_MAX, bytesMax / 8) : 0
     if (names.bytes.length <= Math.max(share, ofTags)) this.#push(names)
   }
 }
 
-/** Copies the sections into one message. The message keeps no reference to them, so their memory can be freed. */
+/**
+ * Copies the queued batches of changes into one message. The message keeps no reference to the batches, so their memory
+ * can be freed.
+ */
 function messageOf(sections: readonly Queued[]): Message {
   const w = new ByteWriter(sections.reduce((bytes, section) => bytes + section.bytes.length, 0))
   for (const { bytes } of sections) w.raw(bytes)
@@ -204,9 +208,9 @@ function costOf({ bytes }: Queued): number {
 }
 
 /**
- * Replaces the given sections by one smaller section that only deletes the keys and invalidates the tags that they
- * affect. Sections before a gap in the stream are omitted, because the receiver clears their data anyway when it
- * detects the gap.
+ * Shrinks queued sections (batches of changes) into one section without values. The result only deletes the affected
+ * keys and invalidates the affected tags. If the sections have a gap, the changes before the gap are omitted, because
+ * the receiver clears that data anyway when it detects the gap.
  */
 function collapseToRemovals(all: readonly Section[], keepsNames: boolean): Section {
   const sections = all.slice(

@@ -42,7 +42,7 @@ export class Receiver {
 
   /**
    * Imports a message, and resolves once that is done. A malformed message is reported to the application and skipped.
-   * The cluster later detects its changes as missing.
+   * The receiving cluster later notices the resulting gap in the changes.
    */
   async receive(bytes: Uint8Array): Promise<void> {
     const { signal, report } = this.#services
@@ -69,7 +69,7 @@ export class Receiver {
   }
 
   /**
-   * Decodes a message into its sections.
+   * Decodes a message into the sections (batches of changes) that it contains.
    * @returns undefined if the message is ignored, or if more of its parts are still to come
    * @throws CacheError PROTOCOL_ERROR
    */

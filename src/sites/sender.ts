@@ -1,12 +1,13 @@
 /**
- * Reads the changes of this site from its nodes, and queues them for the other sites (X2, X4, X8).
+ * Reads the changes of this site from its nodes, and queues them for the other sites (X2, X4, X8). There is one stream
+ * of changes per partition, plus one for tag invalidations.
  *
  * Invariants:
- * - Each stream of changes is read by one request at a time. Its sections follow each other without a gap, unless the
- *   nodes have lost changes.
+ * - Each stream is read by one request at a time. Its changes are queued without gaps, unless the nodes have lost
+ *   changes.
  * - Reading never waits for the link to another site.
- * - All sites are sent the same log positions. Any position that one site records in its log will therefore also reach
- *   the other sites.
+ * - Every site is sent the same log positions. If one site refers to such a position in its own log, the other sites
+ *   will therefore reach that position too.
  */
 
 import type { Link } from '../client/calls/pending.ts'
@@ -62,7 +63,7 @@ const PAUSE_MS = 20
 /** The maximum time for which the sender delays values so that earlier tag invalidations can be sent first. */
 const TAGS_WAIT_MS = 100
 const FEED_TIMEOUT: Backoff = { firstMs: 1500, maxMs: 12_000 }
-/** The bytes that each message reserves for its header, that is, everything except its sections. */
+/** The bytes that each message reserves for its header, which is everything except the changes themselves. */
 const ENVELOPE_BYTES = 512
 /**
  * The usual size limit of a message. A bus that sends one message at a time gets up to LONE_MESSAGE_BYTES_MAX instead,
@@ -170,7 +171,8 @@ export class Sender {
       if (!answer.parts.some(({ state }) => state === 'behind')) await rest(this.#services, PAUSE_MS)
     } catch (error) {
       if (toCacheError(error).code === 'TIMEOUT') for (const { limit } of group) limit.timedOut(limitMs)
-      // The backoff stops growing after three failures, because the nodes keep unread changes only for a short time.
+      // Stop increasing the backoff after three failures. A longer pause could lose changes, because the nodes keep
+      // unread changes only for a short time.
       await reportAndBackOff(this.#services, error, Math.min(failures, 3))
       failed = failures + 1
     }
@@ -216,7 +218,8 @@ export class Sender {
   }
 
   async #take(group: readonly Stream[], { wallMs, parts, tagsSeen, conflicts }: FeedAnswer): Promise<void> {
-    // The answer is ignored if the cluster has been replaced by a new cluster, whose log is unrelated to these streams.
+    // Ignore the answer if the cluster has been recreated meanwhile. This sender's log positions mean nothing in the
+    // new cluster.
     if (this.#client.membership?.origin.clusterId !== this.#options.membership.origin.clusterId) return
     await this.#afterInvalidations(group, parts)
     const byStream = new Map(parts.map((part) => [part.place.stream, part]))
@@ -274,7 +277,10 @@ export class Sender {
     for (const outbox of this.outboxes.values()) outbox.add(bytes)
   }
 
-  /** Queues changes that include large values. Each large value is fetched and put into a separate section. */
+  /**
+   * Queues changes that include large values. Each large value is fetched from the cluster and queued as a batch of its
+   * own.
+   */
   async #addWithLarge(stream: Stream, part: FeedPart): Promise<void> {
     let { from } = part
     let small: SiteChange[] = []

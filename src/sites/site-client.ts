@@ -47,8 +47,8 @@ export class SiteClient {
   }
 
   /**
-   * This cluster's membership in the region's list of sites, or undefined while the region is unknown or has no other
-   * sites.
+   * The sites that share the region, and which of them this cluster is. Undefined while the region is unknown or has no
+   * other sites.
    */
   get membership(): Membership | undefined {
     const { router } = this.core
@@ -72,7 +72,10 @@ export class SiteClient {
     return calls.send(call, options)
   }
 
-  /** Groups items by the node that is the primary of their stream's partition. */
+  /**
+   * Groups items by primary node. `streamOf` returns an item's stream of changes, which determines the partition and
+   * thus the primary.
+   */
   byPrimary<T>(items: Iterable<T>, streamOf: (item: T) => number): T[][] {
     const { router } = this.core
     if (!router.hasTopology) return [[...items]]

@@ -6,8 +6,8 @@ import type { Bus } from './bus.ts'
 
 export interface SynchronizerOptions {
   /**
-   * The expected name of this site. If this is set, the synchronizer refuses a cluster that has a different name in the
-   * region's list of sites.
+   * The expected name of this site. If this is set, the synchronizer refuses to run if the region lists the connected
+   * cluster under a different site name.
    */
   readonly site?: string
   /**
@@ -21,8 +21,8 @@ export interface SynchronizerOptions {
    */
   readonly onError?: (error: unknown) => void
   /**
-   * The maximum bytes of changes that are queued for one site. Beyond this limit, only the keys are kept, and they are
-   * sent as deletes. Default 64 MiB.
+   * The maximum size of the changes that are queued for one site. Beyond this limit, queued values are dropped, and the
+   * site is told to delete their keys instead. Default 64 MiB.
    */
   readonly queueBytes?: number
 }
@@ -61,9 +61,9 @@ export type SyncSelection =
 
 export interface SyncProgress {
   /**
-   * The number of entries that have arrived, meaning that every target site holds the entry or a newer version. Some
-   * sites cannot be queried, for example behind Kafka or without the `read` permission there. An entry counts as
-   * arrived at such a site once the site or the broker has accepted the message.
+   * The number of entries that have arrived at every target site. An entry also counts if the site holds a newer
+   * version. Arrival cannot be verified over Kafka, or without the `read` permission at the site. In those cases, an
+   * entry counts once the broker or the site has accepted the message.
    */
   readonly sent: number
   /**

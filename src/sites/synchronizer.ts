@@ -142,8 +142,8 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
     const answers = await Promise.allSettled(client.core.router.nodes.map((at) => client.ask({ ...ask, at })))
     const [first] = answers
     if (first?.status === 'rejected' && answers.every(({ status }) => status === 'rejected')) {
-      // If the call failed with CLOSED although the client is still open, the cluster was recreated and the client has
-      // closed its old connections. The error becomes UNAVAILABLE, so that the caller retries.
+      // CLOSED from a client that is still open means that the cluster was recreated, and the client has dropped its
+      // old connections. Throw UNAVAILABLE instead, so that the caller retries.
       if (toCacheError(first.reason).code === 'CLOSED' && client.core.status.state !== 'closed')
         throw new CacheError('UNAVAILABLE', 'the cluster was created anew during this call: try again')
       throw first.reason
@@ -190,7 +190,10 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
     new Promise((resolve) => resolve(this.#settings.onError(error))).catch(warn)
   }
 
-  /** Starts or stops the session to match the election result and the current list of sites. */
+  /**
+   * Starts, restarts or stops replication to the other sites, to match the election result and the current list of
+   * sites.
+   */
   #updateSession(): void {
     const isWanted = this.#election.isElected && !this.#stop.signal.aborted
     const membership = isWanted ? this.#client.membership : undefined
@@ -232,8 +235,8 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
   #context({ sites, self }: Membership, services: Services): BusContext {
     const region = this.#cache.regionName
     const peers = sites.members.filter((member) => member !== self)
-    // Accepts only messages for this region from a current peer. The check of `newestSite` skips messages from before
-    // this site joined, which a broker still delivers.
+    // Accept only messages for this region from a current peer. A broker may also deliver messages that were sent
+    // before this site joined. Those messages have a `newestSite` below this site's id, and are skipped.
     const takes = ({ region: name, origin, newestSite }: SiteMessage): boolean =>
       name === region &&
       newestSite >= self.id &&

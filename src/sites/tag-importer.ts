@@ -1,14 +1,15 @@
 /**
- * Applies the tag invalidations of one site to another cluster, and computes the *write stamps* of that site's values
- * (X11, X12). The cluster numbers its tag invalidations with *invalidation stamps*, and refuses a value if one of its
- * tags has an invalidation stamp above the value's write stamp.
+ * Applies the tag invalidations of one site to another cluster, and dates that site's values relative to the
+ * invalidations (X11, X12).
  *
- * Invariant: the cursor (import position) of the tag stream moves past an invalidation only after that invalidation has
- * been applied.
+ * The cluster gives each tag invalidation a serial number, its *invalidation stamp*. This class gives each imported
+ * value *write stamps* in the same numbering. The cluster refuses a value if one of its tags was invalidated with a
+ * higher number.
  *
- * Write stamps are safe whenever they are computed. A value is held back only to protect it from an older invalidation,
- * which could otherwise refuse or remove the value in this cluster. The value then waits until that invalidation is
- * applied and the cluster has reported its invalidation stamps.
+ * Invariant: the import position (cursor) moves past an invalidation only after that invalidation has been applied.
+ *
+ * A value may have to wait until older invalidations have been applied and the cluster has reported their numbers. The
+ * wait is not needed for safety. It only keeps an older invalidation from needlessly refusing or removing the value.
  */
 
 import { invalidateAnnounced } from '../client/searches/announced-tags.ts'
@@ -45,17 +46,19 @@ import { persist, REMOTE_CALL_OPTIONS, rest, type Services, type SiteClient } fr
 
 /** The maximum bytes of tags per request, so that the request fits into one frame. */
 const PORTION_BYTES = 32 * 1024
-/** The pause between two polls of the cluster for new tag invalidations. Polling continues while it finds any. */
+/**
+ * The pause between two polls of the cluster for new tag invalidations. Polling stops when a poll finds nothing new.
+ */
 const PAUSE_MS = 50
 /**
- * The queue length at which `#invalidateEarly` stops sending separate requests for each arriving section. The
- * invalidations of further sections are then applied in batches.
+ * Normally, `#invalidateEarly` applies each batch of tag invalidations as soon as it arrives. Once this many batches
+ * are queued, further batches wait and are applied together.
  */
 const EARLY_MAX = 64
 
 interface Waiting {
   readonly section: Section
-  /** The result of `#invalidateEarly`, which is true if the section's tags need not be invalidated a second time. */
+  /** Resolves to true if `#invalidateEarly` has already invalidated these tags, and `#import` need not do so again. */
   readonly isDoneEarly: Promise<boolean> | false
   done(): void
 }
@@ -73,7 +76,10 @@ export class TagImporter {
   readonly #stamped: () => void
   readonly #waiting: Waiting[] = []
   #isRunning = false
-  /** The position up to which the tag stream has been imported, as last reported by the cluster. */
+  /**
+   * The log position up to which the other site's tag invalidations have been imported, as last reported by the
+   * cluster.
+   */
   #cursor: Position | undefined
   readonly #announcements = new Announcements()
   /**
@@ -87,14 +93,15 @@ export class TagImporter {
    */
   #clearings = 0
   /**
-   * Log positions in the tag invalidations of all sites except the sending site. `#wanted` is how far these
-   * invalidations must be known before the waiting values can be imported. `#known` is how far this importer knows
-   * them, including their stamps (serial numbers).
+   * An imported value may have to wait for tag invalidations that were made at sites other than its sender. `#wanted`
+   * holds, per site, the log position that the waiting values need. `#known` holds the position up to which this
+   * importer has read those invalidations and their serial numbers from the cluster.
    */
   #wanted: readonly Cursor[] = []
   #known: readonly Cursor[] = []
   /**
-   * Whether `stampsOf` has been called for any value. Until then, there is no need to read the cluster's invalidations.
+   * Whether the other site has sent any value yet. The importer reads the cluster's tag invalidations only to check
+   * values against them, so it skips those reads until then.
    */
   #hasValues = false
   #readings = 0
@@ -117,8 +124,9 @@ export class TagImporter {
   }
 
   /**
-   * Returns the write stamps for an imported value, which tell the cluster which tag invalidations are newer than the
-   * value. Returns undefined while the value must wait for earlier invalidations.
+   * Dates an imported value relative to the cluster's numbered tag invalidations. The cluster treats any invalidation
+   * with a higher number than the returned stamps as newer than the value. Returns undefined while the value must wait
+   * for earlier invalidations to be applied.
    */
   stampsOf(value: ChangedValue): Stamps | undefined {
     const { site } = this.#origin
@@ -137,20 +145,20 @@ export class TagImporter {
     }
     if (!isKnown || this.#clearings > 0 || isPending(ANY) || tags.some(isPending)) return undefined
     const stamps = this.#announcements.stampsOf(tagsSeen, tags)
-    // If one of the value's tags still has a pending invalidation here, the value's writer did not know of that
-    // invalidation. Stamp 0 marks the value as older than every invalidation. `#announcements` cannot be relied on for
-    // this, because `#invalidateEarly` may apply an invalidation before it is listed there.
+    // If one of the value's tags still has a pending invalidation, set `ofOwn: 0`, which marks the value as older than
+    // every invalidation. The value's writer cannot have known of that invalidation, or the check above would have
+    // returned. `#announcements` may not list the invalidation yet, even if `#invalidateEarly` has already applied it.
     return stamps !== undefined && tags.some((tag) => this.#pending.has(tag))
       ? { ...stamps, ofOwn: 0 }
       : stamps
   }
 
   /**
-   * Invalidates a section's tags as soon as the section arrives, so that stale entries vanish quickly. This skips the
-   * round trip in which `#import` first announces the invalidation, that is, records it in the cluster's log.
+   * Applies a batch of tag invalidations as soon as it arrives, so that outdated entries vanish quickly. The normal
+   * path, `#import`, takes one more round trip, because it first records the invalidations in the cluster's log.
    *
-   * If the sites replicate values, `#import` still invalidates the tags a second time. Outdated values are refused only
-   * if the tags get a higher invalidation stamp (serial number) than the announcement.
+   * If the sites replicate values, `#import` must still invalidate the tags again. The cluster refuses outdated values
+   * from other sites only if the tags were invalidated after that log record was written.
    */
   #invalidateEarly({ to, changes }: Section): Promise<boolean> | false {
     const cursor = this.#cursor
@@ -168,12 +176,13 @@ export class TagImporter {
       await invalidateAnnounced(this.#client.calls, announcement, tags, staleMs, REMOTE_CALL_OPTIONS)
   }
 
-  /** Reads the cluster's newly announced tag invalidations into `#announcements`. */
+  /** Reads the new records of the cluster's log of tag invalidations into the local copy, `#announcements`. */
   async #read(): Promise<void> {
     if (!this.#hasValues) return
     const before = this.#announcements.cursors
-    // `known` leaves out the invalidations that this read will discover. The cluster first logs an invalidation and
-    // only later assigns stamps (serial numbers) to its tags, so these stamps are left to the next read.
+    // Compute `known` before the read, so that it excludes the invalidations that this read discovers. The cluster logs
+    // an invalidation before applying it, so their final serial numbers may not exist yet. They count as known only
+    // after the next read.
     const known = joined(this.#wanted, before)
     this.#readings++
     for (let isComplete = false; !isComplete; ) {
@@ -225,11 +234,10 @@ export class TagImporter {
   }
 
   /**
-   * Records the tag invalidations of some sections in the cluster's log, applies them, and then advances the cluster's
-   * import cursor.
-   * @param taken one or more sections without a gap between them
-   * @returns an object whose `read` resolves once the cluster has reported the stamps (serial numbers) of these
-   * invalidations
+   * Imports tag invalidations in three steps: records them in the cluster's log, applies them, and advances the
+   * cluster's import position.
+   * @param taken one or more consecutive batches of invalidations
+   * @returns an object whose `read` resolves once the cluster has reported the serial numbers of these invalidations
    */
   async #import(taken: readonly Waiting[]): Promise<{ readonly read: Promise<void> }> {
     const sections = taken.map(({ section }) => section)
@@ -253,7 +261,8 @@ export class TagImporter {
     } finally {
       if (clears) void read.then(() => this.#clearings--)
     }
-    // Changes up to the cursor are not counted, because another sender may already have imported them.
+    // Count only the changes after the cluster's import position (`cursor`), because another sender may already have
+    // imported the earlier changes.
     const count = changes.filter(({ position }) => isAfter(position, cursor)).length
     await this.#step({ ...range, step: 'finish', changes: count, tags: [] })
     return { read }
