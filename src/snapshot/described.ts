@@ -1,7 +1,7 @@
 /**
- * Parses and validates JSON metadata, such as manifests, from disks and buckets. A checksum detects corrupted bits, but
- * not content that somebody else wrote, so every field that is used is also validated. Fields without a check are
- * passed through unchanged.
+ * Parses and validates JSON metadata, such as manifests, from disks and buckets. Every field that is used gets
+ * validated, because a checksum detects only corruption, and not invalid content that another program wrote. Fields
+ * without a check are passed through unchanged.
  */
 
 type Check = (value: unknown) => boolean

@@ -26,7 +26,7 @@ export class EngineLoader implements EntrySink {
   /** The number of entries that were skipped because the engine does not know their region. */
   ofUnknownRegions = 0
 
-  /** The engine must have the partition, and the regions whose entries are to be loaded. */
+  /** The partition must already exist in the engine, and so must every region whose entries are to be loaded. */
   constructor(engine: Engine, partition: number, signal?: AbortSignal) {
     this.#engine = engine
     this.#partition = partition
@@ -65,8 +65,8 @@ export class EngineLoader implements EntrySink {
     throwIfAborted(this.#signal)
     const { bytes, set } = entry
     if (isLockRegion(set.regionId) || set.regionId === LOCK_MARKERS_REGION) return false
-    // The internal region that stores the progress of cross-site replication is created if it is missing. The engine
-    // may lack it because the node's stored topology can date from before the sites were linked.
+    // If the entry belongs to the internal region that tracks cross-site replication, create that region when it is
+    // missing. The node's stored topology may be too old to include it.
     if (isCursorRegion(set.regionId) && !this.#engine.hasRegion(set.regionId))
       this.#engine.addRegion(set.regionId, { policy: 'lru', isPinned: true })
     if (!this.#engine.hasRegion(set.regionId)) {

@@ -27,7 +27,8 @@ export class EntryBatch {
   /** Whether any added entry had a grace period. `clear` does not reset this flag. */
   hasGrace = false
   /**
-   * Whether any added entry had received a new version since its value was written. `clear` does not reset this flag.
+   * Whether any added entry has a newer version than its value, as happens when only its expiry is changed. `clear`
+   * does not reset this flag.
    */
   hasOlderValues = false
   /**
@@ -66,7 +67,7 @@ export class EntryBatch {
     this.largeBytes += large.totalBytes
   }
 
-  /** Passes the large values to the caller, who releases them. */
+  /** Removes the large values from the batch and returns them. The caller must release them. */
   takeLarge(): LargeValue[] {
     this.largeBytes = 0
     return this.large.splice(0)
@@ -79,7 +80,10 @@ export class EntryBatch {
   }
 }
 
-/** One entry of a record. The reader reuses one instance; offsets are into `bytes`. */
+/**
+ * One decoded entry of a snapshot. All its offsets point into `bytes`. The reader reuses a single instance for all
+ * entries.
+ */
 export class StoredEntry {
   bytes: Uint8Array = new Uint8Array(0)
   hash = 0

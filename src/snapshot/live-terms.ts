@@ -1,9 +1,10 @@
 /**
- * Collects the digest terms of all live entries of a partition while the partition is read for a snapshot. A digest
- * term is a 64-bit hash of an entry's key hash and version.
+ * Records which entries of a partition are live while the partition is read for a snapshot. Each entry is represented
+ * by its *digest term*, a 64-bit hash computed from its key hash and its version.
  *
- * `PartitionWalk` adds the terms bucket by bucket. If an entry changes after it was visited, all terms with its key
- * hash are replaced. This takes 12 bytes per entry of one partition, and about 100 bytes per replaced hash.
+ * `PartitionWalk` adds the terms one hash bucket at a time. If an entry changes after it was added, the terms of all
+ * entries with the same key hash are replaced. The collection takes 12 bytes per entry of the partition, plus about 100
+ * bytes per replaced key hash.
  */
 
 import { DIGEST_BUCKETS } from '../engine/digest.ts'
@@ -12,14 +13,14 @@ import { CacheError } from '../kernel/errors.ts'
 import { toggleTerm } from './term-table.ts'
 
 const CAPACITY_MIN = 1024
-/** The number of digest terms (64-bit entry hashes) that `sections` encodes before it yields. */
+/** The number of 64-bit entry hashes that the generator `sections()` encodes into each chunk. */
 const TERMS_PER_SLICE = 16_384
 const NOWHERE = -1
 
 export class LiveTerms {
   #words: Uint32Array = new Uint32Array(CAPACITY_MIN * 3)
   #length = 0
-  /** Start of each bucket in `#words`. */
+  /** The index in `#words` at which the entries of each hash bucket begin. */
   readonly #starts: Int32Array = new Int32Array(DIGEST_BUCKETS).fill(NOWHERE)
   readonly #replacedTerms = new Map<number, readonly number[]>()
 
@@ -98,7 +99,7 @@ function writeSection(w: ByteWriter, bucket: number, words: readonly number[], d
 }
 
 /**
- * Decodes the output of `LiveTerms.sections`, and calls `visit` for each digest term.
+ * Decodes the output of `LiveTerms.sections`, and calls `visit` with the 64-bit hash of each live entry.
  * @throws CacheError PROTOCOL_ERROR if the data is malformed
  */
 export function readTerms(r: ByteReader, visit: (bucket: number, low: number, high: number) => void): void {

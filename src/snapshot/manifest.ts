@@ -1,16 +1,17 @@
 /**
- * The metadata of a snapshot: a summary of each partition, and the manifest, whose synced write at the end makes the
- * snapshot valid. Both are JSON with a checksum, so that later formats can add fields.
+ * The metadata of a snapshot, which consists of one summary per partition and a manifest. The manifest is written last,
+ * and the snapshot is valid once that write is synced. Both are JSON with a checksum, so that later formats can add
+ * fields.
  *
- * **Formats.** A node reads the formats from FORMAT_MIN to FORMAT. A change to entries, records, keys or digest terms
- * that older readers would misread raises FORMAT, whereas an optional field does not. Each snapshot is written in the
- * lowest format that can hold its content, so that older releases can read it.
+ * **Formats.** A node reads the formats from FORMAT_MIN to FORMAT. Raise FORMAT for any change that older readers would
+ * misread, whether in entries, records, keys or entry hashes. A new optional field needs no new format. Each snapshot
+ * is written in the lowest format that can hold its content, so that older releases can read it.
  *
  * - Format 2 adds grace periods, and entries that are hidden by an invalidated tag.
- * - Format 3 adds values that are older than the version of their entry.
+ * - Format 3 adds entries whose version is newer than their value.
  * - Format 4 adds encrypted records.
- * - Format 5 adds invalidation stamps of tags, and write stamps.
- * - Format 6 adds pending clears.
+ * - Format 5 adds the numbers that order writes relative to tag invalidations (write stamps and invalidation stamps).
+ * - Format 6 adds clear operations that are still in progress.
  *
  * FORMAT_MIN never rises, so every release reads the snapshots of all earlier releases.
  */
@@ -31,8 +32,8 @@ export const FORMAT_SEALED = 4
 /** The newest snapshot format that does not support encryption. */
 export const FORMAT_UNENCRYPTED = 3
 /**
- * The snapshot format that adds grace periods. This format cannot store an entry that has received a new version since
- * its value was written.
+ * The snapshot format that adds grace periods. This format cannot store an entry whose version is newer than its value,
+ * as happens when only the expiry is changed.
  */
 export const FORMAT_GRACE = 2
 /** The oldest snapshot format, which supports neither grace periods nor entries hidden by an invalidated tag. */
@@ -50,8 +51,8 @@ export interface SnapshotPosition {
   /** The time on the partition's own clock, which may differ from the node's wall clock. */
   readonly clockMs: number
   /**
-   * The state needed to resume replication to other sites after a restart. It is saved only by a stopping process that
-   * accepts no more writes. `log` is in base64.
+   * The state needed to resume replication to other sites after a restart. It is present only in a snapshot taken at
+   * shutdown, after the node has stopped accepting writes. `log` is in base64.
    */
   readonly stop?: { readonly incarnation: string; readonly members: readonly string[]; readonly log: string }
 }
@@ -106,14 +107,14 @@ export interface PartitionSummary extends SnapshotPosition {
   readonly rawBytes: number
   readonly storedBytes: number
   /**
-   * The number of the partition's records. Records before index `termsFrom` hold entries and pieces of large values.
-   * The remaining records list the hashes of the live entries (digest terms).
+   * The number of records (data blocks) that the snapshot stores for this partition. The first `termsFrom` records hold
+   * entries and pieces of large values. The remaining records list the hashes of the live entries.
    */
   readonly records: number
   readonly termsFrom: number
   /** A checksum over the checksums of the partition's records. */
   readonly crc: number
-  /** Digest of the partition: 64 buckets of two words. */
+  /** A checksum of the partition's entries: two 32-bit words for each of its 64 hash buckets. */
   readonly digest: readonly number[]
   /**
    * The partition's invalidated tags (engine/tag-invalidations.ts) in base64. The field is absent if no tag is
@@ -131,7 +132,7 @@ export function encodeJson(value: SnapshotManifest | PartitionSummary): Uint8Arr
   return new TextEncoder().encode(JSON.stringify(value))
 }
 
-/** Checks only the fields of a region that exist in every snapshot format. */
+/** Validates a region in a manifest. Only the fields that every snapshot format has are checked. */
 const isRegion = isRecordOf({ regionId: isCount, name: isText })
 const isManifest = isRecordOf({
   id: isText,

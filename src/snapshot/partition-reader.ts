@@ -106,8 +106,8 @@ export class PartitionReader {
     const layers = await this.#chain.layers(this.#partition)
     if (layers === undefined) return undefined
     const { id, summary } = layers[0] as PartitionLayer
-    // Estimates the offset of the partition's clock from the wall clock. `summary.clockMs` was read between the start
-    // and the end of the snapshot, so the offset is the amount by which it lies outside that interval.
+    // Estimate the offset of the partition's clock from the wall clock. Without an offset, `summary.clockMs` would lie
+    // between the snapshot's start and end times. Its distance from that interval is therefore taken as the offset.
     const { startedMs, finishedMs } = this.#chain.newest
     this.#aheadMs = summary.clockMs - Math.min(finishedMs, Math.max(startedMs, summary.clockMs))
     if (this.#options.keepsTimes !== true) this.#hidden = invalidationsOf(summary)
@@ -188,8 +188,8 @@ export class PartitionReader {
     for (const { regionId, tag, sequence, timeMs, graceMaxMs } of pending) {
       if (sequence <= versionSequence || regionId !== set.regionId) continue
       if (!carriesTag(bytes, set.tagsStart, set.tagsEnd, tag)) continue
-      // An entry without a grace period gets the expiry time 1, which is so far in the past that every reader omits the
-      // entry.
+      // The invalidated entry expires when its grace period ends. Without a grace period, it gets the expiry time 1
+      // (long past), so that every reader omits it.
       const endMs = Math.max(
         1,
         Math.min(set.graceMs, graceMaxMs) > 0 ? timeMs + Math.min(set.graceMs, graceMaxMs) : 1,

@@ -2,18 +2,20 @@
  * Reads one partition for a snapshot in time slices while the node keeps serving. The result is consistent as of a
  * single moment.
  *
- * The walk visits the digest buckets in the order of the key hashes. The engine reports the hashes of changed entries,
- * and hashes that the walk has already passed are read again. When nothing is left to visit or to read again, the data
- * read matches the engine. In that same event-loop turn, the partition can be *sealed*, which records its log position
- * and digest.
+ * The walk visits the partition's hash buckets in the order of the key hashes. If an entry changes after the walk has
+ * passed it, the engine reports its key hash, and the walk reads it again. When nothing is left to visit or reread, the
+ * data read matches the engine. The caller can then *seal* the partition in the same event-loop turn, by recording its
+ * log position and digest.
  *
- * - An entry that changes after it was written stays in the snapshot. Each change gives the entry a new version, and so
- *   a new digest term (a hash of key hash and version). Readers ignore entries whose term was not live at the seal.
+ * Each entry is identified by its *digest term*, a hash computed from its key hash and its version.
+ *
+ * - Outdated versions of an entry stay in the snapshot. Readers ignore them, because the snapshot lists the terms that
+ *   were live when the partition was sealed.
  * - Buckets that are unchanged since the base snapshot are skipped, unless they change during the walk.
- * - Entries whose term is in the base snapshot are not written again. Entries with the same key hash are always
- *   written, because they may share a version and therefore a term.
- * - Once DRAIN_FROM hashes wait to be read again, they take priority over the walk. More than CHANGES_MAX waiting
- *   hashes end the walk and set `overrun`.
+ * - An entry is not written if the base snapshot already has its term. Entries whose key hashes collide are always
+ *   written, because their terms may collide too.
+ * - Once DRAIN_FROM key hashes wait to be reread, rereading takes priority. If more than CHANGES_MAX wait, the walk
+ *   gives up and sets `overrun`.
  */
 
 import { DIGEST_BUCKETS, digestTerm } from '../engine/digest.ts'
@@ -42,7 +44,7 @@ const Bucket = { asBase: 0, wanted: 1, walked: 2 } as const
 export interface WalkOptions {
   readonly engine: Engine
   readonly partition: number
-  /** A flag for each of the 64 digest buckets, which is 1 if the bucket is unchanged since the base snapshot. */
+  /** A flag for each of the partition's 64 hash buckets. It is 1 if the bucket is unchanged since the base snapshot. */
   readonly asBase: Uint8Array
   readonly terms: LiveTerms
   /** The maximum number of changed key hashes that may wait to be read again. */
@@ -102,7 +104,7 @@ export class PartitionWalk implements PartitionWatcher {
     return this.#options.engine.isWatchedBy(this.#options.partition, this)
   }
 
-  /** A flag per digest bucket, which is 1 if the walk has visited the bucket. */
+  /** A flag for each hash bucket of the partition. It is 1 if the walk has read the bucket. */
   get described(): number[] {
     return [...this.#buckets].map((state) => (state === Bucket.walked ? 1 : 0))
   }
@@ -115,7 +117,8 @@ export class PartitionWalk implements PartitionWatcher {
       this.#wanted++
       return
     }
-    // The change needs no tracking if the walk has not reached this hash yet.
+    // Ignore the change if the walk has not reached this key hash yet, because the walk will read the changed entry
+    // anyway.
     if (state === Bucket.wanted && (bucket !== this.#bucket || hash >>> 0 >= this.#nextHash)) return
     this.#changed.add(hash >>> 0)
     if (this.#changed.size > this.#changesMax) this.#overrun = true
@@ -196,8 +199,9 @@ export class PartitionWalk implements PartitionWatcher {
   }
 
   /**
-   * Marks all hashes below `hash` as visited, but stops at a bucket that need not be read.
-   * @returns whether the walk continues at `hash`
+   * Moves the walk's position forward to the key hash `hash`, and marks the buckets that it passes as read. Stops early
+   * on reaching a bucket that need not be read.
+   * @returns whether the walk can continue at `hash`
    */
   #advance(hash: number): boolean {
     while (this.#nextHash < hash) {

@@ -20,14 +20,14 @@ import { frameRecord, HEAD_BYTES, RecordKind, sealName } from './stored-record.t
 const BATCH_BYTES = 192 * 1024
 const IN_FLIGHT_BYTES = 1024 * 1024
 /**
- * Each compressible record counts as at least this many bytes towards IN_FLIGHT_BYTES, because even a small record
- * occupies a whole set of compression buffers.
+ * For the limit IN_FLIGHT_BYTES, each record that will be compressed counts as at least this large. Even a small record
+ * occupies full-size compression buffers.
  */
 const RECORD_BYTES_MIN = 192 * 1024
 const ROOM_EVERY_BYTES = 4 * 1024 * 1024
 /**
- * The number of records that skip compression after a record failed to shrink. The number doubles with each failure, up
- * to UNTRIED_MAX.
+ * If compression does not shrink a record, this many following records are stored without trying compression. The
+ * number doubles each time that happens, up to UNTRIED_MAX.
  */
 const UNTRIED_MIN = 1
 const UNTRIED_MAX = 32
@@ -90,8 +90,8 @@ export class RecordPipe {
     packed.catch(() => {})
     this.#tail = this.#tail.then(async () => {
       if (this.#error !== undefined) {
-        // After an earlier error, this record is skipped. Its compression may still be running, so the compressed
-        // buffer is released here once it is ready.
+        // Skip this record, because an earlier record has failed. Its compression may still be running, so release the
+        // compressed buffer once that has finished.
         packed.then(
           (one) => one?.release(),
           () => {},

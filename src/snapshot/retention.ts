@@ -32,7 +32,8 @@ export function deletableSnapshots(
       (keepForMs !== undefined && nowMs - finishedMs < keepForMs)
     if (!wanted && !kept.has(id)) continue
     kept.add(id)
-    // Keeping the direct base is enough to keep the whole chain, because this loop visits that older snapshot later.
+    // Also keep the snapshot's base. The loop visits that older snapshot later and then keeps its base in turn, so the
+    // whole chain is kept.
     if (base !== null) kept.add(base)
   }
   return newestFirst.map(({ id }) => id).filter((id) => !kept.has(id))

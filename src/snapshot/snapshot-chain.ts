@@ -1,10 +1,10 @@
 /**
  * Gives access to the partitions of a snapshot and of the base snapshots on which it builds, newest first.
  *
- * A partition is divided into digest buckets. The newest snapshot that read a bucket *describes* it by listing the
- * digest terms (hashes of key and version) of all its live entries. The entries themselves are in that snapshot or in
- * older snapshots, even if these no longer describe any bucket. A stored entry is used only if its term is listed, and
- * only once.
+ * A partition is divided into hash buckets. For each bucket that has changed, a snapshot lists the *digest terms*
+ * (hashes of key and version) of all live entries. The snapshot is then said to *describe* the bucket. The newest list
+ * of a bucket determines which entries are live. The entries themselves may be stored in that snapshot or in any older
+ * snapshot of the chain. Each listed entry is used once, and all other stored entries are ignored.
  */
 
 import { DIGEST_BUCKETS } from '../engine/digest.ts'
@@ -35,7 +35,10 @@ export interface OpenedRecord {
 export interface PartitionLayer {
   readonly id: string
   readonly summary: PartitionSummary
-  /** A flag per digest bucket, which is 1 if this snapshot has the newest list of the bucket's live entries. */
+  /**
+   * A flag for each hash bucket of the partition. It is 1 if this snapshot holds the newest list of the bucket's live
+   * entries.
+   */
   readonly owns: Uint8Array
 }
 
@@ -58,9 +61,9 @@ export class SnapshotChain {
   }
 
   /**
-   * Returns the partition's part (layer) of each snapshot in the chain, newest first. The list ends as soon as the
-   * layers together list the live entries of every hash bucket. Returns undefined if the newest snapshot lacks the
-   * partition.
+   * Returns the snapshots that are needed to tell which entries of the partition are live, newest first. An incremental
+   * snapshot lists the live entries of only some hash buckets, so older snapshots are added until every bucket is
+   * covered. Returns undefined if the newest snapshot lacks the partition.
    * @throws CacheError DATA_LOSS
    */
   async layers(partition: number): Promise<readonly PartitionLayer[] | undefined> {
@@ -78,8 +81,8 @@ export class SnapshotChain {
   }
 
   /**
-   * Yields the partition's part of each older snapshot, skipping the newest `from` snapshots of the chain. An entry
-   * that has not changed for a long time may be stored only in such an older snapshot.
+   * Skips the newest `from` snapshots of the chain, and yields the partition's summary from each remaining snapshot.
+   * These older snapshots may hold the only copy of entries that have not changed for a long time.
    */
   async *olderLayers(partition: number, from: number): AsyncGenerator<PartitionLayer> {
     for (const { id, partitions } of this.manifests.slice(from)) {
@@ -203,7 +206,7 @@ export class SnapshotChain {
       if (body.length !== rawBytes) throw damaged(key, 'its length does not match its header')
       return body
     }
-    // The length prefix of the compressed body is checked first, because the decompressor trusts it.
+    // Validate the length prefix of the compressed data first, because the decompressor uses it without checking.
     const says = new DataView(body.buffer, body.byteOffset, body.byteLength)
     if (body.length < 4 || says.getUint32(0, true) !== rawBytes)
       throw damaged(key, 'its length does not match its header')

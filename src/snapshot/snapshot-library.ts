@@ -70,7 +70,8 @@ export interface CreateOptions extends TimeSlicerOptions {
   readonly kind?: SnapshotKind
   readonly onProgress?: (progress: SnapshotProgress) => void
   /**
-   * Lets tests override how many changed keys may be queued for rereading before the scan of a partition is abandoned.
+   * For tests: overrides the maximum number of changed keys that may wait to be reread. Beyond this number, the
+   * snapshot abandons its scan of the partition.
    */
   readonly changesMax?: number
 }
@@ -341,8 +342,8 @@ export class SnapshotLibrary {
   }
 
   /**
-   * Removes the snapshots that no retention rule keeps, and unusable snapshots that are older than every kept snapshot.
-   * A snapshot that is being read stays until the next call.
+   * Removes the snapshots that the retention rules do not keep. Also removes unusable snapshots if they are older than
+   * every kept snapshot. A snapshot that is being read stays until the next call.
    * @returns the ids of the removed snapshots
    */
   prune(retention: Retention): Promise<readonly string[]> {
@@ -437,8 +438,8 @@ export class SnapshotLibrary {
     const newest = this.newest(clusterId)
     if (newest === undefined || newest.chain >= this.#chainMax || newest.sealedWith?.key !== key)
       return undefined
-    // Read-ahead is used only if the base snapshots are small. In a large snapshot it would mostly fetch entries, which
-    // the writer skips on its way from one partition summary to the next.
+    // Use read-ahead only if the base snapshots are small. The writer of the new snapshot needs only their partition
+    // metadata, so in a large snapshot, read-ahead would mostly fetch entries that are never used.
     const chain = this.#chain(newest.id)
     const isSmall = chain.manifests.every(
       ({ storedBytes, partitions }) => storedBytes <= partitions.length * SMALL_PARTITION_BYTES,
@@ -487,8 +488,8 @@ export class SnapshotLibrary {
   }
 
   /**
-   * Removes snapshots one by one, each beginning with its manifest. Records that a crash leaves behind are removed at
-   * the next start.
+   * Removes the snapshots one by one. Each snapshot's manifest is deleted first, so after a crash the snapshot counts
+   * as unfinished, and the next start removes the rest.
    */
   async #remove(ids: readonly string[]): Promise<void> {
     const { store } = this.#ports
@@ -503,8 +504,8 @@ export class SnapshotLibrary {
   async #tidy(): Promise<void> {
     for (const id of this.#leftovers) {
       try {
-        // The manifest is deleted first. It may exist although its write failed, and must not remain without its
-        // records.
+        // Delete the manifest first, so that it never refers to deleted data. Even a failed snapshot may have a
+        // manifest, because a write that reported an error may still have reached the disk.
         await this.#ports.store.write([{ key: manifestKey(id), value: undefined }], { sync: true })
         await this.#removeRecords(id)
         this.#leftovers.delete(id)
