@@ -58,6 +58,8 @@ const ROWS = {
   'set-one': rowOf('1 client: set', 'set', ONE),
   'get-one': rowOf('1 client: get', 'get', ONE),
   mset: rowOf('1 client: mset of 100', 'mset', { ...ONE, keys: 100 }),
+  'bulk-set': rowOf('100,000 keys: 256 sets', 'set', { ...BUSY, keys: 100_000 }),
+  'bulk-mset': rowOf('100,000 keys: mset of 100', 'mset', { ...ONE, keys: 100_000 }),
   set: rowOf('all clients: set', 'set'),
   get: rowOf('all clients: get', 'get'),
   miss: rowOf('all clients: a miss of 10 kB', 'taggedMiss', { valueBytes: 10_000 }),

@@ -17,12 +17,14 @@ export type Pace =
    */
   | { readonly kind: 'busy'; readonly calls: number; readonly computeMs: number }
 
+const MSET_KEYS_MAX = 100
+
 export interface Row {
   readonly title: string
   readonly call: 'get' | 'mget' | 'set' | 'mset' | 'miss' | 'taggedMiss' | 'invalidateTag'
   readonly valueBytes: number
   /**
-   * The number of keys. Single-key calls cycle through the keys, and a batch call uses all keys. Workloads that measure
+   * The number of keys. Single-key calls and `mset` cycle through the keys, and `mget` uses all keys. Workloads that measure
    * cache misses use a new key for every call instead. In the workload that measures invalidations, each entry is
    * tagged with its own key.
    */
@@ -80,8 +82,10 @@ export class Workload {
         return (await client.mget(this.#keys)).map((found) => this.#check(found))
       case 'set':
         return client.set(key, this.#value)
-      case 'mset':
-        return client.mset(this.#keys.map((each) => [each, this.#value]))
+      case 'mset': {
+        const from = (index * MSET_KEYS_MAX) % this.#keys.length
+        return client.mset(this.#keys.slice(from, from + MSET_KEYS_MAX).map((each) => [each, this.#value]))
+      }
       case 'miss':
         return client.getOrSet(`miss:${index}`, this.#value, [])
       case 'taggedMiss':

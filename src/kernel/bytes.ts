@@ -5,8 +5,8 @@
  * The reader checks every bound: reading past the end throws PROTOCOL_ERROR.
  */
 
-import { unboxed } from './small-integer.ts'
 import { CacheError } from './errors.ts'
+import { unboxed } from './small-integer.ts'
 import { OWN_BUFFER_BYTES_MAX, type SpareBuffers } from './spare-buffers.ts'
 
 const encoder = new TextEncoder()

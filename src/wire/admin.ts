@@ -13,11 +13,14 @@ export interface AdminApi {
   clusterCheck(request: Nothing): Promise<ClusterCheckReply>
   /** Returns whether any single node can stop now without data loss or an outage. */
   clusterSafe(request: Nothing): Promise<ClusterSafeReply>
-  /** Compares a range of one partition's entries, including their values, across the partition's replicas. */
+  /** Checks that all replicas of a partition hold the same entries and values. Each call covers one range of key hashes. */
   verifyReplicas(request: VerifyReplicasRequest): Promise<VerifyReplicasReply>
   /** Starts, pauses, resumes, cancels or plans a rebalance, or reports its progress. */
   rebalance(request: RebalanceRequest): Promise<RebalanceReply>
-  /** Restarts partitions whose in-sync copies are lost, using the data that remains. Writes may be lost. */
+  /**
+   * Brings partitions back into service after all their in-sync copies were lost, using the data that remains. Writes
+   * may be lost.
+   */
   recover(request: Nothing): Promise<RecoverReply>
   /**
    * Lets the reachable nodes continue without a majority of the voters, and excludes all other nodes from the cluster.
@@ -52,18 +55,18 @@ export interface AdminApi {
   /** Changes a placement group, and answers once the change is committed. The data moves afterwards. */
   alterGroup(request: AlterGroupRequest): Promise<GroupMessage>
   /**
-   * Lists regions and their links to other clusters (sites). Each call about sites concerns only this cluster; the
-   * command `ringcache site` calls all sites.
+   * Lists regions and their links to other clusters (sites). ListSites, ChangeSites and RenumberRegion act only on this
+   * cluster, so the command `ringcache site` calls each linked cluster separately.
    */
   listSites(request: Nothing): Promise<ListSitesReply>
   /**
-   * Changes a region's list of sites. The call answers once every primary has the list, even if the same list was
-   * already stored.
+   * Changes the list of clusters (sites) that share a region. The call answers only after every primary has received
+   * the list, even if the list is unchanged.
    */
   changeSites(request: ChangeSitesRequest): Promise<SiteRegionMessage>
   /**
-   * Replaces a region by an empty region with the same settings and the given id, unless the region already has that
-   * id.
+   * Gives a region a new id, by replacing the region with an empty one that has the same settings. The call does
+   * nothing if the region already has that id.
    */
   renumberRegion(request: RenumberRegionRequest): Promise<SiteRegionMessage>
   /**
@@ -73,13 +76,13 @@ export interface AdminApi {
   startBackupRun(request: StartBackupRunRequest): Promise<BackupRunMessage>
   getBackupRun(request: GetBackupRunRequest): Promise<BackupRunMessage>
   /**
-   * Writes partitions to a backup location, or reports the progress of that task. Nodes make this call to each other.
-   * The caller polls repeatedly, and a node that is not polled for a while abandons the task.
+   * Tells a node to write partitions to a backup location, or polls the progress of that task. The node that
+   * coordinates a backup makes this call repeatedly. If the calls stop for a while, the writing node abandons the task.
    */
   writeParts(request: WritePartsRequest): Promise<WritePartsReply>
   /**
-   * Lists the keys with the most requests on the node that is asked. This call and the following calls hide keys that
-   * the caller may not read.
+   * Lists the most requested keys on the answering node. ListHotKeys, ListBigKeys and ListSlowCalls hide keys that the
+   * caller may not read.
    */
   listHotKeys(request: ListHotKeysRequest): Promise<ListHotKeysReply>
   /**
@@ -91,7 +94,10 @@ export interface AdminApi {
   listSlowCalls(request: InspectionRequest): Promise<ListSlowCallsReply>
   /** Lists the clients that are connected to the node. */
   listClients(request: ListClientsRequest): Promise<ListClientsReply>
-  /** Returns the node's sampled estimates of how many hits each region would have at other sizes. */
+  /**
+   * Estimates how many hits each region would have if it were larger or smaller. The node bases the estimates on a
+   * sample of the keys.
+   */
   listHitCurves(request: InspectionRequest): Promise<ListHitCurvesReply>
   /** Lists the cluster's background jobs, and their runs that are in progress. */
   listJobs(request: Nothing): Promise<ListJobsReply>
@@ -145,7 +151,10 @@ export interface StatusReply {
   readonly partitionsFull: number
   /** The number of partitions that no node serves. */
   readonly partitionsBlocked: number
-  /** The number of partitions whose replicas have changed, and may still lack writes that the earlier replicas had. */
+  /**
+   * The number of partitions in which a change of the replica set is not complete yet. The current replicas of these
+   * partitions may still lack writes that the previous replicas had.
+   */
   readonly partitionsUnsettled: number
   readonly voters: readonly string[]
   readonly regions: readonly string[]
@@ -178,8 +187,8 @@ export interface ProgressMessage {
   /** The estimated time until all steps are done. The field is absent until the rate of progress is known. */
   readonly etaMs?: number
   /**
-   * The number of steps (copies, handovers and removals) in the current rebalance or repair, as far as this node has
-   * observed it. Nodes of earlier releases omit the field.
+   * The number of steps in the current rebalance or repair, as far as this node knows. A step creates a copy of a
+   * partition, hands over a primary role, or removes a copy. Nodes of earlier releases omit the field.
    */
   readonly stepsTotal?: number
   readonly stepsLeft?: number
@@ -241,8 +250,8 @@ export interface RebalanceReply {
   /** The current and the intended number of copies on each node. */
   readonly loads: readonly NodeLoadMessage[]
   /**
-   * Whether this node saw the last change to the set of nodes, and has not yet seen the resulting data moves finish.
-   * The field is absent for DRY_RUN, and nodes of earlier releases omit it.
+   * Whether data is still moving because of the last change to the set of nodes. The field is false if the answering
+   * node did not observe that change. The field is absent for DRY_RUN, and nodes of earlier releases omit it.
    */
   readonly changeRunning?: boolean
 }
@@ -270,11 +279,14 @@ export interface ForceRecoveryReply {
   /** The nodes that did not answer, and are excluded from the cluster. */
   readonly lost: readonly string[]
   /**
-   * The number of partitions that continue from a copy in memory. These partitions lack the writes that had not reached
-   * a surviving node.
+   * The number of partitions that are recovered from a copy in memory. These partitions lack the writes that had not
+   * reached a surviving node.
    */
   readonly fromMemory: number
-  /** The number of partitions that continue from a snapshot. These partitions lack the writes made after the snapshot. */
+  /**
+   * The number of partitions that are recovered from a snapshot. These partitions lack the writes made after the
+   * snapshot.
+   */
   readonly fromSnapshots: number
   /** The number of partitions of which no surviving node has a copy. */
   readonly empty: number
@@ -412,8 +424,8 @@ export interface RegionReply {
 export interface DropRegionRequest {
   readonly name: string
   /**
-   * This flag is required to drop a region that has the `write` setting, because the region's pending database writes
-   * are lost.
+   * Allows dropping a database-backed region (one with the `write` setting). Writes that have not reached the database
+   * yet are then lost.
    */
   readonly force?: boolean
 }
@@ -537,7 +549,7 @@ export interface OpenRunMessage {
   readonly manual: boolean
   readonly dryRun: boolean
   readonly nodeId: string
-  /** The attempt number. A number above 1 means that the nodes which made the earlier attempts are gone. */
+  /** The attempt number, starting at 1. A further attempt is made when the node that was running the job is gone. */
   readonly attempt: number
   readonly startedMs: number
   readonly cancelled: boolean
@@ -557,7 +569,10 @@ export interface EndedRunMessage {
   readonly startedMs: number
   /** The time at which the run ended. If the outcome is `missed`, this is the last scheduled time that was missed. */
   readonly endedMs: number
-  /** A lower bound on the number of missed scheduled times if the outcome is `missed`, and otherwise 1. */
+  /**
+   * The number of runs that this history entry represents, normally 1. If the outcome is `missed`, at least this many
+   * scheduled runs were missed.
+   */
   readonly count: number
   readonly result: string
 }
@@ -635,8 +650,8 @@ export interface HotKeyMessage {
   readonly writesPerMinute: number
   readonly nearHitsPerMinute: number
   /**
-   * The name of the client that makes the majority of the key's requests. If no client has a majority, this names any
-   * client that requests the key.
+   * The name of the client that makes more than half of the key's requests. If there is no such client, the field names
+   * an arbitrary client that requests the key.
    */
   readonly client: string
 }
@@ -653,7 +668,7 @@ export interface ListBigKeysReply {
    * so far.
    */
   readonly searching: boolean
-  /** The time that has passed since the start of the search that found `keys`. */
+  /** The age of the results in `keys`, measured from the start of the search that found them. */
   readonly ageMs: number
 }
 
@@ -699,8 +714,8 @@ export interface SlowCallMessage {
   /** The call's error code, or an empty string if the call succeeded. */
   readonly error: string
   /**
-   * The number of slow calls that this client made with the same cause within a second. This record describes the
-   * slowest of these calls.
+   * The number of slow calls that were merged into this message. Calls are merged if one client makes them within a
+   * second and they have the same cause. The other fields describe the slowest call.
    */
   readonly count: number
 }
@@ -720,7 +735,10 @@ export interface HitCurveMessage {
   /** `reads` and `hits` count all requests, not only the sampled requests. */
   readonly reads: number
   readonly hits: number
-  /** The estimated number of hits minus `hits`, at 0.5, 1, 2 and 4 times the region's current size. */
+  /**
+   * The estimated change in the number of hits, compared with `hits`, if the region had 0.5, 1, 2 and 4 times its
+   * current size.
+   */
   readonly gains: readonly number[]
   /**
    * The estimated number of hits on entries that were written before sampling began, for example before this node
@@ -814,7 +832,10 @@ export interface EventMessage {
   /** `count` says how often the event occurred for the same reason, and `lastMs` says when it last occurred. */
   readonly count: number
   readonly lastMs: number
-  /** Identifies a cluster-wide event: all nodes that report the event give the same cause. Other events lack this field. */
+  /**
+   * The id of a cluster-wide event. All nodes report the event with the same id, so that duplicates can be recognized.
+   * The field is absent for events that are not cluster-wide.
+   */
   readonly cause?: string
 }
 
@@ -895,8 +916,8 @@ export interface AlertRuleMessage {
    */
   readonly threshold: number
   /**
-   * The time for which the metric must breach the threshold before the alert fires, and must stay within the threshold
-   * before the alert resolves.
+   * How long the metric must breach the threshold before the alert fires. The alert resolves once the metric has been
+   * back to normal for the same time.
    */
   readonly forMs: number
   /** The region to watch, for the metrics `evictionRate` and `hitRatio`. An empty string means all regions together. */
@@ -913,8 +934,8 @@ export interface AlertMessage {
    */
   readonly threshold: number
   /**
-   * The time for which the metric must breach the threshold before the alert fires, and must stay within the threshold
-   * before the alert resolves.
+   * How long the metric must breach the threshold before the alert fires. The alert resolves once the metric has been
+   * back to normal for the same time.
    */
   readonly forMs: number
   /** The watched region, for the metrics `evictionRate` and `hitRatio`. An empty string means all regions together. */
@@ -1006,7 +1027,7 @@ export interface SitesMessage {
   readonly mode: string
   /** The name of the only site that sends changes. If the name is empty, all sites send changes. */
   readonly source: string
-  /** The policy for a site's entries after the site has missed changes: `clear` or `keep`. */
+  /** What a site does with its cached entries after it has missed changes from another site: `clear` or `keep`. */
   readonly onGap: string
   /** The name of this site, or an empty string if this cluster is not among `members`. */
   readonly site: string
@@ -1019,7 +1040,7 @@ export interface SitesMessage {
 export interface SiteMemberMessage {
   readonly name: string
   readonly clusterId: string
-  /** The member's id, which is the version of `Sites` in which the member was added. */
+  /** The member's id. The id equals the version number that the site settings (`Sites`) had when the member was added. */
   readonly id: number
   /** The address of the site's nodes, without credentials. The field is empty if the address is unknown. */
   readonly address: string

@@ -402,25 +402,28 @@ function recordWarnings(): () => string[] {
 /** A counter that gives each case a different unknown option name, because the same warning is emitted only once. */
 let count = 0
 
-describe.each(Object.entries(ENTRY_POINTS))('unknown options in the entry point %s', (_, { refused = {}, warned = {} }) => {
-  for (const [name, call] of Object.entries(refused))
-    it(`${name} rejects an unknown option`, async () => {
-      const error = await failureOf(call, { tiemout: 'secret' })
-      expect(error?.message).toContain('tiemout')
-      expect(error?.code).toMatch(/^(INVALID_ARGUMENT|CONFIGURATION)$/)
-    })
+describe.each(Object.entries(ENTRY_POINTS))(
+  'unknown options in the entry point %s',
+  (_, { refused = {}, warned = {} }) => {
+    for (const [name, call] of Object.entries(refused))
+      it(`${name} rejects an unknown option`, async () => {
+        const error = await failureOf(call, { tiemout: 'secret' })
+        expect(error?.message).toContain('tiemout')
+        expect(error?.code).toMatch(/^(INVALID_ARGUMENT|CONFIGURATION)$/)
+      })
 
-  for (const [name, call] of Object.entries(warned))
-    it(`${name} ignores an unknown option and emits a warning`, async () => {
-      const warnings = recordWarnings()
-      const usual = await failureOf(call, {})
-      expect(warnings()).toEqual([])
-      const member = `tiemout${++count}`
-      expect((await failureOf(call, { [member]: 'secret' }))?.code).toBe(usual?.code)
-      expect(warnings()).toEqual([expect.stringContaining(member)])
-      expect(warnings()[0]).not.toContain('secret')
-    })
-})
+    for (const [name, call] of Object.entries(warned))
+      it(`${name} ignores an unknown option and emits a warning`, async () => {
+        const warnings = recordWarnings()
+        const usual = await failureOf(call, {})
+        expect(warnings()).toEqual([])
+        const member = `tiemout${++count}`
+        expect((await failureOf(call, { [member]: 'secret' }))?.code).toBe(usual?.code)
+        expect(warnings()).toEqual([expect.stringContaining(member)])
+        expect(warnings()[0]).not.toContain('secret')
+      })
+  },
+)
 
 describe('coverage of the unknown-option tests', () => {
   const read = (file: string): string => readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8')

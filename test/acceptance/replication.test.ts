@@ -25,14 +25,16 @@ describe('a write', () => {
     [{ durability: 'quorum' }, true],
     [{ durability: 'all' }, true],
     [{ replication: 2 }, true],
-  ] as const)('waits for a follower only if its options require that (options: %o, waits: %s)', ([options, waits]) =>
-    virtual({ regions: [{ durability: 'one' }] }, async ({ cluster, cache }) => {
-      for (const from of cluster.nodes)
-        for (const to of cluster.nodes) cluster.network.delay(from.nodeId, to.nodeId, SLOW_MS)
-      const startMs = cluster.time.monotonicMs()
-      await cache.set('order:1', 'paid', options)
-      expect(cluster.time.monotonicMs() - startMs >= SLOW_MS).toBe(waits)
-    })(),
+  ] as const)(
+    'waits for a follower only if its options require that (options: %o, waits: %s)',
+    ([options, waits]) =>
+      virtual({ regions: [{ durability: 'one' }] }, async ({ cluster, cache }) => {
+        for (const from of cluster.nodes)
+          for (const to of cluster.nodes) cluster.network.delay(from.nodeId, to.nodeId, SLOW_MS)
+        const startMs = cluster.time.monotonicMs()
+        await cache.set('order:1', 'paid', options)
+        expect(cluster.time.monotonicMs() - startMs >= SLOW_MS).toBe(waits)
+      })(),
   )
 
   it(
@@ -55,14 +57,16 @@ describe('reads', () => {
     ['replica', 'open'],
     ['majority', 'paid'],
     ['linearizable', 'paid'],
-  ] as const)('read mode %s returns "%s" while only the primary has the update from "open" to "paid"', ([read, found]) =>
-    virtual({}, async ({ cluster, cache, other }) => {
-      await cache.set('order:1', 'open', { durability: 'all' })
-      for (const from of cluster.nodes)
-        for (const to of cluster.nodes) cluster.network.delay(from.nodeId, to.nodeId, SLOW_MS)
-      await cache.set('order:1', 'paid', { durability: 'one' })
-      expect(await other.get('order:1', { read })).toBe(found)
-    })(),
+  ] as const)(
+    'read mode %s returns "%s" while only the primary has the update from "open" to "paid"',
+    ([read, found]) =>
+      virtual({}, async ({ cluster, cache, other }) => {
+        await cache.set('order:1', 'open', { durability: 'all' })
+        for (const from of cluster.nodes)
+          for (const to of cluster.nodes) cluster.network.delay(from.nodeId, to.nodeId, SLOW_MS)
+        await cache.set('order:1', 'paid', { durability: 'one' })
+        expect(await other.get('order:1', { read })).toBe(found)
+      })(),
   )
 
   it(

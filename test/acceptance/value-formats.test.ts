@@ -27,11 +27,13 @@ describe('value encoding', () => {
     [{ threshold: '8kb' }, false],
     [{ algorithm: 'lz4', enabled: false }, false],
     [{ enabled: false, threshold: 1024 }, false],
-  ] as const)('the compression option decides whether a 6 kB value is compressed (option: %j, compressed: %s)', ([compression, isCompressed]) =>
-    virtual({ nodes: 1, client: { compression } }, async ({ cache }) => {
-      await cache.set('text', 'a'.repeat(6000))
-      expect((await cache.stats()).bytes < 6000).toBe(isCompressed)
-    })(),
+  ] as const)(
+    'the compression option decides whether a 6 kB value is compressed (option: %j, compressed: %s)',
+    ([compression, isCompressed]) =>
+      virtual({ nodes: 1, client: { compression } }, async ({ cache }) => {
+        await cache.set('text', 'a'.repeat(6000))
+        expect((await cache.stats()).bytes < 6000).toBe(isCompressed)
+      })(),
   )
 
   it(

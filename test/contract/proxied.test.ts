@@ -142,15 +142,18 @@ describe('live peers behind a proxy', () => {
     expect(toNode.bytes).toBe(toDialler.bytes)
   })
 
-  it.each([0, 2_000, 4_000, 6_000])('a stream survives 19 s of silence that begins after %i ms', async (fromMs) => {
-    const { far, toNode } = await open('cluster')
-    await advanceTime(fromMs)
-    toNode.allow(0)
-    await advanceTime(19_000)
-    toNode.allow(Number.POSITIVE_INFINITY)
-    await advanceTime(15_000)
-    expect(far.ends).toEqual([])
-  })
+  it.each([0, 2_000, 4_000, 6_000])(
+    'a stream survives 19 s of silence that begins after %i ms',
+    async (fromMs) => {
+      const { far, toNode } = await open('cluster')
+      await advanceTime(fromMs)
+      toNode.allow(0)
+      await advanceTime(19_000)
+      toNode.allow(Number.POSITIVE_INFINITY)
+      await advanceTime(15_000)
+      expect(far.ends).toEqual([])
+    },
+  )
 
   it.each(['near', 'far'] as const)(
     'a stream stays open while the flow-control window is full because the %s end does not read',

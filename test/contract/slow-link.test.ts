@@ -79,33 +79,36 @@ async function linked() {
   return { near, far, step }
 }
 
-describe.each([16_000, 125_000])("a connection with ringcache's own HTTP/2 framing, on a link of %i bytes per second", (rate) => {
-  it.each(['an upload', 'a download', 'both'])('delivers %s of 900 kB', async (kind) => {
-    const { near, far, step } = await linked()
-    const pairs = [
-      ...(kind === 'a download' ? [] : [[near, far]]),
-      ...(kind === 'an upload' ? [] : [[far, near]]),
-    ]
-    for (const [from] of pairs) from?.stream.send(frame(VALUE_BYTES, 2))
-    const ends = () => [...near.ends, ...far.ends]
-    while (ends().length === 0 && pairs.some(([, to]) => to?.bodies.length === 0)) await step(rate)
-    expect(ends()).toEqual([])
-  })
+describe.each([16_000, 125_000])(
+  "a connection with ringcache's own HTTP/2 framing, on a link of %i bytes per second",
+  (rate) => {
+    it.each(['an upload', 'a download', 'both'])('delivers %s of 900 kB', async (kind) => {
+      const { near, far, step } = await linked()
+      const pairs = [
+        ...(kind === 'a download' ? [] : [[near, far]]),
+        ...(kind === 'an upload' ? [] : [[far, near]]),
+      ]
+      for (const [from] of pairs) from?.stream.send(frame(VALUE_BYTES, 2))
+      const ends = () => [...near.ends, ...far.ends]
+      while (ends().length === 0 && pairs.some(([, to]) => to?.bodies.length === 0)) await step(rate)
+      expect(ends()).toEqual([])
+    })
 
-  it('stays open during an upload to a paused stream', async () => {
-    const { near, far, step } = await linked()
-    far.stream.pause()
-    near.stream.send(frame(VALUE_BYTES, 2))
-    for (let ms = 0; ms < 30_000; ms += STEP_MS) await step(rate)
-    expect([...near.ends, ...far.ends]).toEqual([])
-  })
+    it('stays open during an upload to a paused stream', async () => {
+      const { near, far, step } = await linked()
+      far.stream.pause()
+      near.stream.send(frame(VALUE_BYTES, 2))
+      for (let ms = 0; ms < 30_000; ms += STEP_MS) await step(rate)
+      expect([...near.ends, ...far.ends]).toEqual([])
+    })
 
-  it('notices within 9 s that the link was cut during an upload', async () => {
-    const { near, step } = await linked()
-    near.stream.send(frame(VALUE_BYTES, 2))
-    for (let ms = 0; ms < 6000; ms += STEP_MS) await step(rate)
-    expect(near.ends).toEqual([])
-    for (let ms = 0; ms <= 9000; ms += STEP_MS) await step(0)
-    expect(near.ends).toMatchObject([{ message: expect.stringContaining('did not answer a ping') }])
-  })
-})
+    it('notices within 9 s that the link was cut during an upload', async () => {
+      const { near, step } = await linked()
+      near.stream.send(frame(VALUE_BYTES, 2))
+      for (let ms = 0; ms < 6000; ms += STEP_MS) await step(rate)
+      expect(near.ends).toEqual([])
+      for (let ms = 0; ms <= 9000; ms += STEP_MS) await step(0)
+      expect(near.ends).toMatchObject([{ message: expect.stringContaining('did not answer a ping') }])
+    })
+  },
+)

@@ -194,11 +194,14 @@ describe.skipIf(!hasKubernetes)('the Helm chart', () => {
     ['config.groups.pages.factor=2', true],
     ['config.groups.pages.factor=1', false],
     ['config.groups.pages.nodes={ringcache-0}', false],
-  ])('makes pods wait for `ringcache cluster safe` only if all data is replicated (%s, waits: %s)', async (setting, waits) => {
-    const values = ['-f', join(folder, 'values.json'), '--set', setting]
-    const rendered = await api.helm('template', SET, CHART, ...values)
-    expect(rendered.includes('ringcache cluster safe')).toBe(waits)
-  })
+  ])(
+    'makes pods wait for `ringcache cluster safe` only if all data is replicated (%s, waits: %s)',
+    async (setting, waits) => {
+      const values = ['-f', join(folder, 'values.json'), '--set', setting]
+      const rendered = await api.helm('template', SET, CHART, ...values)
+      expect(rendered.includes('ringcache cluster safe')).toBe(waits)
+    },
+  )
 
   it("gives each node its machine's zone, and creates a ServiceMonitor with working scrape credentials", async () => {
     const site = await createNamespace('zones')

@@ -78,14 +78,17 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       ['alter stamp type float8', 'alter stamp type numeric(39)', /"stamp" of the type numeric\(39\)/],
       ['alter stamp type numeric(10) using 0', 'alter stamp type numeric(65, 30)', /"stamp" of the type/],
       ['drop constraint $S_pkey', 'add primary key (key)', /needs the primary key "key"/],
-    ])('fails with a configuration error after its table of row versions is altered with "%s"', async (harm, repair, text) => {
-      const { run, opened } = await create(key)
-      await run(`alter table $S ${harm}`)
-      await expect(put(opened, 1, 3)).rejects.toMatchObject(configurationError(text))
-      await run(`alter table $S ${repair}; update $S set stamp = 0`)
-      await put(opened, 2, 3)
-      expect(await get(opened)).toEqual({ n: 2 })
-    })
+    ])(
+      'fails with a configuration error after its table of row versions is altered with "%s"',
+      async (harm, repair, text) => {
+        const { run, opened } = await create(key)
+        await run(`alter table $S ${harm}`)
+        await expect(put(opened, 1, 3)).rejects.toMatchObject(configurationError(text))
+        await run(`alter table $S ${repair}; update $S set stamp = 0`)
+        await put(opened, 2, 3)
+        expect(await get(opened)).toEqual({ n: 2 })
+      },
+    )
 
     it('reports that its table was renamed, and does not create the table again', async () => {
       const { run, opened } = await create(key)

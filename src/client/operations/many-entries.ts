@@ -173,8 +173,9 @@ class SetManyCall {
   ): Promise<number> {
     const results = await Promise.all(writes)
     await previousPortion
-    for (const result of results) for (const { key, outcome } of result)
-      this.#recordOutcome(key, versionOf(outcome as WriteOutcome | CacheError))
+    for (const result of results)
+      for (const { key, outcome } of result)
+        this.#recordOutcome(key, versionOf(outcome as WriteOutcome | CacheError))
     if (this.#stopReason !== undefined) throw this.#stopReason
     return 0
   }

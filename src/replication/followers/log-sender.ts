@@ -17,10 +17,10 @@
  *   invalidation (R125).
  */
 
-import { unboxed } from '../../kernel/small-integer.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { RoundTrips } from '../../kernel/round-trips.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
+import { unboxed } from '../../kernel/small-integer.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { beginFrame, FrameType, REQUEST_FRAME_BYTES_TARGET, sendFrame } from '../../wire/frames.ts'
 import { type Ack, type RejectedPartition, Rejection, type ReplicaPosition } from '../../wire/peer-frames.ts'

@@ -102,18 +102,21 @@ describe('a client with encryption', () => {
     expect(await run(plain.get('public'))).toBe('all may read')
   })
 
-  it.each(['copy', 'frozen'] as const)('returns decrypted values from its near cache (values: %s)', async (values) => {
-    const near = await connect(['k1'], {}, { nearCache: { mode: 'update', values } })
-    await run(cache.mset(VALUES))
-    for (const [key, value] of Object.entries(VALUES)) {
-      await run(near.get(key))
-      if (key !== 'large') expect(near.peek(key)).toEqual(value)
-      expect(await run(near.get(key))).toEqual(value)
-    }
-    await run(cache.set('text', 'Grace'))
-    await cluster.time.advance(100)
-    expect(near.peek('text')).toBe('Grace')
-  })
+  it.each(['copy', 'frozen'] as const)(
+    'returns decrypted values from its near cache (values: %s)',
+    async (values) => {
+      const near = await connect(['k1'], {}, { nearCache: { mode: 'update', values } })
+      await run(cache.mset(VALUES))
+      for (const [key, value] of Object.entries(VALUES)) {
+        await run(near.get(key))
+        if (key !== 'large') expect(near.peek(key)).toEqual(value)
+        expect(await run(near.get(key))).toEqual(value)
+      }
+      await run(cache.set('text', 'Grace'))
+      await cluster.time.advance(100)
+      expect(near.peek('text')).toBe('Grace')
+    },
+  )
 
   it('decrypts the values in watch events and in published messages', async () => {
     const watched = await run(cache.watch({ pattern: 'w*' }))

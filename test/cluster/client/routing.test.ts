@@ -39,11 +39,14 @@ describe('a client', () => {
 })
 
 describe('reads', () => {
-  it.each(['primary', 'majority', 'linearizable'] as const)("go to the primary in read mode '%s'", async (read) => {
-    const { cache, run, requests, primary } = await writeAndFindReplicas(await open())
-    for (let i = 0; i < 3; i++) expect(await run(cache.get('k', { read }))).toBe('v')
-    expect(requests).toEqual([primary, primary, primary])
-  })
+  it.each(['primary', 'majority', 'linearizable'] as const)(
+    "go to the primary in read mode '%s'",
+    async (read) => {
+      const { cache, run, requests, primary } = await writeAndFindReplicas(await open())
+      for (let i = 0; i < 3; i++) expect(await run(cache.get('k', { read }))).toBe('v')
+      expect(requests).toEqual([primary, primary, primary])
+    },
+  )
 
   it("are spread evenly over the followers in read mode 'replica'", async () => {
     const { cache, run, requests, followers } = await writeAndFindReplicas(await open())

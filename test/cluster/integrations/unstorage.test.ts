@@ -36,13 +36,16 @@ describe('the unstorage driver', () => {
     [{ ttl: 'never' }, { ttl: 5 }, { ttl: 5 }],
     [{}, { ttl: 0 }, {}],
     [{}, { ttl: -1 }, null],
-  ])('combines the driver options %j and the write options %j into the item metadata %j', async (options, own, meta) => {
-    const { cache, run } = await open({ ttl: '7s' })
-    const driver = unstorageDriver({ cache, ...options })
-    await run(driver.setItem('key', 'old'))
-    await run(driver.setItem('key', 'new', own))
-    expect(await run(driver.getMeta('key'))).toEqual(meta)
-  })
+  ])(
+    'combines the driver options %j and the write options %j into the item metadata %j',
+    async (options, own, meta) => {
+      const { cache, run } = await open({ ttl: '7s' })
+      const driver = unstorageDriver({ cache, ...options })
+      await run(driver.setItem('key', 'old'))
+      await run(driver.setItem('key', 'new', own))
+      expect(await run(driver.getMeta('key'))).toEqual(meta)
+    },
+  )
 
   it("lists and clears only the keys that match both the driver's prefix and the prefix passed to the call", async () => {
     const { cache, run } = await open()

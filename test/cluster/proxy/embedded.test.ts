@@ -121,13 +121,10 @@ describe('a script', () => {
     ["redis.pcall('get', 'other')", /undeclared keys/],
     ["redis.pcall('sadd', KEYS[1], 'a')", /'sadd' in scripts/],
     ['pcall(function() return loadstring end)', /loadstring in scripts/],
-  ])(
-    'has no effect if it sets a key and then fails in %s',
-    async (script, error) => {
-      expect(await redis.send('EVAL', `redis.call('set', KEYS[1], 1) ${script}`, 1, 'k')).toMatch(error)
-      expect(await redis.send('EVAL', "return redis.call('exists', KEYS[1])", 1, 'k')).toBe(':0')
-    },
-  )
+  ])('has no effect if it sets a key and then fails in %s', async (script, error) => {
+    expect(await redis.send('EVAL', `redis.call('set', KEYS[1], 1) ${script}`, 1, 'k')).toMatch(error)
+    expect(await redis.send('EVAL', "return redis.call('exists', KEYS[1])", 1, 'k')).toBe(':0')
+  })
 
   it('runs again after being interrupted by a process pause, and takes effect only once', async () => {
     const { run } = Interpreter.prototype

@@ -44,16 +44,19 @@ describe('reads', () => {
     return replica !== undefined && reads(at).hasLease(replica)
   }
 
-  it.each([LINEARIZABLE, MAJORITY])('the primary answers at once while it holds a lease (read flags: %i)', async (kind) => {
-    await start()
-    const client = await cluster.client(0)
-    await cluster.run(client.set('k', text('v'), { durability: 3 }))
-    await cluster.time.advance(600)
-    expect(hasLease()).toBe(true)
-    expect(shown(await cluster.run(client.get('k', kind)))).toBe('v')
-    expect(shown(await cluster.run(client.get('none', kind)))).toBe('absent')
-    expect(reads().waiting).toBe(0)
-  })
+  it.each([LINEARIZABLE, MAJORITY])(
+    'the primary answers at once while it holds a lease (read flags: %i)',
+    async (kind) => {
+      await start()
+      const client = await cluster.client(0)
+      await cluster.run(client.set('k', text('v'), { durability: 3 }))
+      await cluster.time.advance(600)
+      expect(hasLease()).toBe(true)
+      expect(shown(await cluster.run(client.get('k', kind)))).toBe('v')
+      expect(shown(await cluster.run(client.get('none', kind)))).toBe('absent')
+      expect(reads().waiting).toBe(0)
+    },
+  )
 
   it('the primary returns a value or reports a deletion only after a quorum has that state', async () => {
     await start()

@@ -150,15 +150,18 @@ describe('a stream', () => {
 })
 
 describe('a revocation', () => {
-  it.each([['alice'], ['id-alice']])('ends an open stream within a second (revoked name or token id: %s)', async (id) => {
-    await serving()
-    const [revoked, other] = [stream(`alice.${inMs(60_000)}.`), stream(`bob.${inMs(60_000)}.`)]
-    await node.time.advance(20)
-    await revoke({ id, untilMs: 0 })
-    await node.time.advance(1000)
-    expect(revoked.error?.message).toContain('revoked')
-    expect(other.closed).toBe(false)
-  })
+  it.each([['alice'], ['id-alice']])(
+    'ends an open stream within a second (revoked name or token id: %s)',
+    async (id) => {
+      await serving()
+      const [revoked, other] = [stream(`alice.${inMs(60_000)}.`), stream(`bob.${inMs(60_000)}.`)]
+      await node.time.advance(20)
+      await revoke({ id, untilMs: 0 })
+      await node.time.advance(1000)
+      expect(revoked.error?.message).toContain('revoked')
+      expect(other.closed).toBe(false)
+    },
+  )
 
   it('applies only until its expiry time', async () => {
     await serving()

@@ -39,28 +39,25 @@ describe('a scheduled warming job', () => {
     expect(onError).not.toHaveBeenCalled()
   })
 
-  it.for(['dies', 'stops'])(
-    'is taken over by another process if the current process %s',
-    async (how) => {
-      const { cluster, all } = await processes(['a', 'b', 'c'])
-      const started: string[] = []
-      for (const { name, host, warmer } of all) {
-        const source = async () => {
-          started.push(name)
-          await sleep(host, 12_000)
-          return ['k']
-        }
-        warmer.schedule('job', { cron: '5 0 * * * *', source, load: () => [name], ttl: '1h' })
+  it.for(['dies', 'stops'])('is taken over by another process if the current process %s', async (how) => {
+    const { cluster, all } = await processes(['a', 'b', 'c'])
+    const started: string[] = []
+    for (const { name, host, warmer } of all) {
+      const source = async () => {
+        started.push(name)
+        await sleep(host, 12_000)
+        return ['k']
       }
-      await advanceTo(cluster, 6)
-      const holder = all.find(({ name }) => name === started[0])
-      if (how === 'dies') holder?.host.crash()
-      else await cluster.run(Promise.resolve(holder?.warmer.close()))
-      await advanceTo(cluster, 45)
-      expect(started).toHaveLength(2)
-      expect(await cluster.run((await cluster.connect()).get('k'))).toBe(started[1])
-    },
-  )
+      warmer.schedule('job', { cron: '5 0 * * * *', source, load: () => [name], ttl: '1h' })
+    }
+    await advanceTo(cluster, 6)
+    const holder = all.find(({ name }) => name === started[0])
+    if (how === 'dies') holder?.host.crash()
+    else await cluster.run(Promise.resolve(holder?.warmer.close()))
+    await advanceTo(cluster, 45)
+    expect(started).toHaveLength(2)
+    expect(await cluster.run((await cluster.connect()).get('k'))).toBe(started[1])
+  })
 
   it('uses its time zone, and is independent of a job with the same name in another region', async () => {
     const { cluster, first } = await processes(['a'])

@@ -252,22 +252,25 @@ describe('a warming run', () => {
     expect(ahead).toBeLessThan(30)
   })
 
-  it.for(['INVALID_ARGUMENT', 'UNSUPPORTED'] as const)('stops when a write to the region fails with %s', async (code) => {
-    const on = await open()
-    const refusal = new CacheError(code, 'this region takes no plain set')
-    const mset = vi.spyOn(on.cache, 'mset').mockResolvedValue(new Map([['k0', refusal]]))
-    let isClosed = false
-    function* endless() {
-      try {
-        for (let id = 0; ; id++) yield id
-      } finally {
-        isClosed = true
+  it.for(['INVALID_ARGUMENT', 'UNSUPPORTED'] as const)(
+    'stops when a write to the region fails with %s',
+    async (code) => {
+      const on = await open()
+      const refusal = new CacheError(code, 'this region takes no plain set')
+      const mset = vi.spyOn(on.cache, 'mset').mockResolvedValue(new Map([['k0', refusal]]))
+      let isClosed = false
+      function* endless() {
+        try {
+          for (let id = 0; ; id++) yield id
+        } finally {
+          isClosed = true
+        }
       }
-    }
-    expect(await on.failure(warmerOf(on).warm(endless, { key }))).toBe(refusal)
-    await on.time.advance(1)
-    expect([mset.mock.calls.length, isClosed]).toEqual([1, true])
-  })
+      expect(await on.failure(warmerOf(on).warm(endless, { key }))).toBe(refusal)
+      await on.time.advance(1)
+      expect([mset.mock.calls.length, isClosed]).toEqual([1, true])
+    },
+  )
 
   it('is unaffected when another region fails to store a value under the same key', async () => {
     const on = await open()

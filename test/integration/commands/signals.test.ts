@@ -144,21 +144,24 @@ describe('running nodes under an init process', () => {
     for (const service of Object.values(compose.services)) expect(service).toMatchObject({ init: true })
   })
 
-  it.for(MOMENTS_MS)('a node exits on a SIGTERM that is sent %i ms after the launch', async (delayMs, { skip }) => {
-    const problem = containerProblem()
-    if (problem !== undefined) skip(problem)
-    using cluster = configure(PORT + 6, 1)
-    const node = launchForTest(
-      cluster.start(1),
-      ['ignore', 'pipe', 'inherit'],
-      [...CONTAINER, 'sh', '-c', init, 'sh'],
-    )
-    await waitForOutput(node.child.stdout, 'up')
-    node.child.stdout?.resume()
-    await sleep(delayMs)
-    signalInside(node, 'SIGTERM')
-    expect([0, 143]).toContain((await node.ended).code)
-  })
+  it.for(MOMENTS_MS)(
+    'a node exits on a SIGTERM that is sent %i ms after the launch',
+    async (delayMs, { skip }) => {
+      const problem = containerProblem()
+      if (problem !== undefined) skip(problem)
+      using cluster = configure(PORT + 6, 1)
+      const node = launchForTest(
+        cluster.start(1),
+        ['ignore', 'pipe', 'inherit'],
+        [...CONTAINER, 'sh', '-c', init, 'sh'],
+      )
+      await waitForOutput(node.child.stdout, 'up')
+      node.child.stdout?.resume()
+      await sleep(delayMs)
+      signalInside(node, 'SIGTERM')
+      expect([0, 143]).toContain((await node.ended).code)
+    },
+  )
 })
 
 describe('a command with --follow', () => {

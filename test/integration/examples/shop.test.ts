@@ -76,9 +76,12 @@ it.each([
   ['/products/1/price', 'cents=-1', 400, 'The price must be a whole number'],
   ['/cart', 'product=99999', 404, 'There is no product 99999'],
   ['/checkout', '', 409, 'Your cart is empty'],
-])('the shop refuses a request for %s with the form data %s, and gives the reason', async (path, form, status, reason) => {
-  expect(await browser('10.0.0.4')(path, form)).toEqual({ status, html: expect.stringContaining(reason) })
-})
+])(
+  'the shop refuses a request for %s with the form data %s, and gives the reason',
+  async (path, form, status, reason) => {
+    expect(await browser('10.0.0.4')(path, form)).toEqual({ status, html: expect.stringContaining(reason) })
+  },
+)
 
 it('product pages are 2 to 60 kB in size, and escape HTML in product texts', () => {
   const product = { id: 1, name: '<b>', cents: 1 }

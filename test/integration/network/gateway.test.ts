@@ -171,17 +171,20 @@ it.each([
   ['ALGORITHM_FIXED', 'fixed'],
   ['ALGORITHM_SLIDING', 'sliding'],
   ['ALGORITHM_TOKEN_BUCKET', 'token-bucket'],
-] as const)('gRPC calls to any node and ringcache clients count towards the same rate limit (%s)', async (name, algorithm) => {
-  const request = { key: name, limit: 7, windowMs: 3_600_000, algorithm: name }
-  await cache.rateLimit(name, { limit: 7, window: '1h', algorithm })
-  const answers = await Promise.all(
-    [a, b, c, a, b].map((stub) => stub.call('RateLimit', { ...request, cost: 2 })),
-  )
-  expect(answers.filter(({ allowed }) => allowed)).toHaveLength(3)
-  const blocked = await c.call('RateLimit', { ...request, blockForMs: 36_000_000 })
-  expect(blocked).toMatchObject({ allowed: false, remaining: 0 })
-  expect(blocked.retryAfterMs).toBeGreaterThan(3_600_000)
-})
+] as const)(
+  'gRPC calls to any node and ringcache clients count towards the same rate limit (%s)',
+  async (name, algorithm) => {
+    const request = { key: name, limit: 7, windowMs: 3_600_000, algorithm: name }
+    await cache.rateLimit(name, { limit: 7, window: '1h', algorithm })
+    const answers = await Promise.all(
+      [a, b, c, a, b].map((stub) => stub.call('RateLimit', { ...request, cost: 2 })),
+    )
+    expect(answers.filter(({ allowed }) => allowed)).toHaveLength(3)
+    const blocked = await c.call('RateLimit', { ...request, blockForMs: 36_000_000 })
+    expect(blocked).toMatchObject({ allowed: false, remaining: 0 })
+    expect(blocked.retryAfterMs).toBeGreaterThan(3_600_000)
+  },
+)
 
 describe('a lock', () => {
   const LONG = { ttlMs: 30_000 }

@@ -15,7 +15,9 @@ import { OverlappingCalls } from '../../support/workloads/overlapping-calls.ts'
 const PORT = 22_680
 const NODES = ['node1', 'node2', 'node3']
 
-it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.withoutDirectPath, RELEASES.atLevel8, RELEASES.last])(
+it
+  .runIf(hasCommit(RELEASES.atLevel7))
+  .each([RELEASES.atLevel7, RELEASES.withoutDirectPath, RELEASES.atLevel8, RELEASES.last])(
   'an upgrade from %s loses no data, serves the clients of both releases, and leaves all replicas equal',
   async (release) => {
     const earlier = buildRelease(release)

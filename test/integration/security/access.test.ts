@@ -97,22 +97,19 @@ it.each([
     ['export', '--file', join(folder, 'entries.jsonl')],
     ['import', '--file', join(folder, 'entries.jsonl')],
   ],
-])(
-  'an entry keeps its role restriction when it is saved with %j and restored',
-  async (save, load) => {
-    await using admin = await connect({
-      ...PATIENT,
-      nodes: cluster.addresses,
-      auth: { token: tokenOf('admin') },
-    })
-    await using web = await connect({ ...PATIENT, nodes: cluster.addresses, auth: { token: tokenOf('web') } })
-    const accessControl = { roles: ['support'] }
-    await admin.set('user:hidden', 1, { accessControl })
-    await admin.set('user:open', 2)
-    expect(await commandAs('admin', 'snapshot', ...save)).toMatchObject({ code: 0 })
-    await admin.clear()
-    expect(await commandAs('admin', 'snapshot', ...load)).toMatchObject({ code: 0 })
-    expect(await admin.getEntry('user:hidden')).toMatchObject({ value: 1, accessControl })
-    expect(await web.mget(['user:hidden', 'user:open'])).toEqual([undefined, 2])
-  },
-)
+])('an entry keeps its role restriction when it is saved with %j and restored', async (save, load) => {
+  await using admin = await connect({
+    ...PATIENT,
+    nodes: cluster.addresses,
+    auth: { token: tokenOf('admin') },
+  })
+  await using web = await connect({ ...PATIENT, nodes: cluster.addresses, auth: { token: tokenOf('web') } })
+  const accessControl = { roles: ['support'] }
+  await admin.set('user:hidden', 1, { accessControl })
+  await admin.set('user:open', 2)
+  expect(await commandAs('admin', 'snapshot', ...save)).toMatchObject({ code: 0 })
+  await admin.clear()
+  expect(await commandAs('admin', 'snapshot', ...load)).toMatchObject({ code: 0 })
+  expect(await admin.getEntry('user:hidden')).toMatchObject({ value: 1, accessControl })
+  expect(await web.mget(['user:hidden', 'user:open'])).toEqual([undefined, 2])
+})

@@ -158,22 +158,25 @@ describe('authentication at the entry points of a node', () => {
       monitor: (cache) => cache.stats(),
     }
     for (const [permission, run] of Object.entries(OPERATIONS)) {
-      it.each(KINDS)(`an operation succeeds only with the permission ${permission} (credentials: %s)`, async (kind) => {
-        for (const address of all) {
-          const shown = await tokenOf(kind, permission as Permission)
-          const open = async (): Promise<void> => {
-            await using cache = await connect({
-              ...PATIENT,
-              nodes: [address],
-              tls: { ca: folder.sources.ca },
-              ...(shown === undefined ? {} : { auth: { token: shown } }),
-            })
-            await run(cache)
+      it.each(KINDS)(
+        `an operation succeeds only with the permission ${permission} (credentials: %s)`,
+        async (kind) => {
+          for (const address of all) {
+            const shown = await tokenOf(kind, permission as Permission)
+            const open = async (): Promise<void> => {
+              await using cache = await connect({
+                ...PATIENT,
+                nodes: [address],
+                tls: { ca: folder.sources.ca },
+                ...(shown === undefined ? {} : { auth: { token: shown } }),
+              })
+              await run(cache)
+            }
+            if (kind === 'right') await open()
+            else await expect(open()).rejects.toMatchObject({ code: REFUSED[kind] })
           }
-          if (kind === 'right') await open()
-          else await expect(open()).rejects.toMatchObject({ code: REFUSED[kind] })
-        }
-      })
+        },
+      )
     }
   })
 

@@ -138,36 +138,39 @@ describe('a cluster with TLS', () => {
     expect(await near.get('x')).toBe(1)
   })
 
-  it.runIf(isFull)('serves every call while the certificate authority and all certificates are replaced', async () => {
-    await using cluster = await startNodeCluster(FIRST_PORT, 3, { tls })
-    const load = new Load(client)
-    try {
-      await load.progress()
-      const former = await certificateSerials(cluster.addresses)
+  it.runIf(isFull)(
+    'serves every call while the certificate authority and all certificates are replaced',
+    async () => {
+      await using cluster = await startNodeCluster(FIRST_PORT, 3, { tls })
+      const load = new Load(client)
+      try {
+        await load.progress()
+        const former = await certificateSerials(cluster.addresses)
 
-      await store.renewAuthority('test')
-      // Wait until every node trusts the new authority, by connecting with a client certificate from that authority.
-      await store.issue({ name: 'probe' }, 30)
-      for (const address of cluster.addresses)
-        await until(() => isAccepted(address, certificatesOf(tls, 'probe')), 100)
-      await load.progress()
+        await store.renewAuthority('test')
+        // Wait until every node trusts the new authority, by connecting with a client certificate from that authority.
+        await store.issue({ name: 'probe' }, 30)
+        for (const address of cluster.addresses)
+          await until(() => isAccepted(address, certificatesOf(tls, 'probe')), 100)
+        await load.progress()
 
-      await issueAll()
-      await until(
-        async () => (await certificateSerials(cluster.addresses)).every((name, i) => name !== former[i]),
-        100,
-      )
-      await load.progress()
+        await issueAll()
+        await until(
+          async () => (await certificateSerials(cluster.addresses)).every((name, i) => name !== former[i]),
+          100,
+        )
+        await load.progress()
 
-      expect(await store.dropFormerAuthorities()).toBe(1)
-      const now = await certificateSerials(cluster.addresses)
-      await load.progress()
-      expect(await certificateSerials(cluster.addresses)).toEqual(now)
-    } finally {
-      await load.stop()
-    }
-    expect(load.failures).toEqual([])
-  })
+        expect(await store.dropFormerAuthorities()).toBe(1)
+        const now = await certificateSerials(cluster.addresses)
+        await load.progress()
+        expect(await certificateSerials(cluster.addresses)).toEqual(now)
+      } finally {
+        await load.stop()
+      }
+      expect(load.failures).toEqual([])
+    },
+  )
 
   it('keeps using the previous certificate while the new certificate file is invalid', async () => {
     await using cluster = await startNodeCluster(FIRST_PORT, 1, { tls })

@@ -56,11 +56,14 @@ describe('hot keys', () => {
   it.each([
     { coherent: false, method: 'get' },
     { coherent: true, method: 'getOrSet' },
-  ] as const)("nearCache: 'hot' serves 90 % of a hot key's reads locally, even while the key changes (%o)", async (given) => {
-    const { removed, behindMax } = await mitigate({ ...given, seconds: sized(2, 10) })
-    expect(removed).toBeGreaterThanOrEqual(0.9)
-    expect(behindMax).toBeLessThanOrEqual(given.coherent ? 0 : 1)
-  })
+  ] as const)(
+    "nearCache: 'hot' serves 90 % of a hot key's reads locally, even while the key changes (%o)",
+    async (given) => {
+      const { removed, behindMax } = await mitigate({ ...given, seconds: sized(2, 10) })
+      expect(removed).toBeGreaterThanOrEqual(0.9)
+      expect(behindMax).toBeLessThanOrEqual(given.coherent ? 0 : 1)
+    },
+  )
 
   it('a key stays hot while the near cache serves it, and leaves the near cache once reads become rare', async () => {
     const { cluster, cache, run, time } = await openOwnCluster({

@@ -188,38 +188,46 @@ describe('call order with retries', () => {
     expect([loaded, await read()]).toEqual(['loaded', undefined])
   })
 
-  it.each(['killNode', 'stopNode'] as const)('calls keep their order when they are retried after %s', async (end) => {
-    const { cluster, cache, all } = await start()
-    const calls: Promise<unknown>[] = []
-    for (let i = 0; i < 200; i++) {
-      if (i === 20) void cluster[end](cluster.replicas()[0])
-      calls.push(cache.increment('n'))
-      await cluster.time.advance(0.5)
-    }
-    expect(await all(...calls)).toEqual(calls.map((_, i) => i + 1))
-  })
+  it.each(['killNode', 'stopNode'] as const)(
+    'calls keep their order when they are retried after %s',
+    async (end) => {
+      const { cluster, cache, all } = await start()
+      const calls: Promise<unknown>[] = []
+      for (let i = 0; i < 200; i++) {
+        if (i === 20) void cluster[end](cluster.replicas()[0])
+        calls.push(cache.increment('n'))
+        await cluster.time.advance(0.5)
+      }
+      expect(await all(...calls)).toEqual(calls.map((_, i) => i + 1))
+    },
+  )
 })
 
 describe('a write that has timed out or was aborted', () => {
-  it.each(['timeout', 'abort', 'invalidation'])('does not bring its entry back after the entry was removed (case: %s)', async (how) => {
-    const { cluster, cache, all, stallBulk, read } = await start()
-    await all(cache.set('opens the stream', LARGE))
-    cluster.time.after(200, stallBulk())
-    // Fill the client's normal stream with other writes, so that the write of `k` must use the stalled stream for bulk
-    // data.
-    //
-    // The other writes have a second purpose. While they are pending, the node does not treat the operation id of the
-    // delayed write as outdated, and so does not reject that write.
-    const others = keysOf(22).map((key) => cache.set(key, MEDIUM))
-    const controller = new AbortController()
-    if (how === 'abort') cluster.time.after(50, () => controller.abort())
-    const options = how === 'abort' ? { signal: controller.signal } : { timeout: 50 }
-    expect(await all(codeOf(cache.set('k', MEDIUM, { ...options, tags: 't' })))).toEqual(['OUTCOME_UNKNOWN'])
-    await all(how === 'invalidation' ? cache.invalidateTags('t') : cache.delete('k'))
-    await all(...others)
-    await cluster.time.advance(500)
-    expect(await read()).toBeUndefined()
-  })
+  it.each(['timeout', 'abort', 'invalidation'])(
+    'does not bring its entry back after the entry was removed (case: %s)',
+    async (how) => {
+      const { cluster, cache, all, stallBulk, read } = await start()
+      await all(cache.set('opens the stream', LARGE))
+      cluster.time.after(200, stallBulk())
+      // Fill the client's normal stream with other writes, so that the write of `k` must use the stalled stream for bulk
+      // data.
+      //
+      // The other writes have a second purpose. While they are pending, the node does not treat the operation id of the
+      // delayed write as outdated, and so does not reject that write.
+      const others = keysOf(22).map((key) => cache.set(key, MEDIUM))
+      const controller = new AbortController()
+      if (how === 'abort') cluster.time.after(50, () => controller.abort())
+      const options = how === 'abort' ? { signal: controller.signal } : { timeout: 50 }
+      expect(await all(codeOf(cache.set('k', MEDIUM, { ...options, tags: 't' })))).toEqual([
+        'OUTCOME_UNKNOWN',
+      ])
+      await all(how === 'invalidation' ? cache.invalidateTags('t') : cache.delete('k'))
+      await all(...others)
+      await cluster.time.advance(500)
+      expect(await read()).toBeUndefined()
+    },
+  )
 
   it('holds back later writes of its key until the primary changes, but never holds back reads', async () => {
     const { cluster, cache, all, stallBulk, read } = await start()
@@ -271,14 +279,17 @@ describe('a call that follows a pending call on the same key', () => {
     expect([await all(...loads), await read()]).toEqual([['loaded', 'written'], 'written'])
   })
 
-  it.each([false, true])('is not undone by an earlier getOrSet whose loader has not started yet (fresh: %s)', async (fresh) => {
-    const { cache, all, read } = await start()
-    let loads = 0
-    const calls = keysOf(5).map(() => cache.getOrSet('k', () => `load ${++loads}`, { fresh }))
-    await all(...calls, fresh ? cache.set('k', 'later') : cache.delete('k'))
-    expect(await read()).toBe(fresh ? 'later' : undefined)
-    expect(loads).toBeLessThan(3)
-  })
+  it.each([false, true])(
+    'is not undone by an earlier getOrSet whose loader has not started yet (fresh: %s)',
+    async (fresh) => {
+      const { cache, all, read } = await start()
+      let loads = 0
+      const calls = keysOf(5).map(() => cache.getOrSet('k', () => `load ${++loads}`, { fresh }))
+      await all(...calls, fresh ? cache.set('k', 'later') : cache.delete('k'))
+      expect(await read()).toBe(fresh ? 'later' : undefined)
+      expect(loads).toBeLessThan(3)
+    },
+  )
 
   it('sees the pending write, and not the old value in the near cache', async () => {
     const { cache, all } = await start({ nearCache: true })

@@ -76,17 +76,20 @@ describe('a single-key call during a long multi-key call', () => {
     expect(whole.ms).toBeGreaterThan(5 * ROUND_TRIP_MS)
   })
 
-  it.each(['behind', 'through'])('does not wait for an mset in a write-%s region to finish', async (write) => {
-    const { cache, timed, run } = await start([{ name: 'rows', write }])
-    const store = memoryStore()
-    const rows = cache.region('rows', { store })
-    const keys = KEYS.slice(-6000)
-    const writing = timed(rows.mset(keys.map((key) => [key, 'new'] as const)))
-    const [whole, read] = await run(Promise.all([writing, timed(rows.get(LAST)), rows.set(LAST, 'later')]))
-    await run(rows.flush())
-    expect([read.value, store.rows.get(LAST), store.rows.size]).toEqual(['new', 'later', keys.length])
-    expect(read.ms).toBeLessThan(whole.ms / 2)
-  })
+  it.each(['behind', 'through'])(
+    'does not wait for an mset in a write-%s region to finish',
+    async (write) => {
+      const { cache, timed, run } = await start([{ name: 'rows', write }])
+      const store = memoryStore()
+      const rows = cache.region('rows', { store })
+      const keys = KEYS.slice(-6000)
+      const writing = timed(rows.mset(keys.map((key) => [key, 'new'] as const)))
+      const [whole, read] = await run(Promise.all([writing, timed(rows.get(LAST)), rows.set(LAST, 'later')]))
+      await run(rows.flush())
+      expect([read.value, store.rows.get(LAST), store.rows.size]).toEqual(['new', 'later', keys.length])
+      expect(read.ms).toBeLessThan(whole.ms / 2)
+    },
+  )
 
   it('reads the value that the long call writes, and not the old value from the near cache', async () => {
     const { cluster, cache } = await timedCluster({}, { nearCache: true })

@@ -53,19 +53,16 @@ describe('when an invalidation overtakes an earlier write of the same client', (
   it.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['invalidateTags', (cache) => cache.invalidateTags('t')],
     ['clear', (cache) => cache.clear()],
-  ])(
-    'the key ends up absent if %s overtakes two writes of that key',
-    async (_, invalidate) => {
-      const { cluster, cache, run } = await start()
-      await run(cache.set('k', LARGE))
-      const release = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
-      cluster.time.after(200, release)
-      const earlier = cache.set('k', LARGE)
-      await cluster.time.advance(1)
-      const calls = [earlier, cache.set('k', 'last', { tags: 't' }), cache.has('k'), invalidate(cache)]
-      expect([(await run(Promise.all(calls)))[2], await run(cache.has('k'))]).toEqual([false, false])
-    },
-  )
+  ])('the key ends up absent if %s overtakes two writes of that key', async (_, invalidate) => {
+    const { cluster, cache, run } = await start()
+    await run(cache.set('k', LARGE))
+    const release = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
+    cluster.time.after(200, release)
+    const earlier = cache.set('k', LARGE)
+    await cluster.time.advance(1)
+    const calls = [earlier, cache.set('k', 'last', { tags: 't' }), cache.has('k'), invalidate(cache)]
+    expect([(await run(Promise.all(calls)))[2], await run(cache.has('k'))]).toEqual([false, false])
+  })
 
   it('the write is ordered before that invalidation, but after all earlier invalidations', async () => {
     const { cache, other, run } = await start()

@@ -259,24 +259,21 @@ describe('a forced recovery', () => {
     expect([core(1).failure, core(2).failure]).toEqual([undefined, undefined])
   })
 
-  it.each([1, 2])(
-    'is refused without losing entries while the disk of survivor %i is full',
-    async (full) => {
-      await start({ nodes: 5, node: { replicationFactor: 5 } })
-      await lose(3, 4, 5)
-      node(full).disk.full = true
-      await expect(force(1)).rejects.toMatchObject({
-        code: 'STORAGE_FAILED',
-        message: expect.stringMatching(`node-${full} cannot write .* the disk is full`),
-      })
-      await cluster.time.advance(3000)
-      expect([core(1).failure, core(2).failure]).toEqual([undefined, undefined])
-      node(full).disk.full = false
-      await cluster.time.advance(3000)
-      expect(await force(1)).toMatchObject({ survivors: ['node-1', 'node-2'], fromMemory: 8 })
-      expect(await values()).toEqual(KEYS.map(() => 'a'))
-    },
-  )
+  it.each([1, 2])('is refused without losing entries while the disk of survivor %i is full', async (full) => {
+    await start({ nodes: 5, node: { replicationFactor: 5 } })
+    await lose(3, 4, 5)
+    node(full).disk.full = true
+    await expect(force(1)).rejects.toMatchObject({
+      code: 'STORAGE_FAILED',
+      message: expect.stringMatching(`node-${full} cannot write .* the disk is full`),
+    })
+    await cluster.time.advance(3000)
+    expect([core(1).failure, core(2).failure]).toEqual([undefined, undefined])
+    node(full).disk.full = false
+    await cluster.time.advance(3000)
+    expect(await force(1)).toMatchObject({ survivors: ['node-1', 'node-2'], fromMemory: 8 })
+    expect(await values()).toEqual(KEYS.map(() => 'a'))
+  })
 
   it('changes nothing on the other survivors if the new topology cannot be written to disk', async () => {
     await start({ nodes: 5 })

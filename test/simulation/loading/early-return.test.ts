@@ -159,14 +159,17 @@ describe('while the loaded value is being stored in the background', () => {
     atomic: async () => (await cache.atomic().check('k', 'present').execute()).ok,
   }
 
-  it.each([false, true])('the loading client finds the value with every kind of call (near cache: %s)', async (nearCache) => {
-    await start({ nearCache })
-    for (const [name, sees] of Object.entries(VISIBILITY_CHECKS)) {
-      await run(cache.delete('k'))
-      await run(cache.get('k'))
-      expect(await duringStore(sees), name).toBe(true)
-    }
-  })
+  it.each([false, true])(
+    'the loading client finds the value with every kind of call (near cache: %s)',
+    async (nearCache) => {
+      await start({ nearCache })
+      for (const [name, sees] of Object.entries(VISIBILITY_CHECKS)) {
+        await run(cache.delete('k'))
+        await run(cache.get('k'))
+        expect(await duringStore(sees), name).toBe(true)
+      }
+    },
+  )
 
   it('getOrSet does not return the entry that is being replaced', async () => {
     await start()
@@ -238,19 +241,23 @@ describe('while the loaded value is being stored in the background', () => {
     clear: (by) => by.clear(),
   }
 
-  it.each(['the same', 'another'])('the loaded value does not overwrite a change made by %s client', async (who) => {
-    await start({ nearCache: true })
-    for (const [name, change] of Object.entries(CHANGES)) {
-      const expected = name === 'set' ? 'new' : undefined
-      const read = await duringStore(() =>
-        change(who === 'another' ? other : cache).then(() => cache.get('k')),
-      )
-      expect(read, name).toBe(expected)
-      await cluster.time.advance(500)
-      expect(await run(other.get('k')), name).toBe(expected)
-    }
-    if (who === 'another') expect(notStored.map(({ reason }) => reason)).toEqual(Array(5).fill('superseded'))
-  })
+  it.each(['the same', 'another'])(
+    'the loaded value does not overwrite a change made by %s client',
+    async (who) => {
+      await start({ nearCache: true })
+      for (const [name, change] of Object.entries(CHANGES)) {
+        const expected = name === 'set' ? 'new' : undefined
+        const read = await duringStore(() =>
+          change(who === 'another' ? other : cache).then(() => cache.get('k')),
+        )
+        expect(read, name).toBe(expected)
+        await cluster.time.advance(500)
+        expect(await run(other.get('k')), name).toBe(expected)
+      }
+      if (who === 'another')
+        expect(notStored.map(({ reason }) => reason)).toEqual(Array(5).fill('superseded'))
+    },
+  )
 
   it('a later call does not reuse the result of a load that found nothing', async () => {
     await start()
@@ -335,11 +342,14 @@ describe('background writes', () => {
     }
   })
 
-  it.each([undefined, { drain: true }])('close(%o) waits until the background writes have finished', async (options) => {
-    await start()
-    await duringStore(() => cache.getOrSet('j', () => 1, EARLY).then(() => cache.close(options)))
-    expect(await run(other.mget(['j', 'k']))).toEqual([1, LARGE])
-  })
+  it.each([undefined, { drain: true }])(
+    'close(%o) waits until the background writes have finished',
+    async (options) => {
+      await start()
+      await duringStore(() => cache.getOrSet('j', () => 1, EARLY).then(() => cache.close(options)))
+      expect(await run(other.mget(['j', 'k']))).toEqual([1, LARGE])
+    },
+  )
 
   it('close waits at most cacheTimeout for a stalled background write', async () => {
     await start()

@@ -104,54 +104,57 @@ async function instance(cluster: TestCluster, name: string, load: () => Promise<
 
 const seeds = Array.from({ length: 16 }, (_, i) => i + 1)
 
-it.runIf(isFull).each(seeds)('no page is served from the cache with data that was already invalidated (seed %i)', async (seed) => {
-  const cluster = await createTestCluster({ seed })
-  const random = new SeededRandom(seed)
-  const pick = <T>(items: readonly T[]) => items[integerBetween(random, 0, items.length - 1)] as T
-  const wait = (maxMs: number) => sleep(cluster.clientHost('app'), integerBetween(random, 1, maxMs))
-  const data = { version: 0, invalidated: 0 }
-  const load = async () => {
-    const { version } = data
-    await wait(60)
-    return version
-  }
-  const names = ['a', 'b']
-  const instances = [await instance(cluster, 'a', load), await instance(cluster, 'b', load)]
-  const writer = await cluster.connect({ timeout: '30s' })
-  const outdated: string[] = []
-  let hits = 0
-  let isOver = false
-
-  async function visitor() {
-    while (!isOver) {
-      const [path, { invalidated }] = [pick(PATHS), data]
-      const { isHit, version } = await pick(instances)(path, pick([true, false]))
-      if (isHit) hits++
-      if (isHit && version < invalidated) outdated.push(`${path} shows ${version} after ${invalidated}`)
-      await wait(30)
+it.runIf(isFull).each(seeds)(
+  'no page is served from the cache with data that was already invalidated (seed %i)',
+  async (seed) => {
+    const cluster = await createTestCluster({ seed })
+    const random = new SeededRandom(seed)
+    const pick = <T>(items: readonly T[]) => items[integerBetween(random, 0, items.length - 1)] as T
+    const wait = (maxMs: number) => sleep(cluster.clientHost('app'), integerBetween(random, 1, maxMs))
+    const data = { version: 0, invalidated: 0 }
+    const load = async () => {
+      const { version } = data
+      await wait(60)
+      return version
     }
-  }
+    const names = ['a', 'b']
+    const instances = [await instance(cluster, 'a', load), await instance(cluster, 'b', load)]
+    const writer = await cluster.connect({ timeout: '30s' })
+    const outdated: string[] = []
+    let hits = 0
+    let isOver = false
 
-  async function editor() {
-    for (let i = 0; i < 30; i++) {
-      await wait(pick([30, 300]))
-      cluster.network.healAll()
-      cluster.network.delay(pick(cluster.nodes).nodeId, pick(names), pick([0, 5, 40]))
-      data.version++
-      await writer.invalidateTags(pick([TAG, LAYOUT, 'ringcache:next']), pick([{}, { mode: 'stale' }]))
-      data.invalidated = data.version
+    async function visitor() {
+      while (!isOver) {
+        const [path, { invalidated }] = [pick(PATHS), data]
+        const { isHit, version } = await pick(instances)(path, pick([true, false]))
+        if (isHit) hits++
+        if (isHit && version < invalidated) outdated.push(`${path} shows ${version} after ${invalidated}`)
+        await wait(30)
+      }
     }
-    await sleep(cluster.clientHost('app'), 2000)
-    isOver = true
-  }
 
-  try {
-    await cluster.run(Promise.all([editor(), ...Array.from({ length: 12 }, visitor)]))
-    expect(outdated).toEqual([])
-    expect(hits).toBeGreaterThan(100)
-    for (const path of PATHS)
-      expect(await cluster.run(pick(instances)(path))).toEqual({ isHit: true, version: data.version })
-  } finally {
-    cluster.close()
-  }
-})
+    async function editor() {
+      for (let i = 0; i < 30; i++) {
+        await wait(pick([30, 300]))
+        cluster.network.healAll()
+        cluster.network.delay(pick(cluster.nodes).nodeId, pick(names), pick([0, 5, 40]))
+        data.version++
+        await writer.invalidateTags(pick([TAG, LAYOUT, 'ringcache:next']), pick([{}, { mode: 'stale' }]))
+        data.invalidated = data.version
+      }
+      await sleep(cluster.clientHost('app'), 2000)
+      isOver = true
+    }
+
+    try {
+      await cluster.run(Promise.all([editor(), ...Array.from({ length: 12 }, visitor)]))
+      expect(outdated).toEqual([])
+      expect(hits).toBeGreaterThan(100)
+      for (const path of PATHS)
+        expect(await cluster.run(pick(instances)(path))).toEqual({ isHit: true, version: data.version })
+    } finally {
+      cluster.close()
+    }
+  },
+)

@@ -153,26 +153,32 @@ test('a wall clock jump costs no node its leases or partitions, even with timers
   expect(await receiversOf(first, FrameType.replicate, () => cluster.time.advance(2000))).toHaveLength(2 * 4)
 })
 
-test.each(PHASES_MS)('an idle node keeps its partitions if it stalls for 0.8 s (%i ms into the heartbeat cycle)', async (phaseMs) => {
-  const [first, second] = await idleCluster()
-  const epoch = first.core?.control.epoch
-  await cluster.time.advance(phaseMs)
-  second.host.pause()
-  await cluster.time.advance(800)
-  second.host.resume()
-  await cluster.time.advance(3000)
-  expect(first.core?.control.epoch).toBe(epoch)
-})
+test.each(PHASES_MS)(
+  'an idle node keeps its partitions if it stalls for 0.8 s (%i ms into the heartbeat cycle)',
+  async (phaseMs) => {
+    const [first, second] = await idleCluster()
+    const epoch = first.core?.control.epoch
+    await cluster.time.advance(phaseMs)
+    second.host.pause()
+    await cluster.time.advance(800)
+    second.host.resume()
+    await cluster.time.advance(3000)
+    expect(first.core?.control.epoch).toBe(epoch)
+  },
+)
 
-test.each(PHASES_MS)('an idle node is replaced after hanging for 1.1 s (%i ms into the heartbeat cycle)', async (phaseMs) => {
-  const [first, second, ...others] = await idleCluster()
-  await cluster.time.advance(phaseMs)
-  second.host.pause()
-  await cluster.time.advance(1200)
-  expect(first.core?.control.voterContactMs()).toBeGreaterThan(first.host.monotonicMs() - 1000)
-  const primaries = [first, ...others].flatMap(({ core }) => core?.dataPlane?.replicator.primaries ?? [])
-  expect(primaries).toHaveLength(8)
-})
+test.each(PHASES_MS)(
+  'an idle node is replaced after hanging for 1.1 s (%i ms into the heartbeat cycle)',
+  async (phaseMs) => {
+    const [first, second, ...others] = await idleCluster()
+    await cluster.time.advance(phaseMs)
+    second.host.pause()
+    await cluster.time.advance(1200)
+    expect(first.core?.control.voterContactMs()).toBeGreaterThan(first.host.monotonicMs() - 1000)
+    const primaries = [first, ...others].flatMap(({ core }) => core?.dataPlane?.replicator.primaries ?? [])
+    expect(primaries).toHaveLength(8)
+  },
+)
 
 test('a node contacts non-voters only while it cannot reach a majority of the voters', async () => {
   const [first] = await idleCluster(8)

@@ -92,69 +92,72 @@ function contextOf(cache: StoredCache, nextVersion: StoredCache, call: ClientCal
   } satisfies CallContext
 }
 
-describe.each(CASES)('a full cluster ($nodes nodes of $limitMib MiB, values of $fillerBytes bytes)', (given) => {
-  it('accepts every kind of call', async () => {
-    const { cluster, cache, fill } = await start(given)
-    const store = memoryStore<unknown>()
-    const plain = cache.region('default', { version: 'v1' }) as StoredCache
-    const nextVersion = cache.region('default', { version: 'v2' }) as StoredCache
-    const stored = cache.region(STORED, { store, ttl: '1h' }) as StoredCache
-    const failures: string[] = []
-    for (const bytes of VALUE_SIZES) {
-      const value = new Uint8Array(bytes)
-      for (const call of Object.values(CLIENT_CALLS).flat()) {
-        if (bytes > 10 && call.keyType !== 'value') continue
-        const regions =
-          call.store === 'needed' ? [stored] : call.store === 'refused' ? [plain] : [plain, stored]
-        for (const region of regions) {
-          const context = contextOf(region, region === plain ? nextVersion : stored, call, value)
-          const name = `${call.name} of ${bytes} bytes in ${region.regionName}`
-          failures.push(...(await failureOf(cluster, name, call.run(context))))
-          if (call.keyType === 'value') await cluster.run(region.delete(context.key))
+describe.each(CASES)(
+  'a full cluster ($nodes nodes of $limitMib MiB, values of $fillerBytes bytes)',
+  (given) => {
+    it('accepts every kind of call', async () => {
+      const { cluster, cache, fill } = await start(given)
+      const store = memoryStore<unknown>()
+      const plain = cache.region('default', { version: 'v1' }) as StoredCache
+      const nextVersion = cache.region('default', { version: 'v2' }) as StoredCache
+      const stored = cache.region(STORED, { store, ttl: '1h' }) as StoredCache
+      const failures: string[] = []
+      for (const bytes of VALUE_SIZES) {
+        const value = new Uint8Array(bytes)
+        for (const call of Object.values(CLIENT_CALLS).flat()) {
+          if (bytes > 10 && call.keyType !== 'value') continue
+          const regions =
+            call.store === 'needed' ? [stored] : call.store === 'refused' ? [plain] : [plain, stored]
+          for (const region of regions) {
+            const context = contextOf(region, region === plain ? nextVersion : stored, call, value)
+            const name = `${call.name} of ${bytes} bytes in ${region.regionName}`
+            failures.push(...(await failureOf(cluster, name, call.run(context))))
+            if (call.keyType === 'value') await cluster.run(region.delete(context.key))
+          }
         }
+        await fill()
       }
-      await fill()
-    }
-    cluster.close()
-    expect(failures).toEqual([])
-  })
+      cluster.close()
+      expect(failures).toEqual([])
+    })
 
-  it('accepts the largest possible atomic group', async () => {
-    const { cluster, cache } = await start(given)
-    const group = cache.atomic()
-    for (let i = 0; i < 8; i++) group.set(`{group}:${i}`, new Uint8Array(63 * KIB))
-    expect((await cluster.run(group.execute())).ok).toBe(true)
-    cluster.close()
-  })
+    it('accepts the largest possible atomic group', async () => {
+      const { cluster, cache } = await start(given)
+      const group = cache.atomic()
+      for (let i = 0; i < 8; i++) group.set(`{group}:${i}`, new Uint8Array(63 * KIB))
+      expect((await cluster.run(group.execute())).ok).toBe(true)
+      cluster.close()
+    })
 
-  it('evicts entries to make room for a value that is larger than the free memory', async () => {
-    const { cluster, cache } = await start(given)
-    const value = new Uint8Array(Math.min(VALUE_BYTES_MAX - KIB, 0.4 * given.limitMib * MIB))
-    await cluster.run(cache.set('large', value, { durability: 'all', timeout: 10_000 }))
-    // Check that the value was kept only in a one-node cluster. With several primaries, the value may exceed the memory
-    // share of its primary, which then evicts the value (R103).
-    if (given.nodes === 1) expect(await cluster.run(cache.has('large'))).toBe(true)
-    cluster.close()
-  })
+    it('evicts entries to make room for a value that is larger than the free memory', async () => {
+      const { cluster, cache } = await start(given)
+      const value = new Uint8Array(Math.min(VALUE_BYTES_MAX - KIB, 0.4 * given.limitMib * MIB))
+      await cluster.run(cache.set('large', value, { durability: 'all', timeout: 10_000 }))
+      // Check that the value was kept only in a one-node cluster. With several primaries, the value may exceed the memory
+      // share of its primary, which then evicts the value (R103).
+      if (given.nodes === 1) expect(await cluster.run(cache.has('large'))).toBe(true)
+      cluster.close()
+    })
 
-  it('caches a value that is written through to the database', async () => {
-    const { cluster, cache } = await start(given)
-    let loads = 0
-    const rows = memoryStore<unknown>()
-    const load: typeof rows.load = (...args) => {
-      loads++
-      return rows.load(...args)
-    }
-    const store = { load, write: rows.write, generation: rows.generation }
-    const stored = cache.region(STORED, { store, ttl: '1h' })
-    for (let i = 0; i < 20; i++) {
-      await cluster.run(stored.set(`row:${i}`, 0))
-      await cluster.run(stored.get(`row:${i}`))
-    }
-    cluster.close()
-    expect(loads).toBe(0)
-  })
-})
+    it('caches a value that is written through to the database', async () => {
+      const { cluster, cache } = await start(given)
+      let loads = 0
+      const rows = memoryStore<unknown>()
+      const load: typeof rows.load = (...args) => {
+        loads++
+        return rows.load(...args)
+      }
+      const store = { load, write: rows.write, generation: rows.generation }
+      const stored = cache.region(STORED, { store, ttl: '1h' })
+      for (let i = 0; i < 20; i++) {
+        await cluster.run(stored.set(`row:${i}`, 0))
+        await cluster.run(stored.get(`row:${i}`))
+      }
+      cluster.close()
+      expect(loads).toBe(0)
+    })
+  },
+)
 
 describe('a full node of 16 MiB', () => {
   const SMALL: Case = { nodes: 1, limitMib: 16, fillerBytes: 8000 }

@@ -60,25 +60,22 @@ describe('a near cache', () => {
     ['atomic', (cache: Cache) => cache.atomic().set('{k}', 4).execute()],
     ['clear', (cache: Cache) => cache.clear()],
     ['invalidateTags', (cache: Cache) => cache.invalidateTags('t')],
-  ])(
-    'drops the entries affected by %s, whichever client makes the call',
-    async (_name, change) => {
-      const [near, other] = await pair(3)
-      for (const by of [other, near]) {
-        await run(other.delete('{k}n'))
-        await run(other.set('{k}', 1, { tags: ['t'] }))
-        await run(other.increment('{k}n'))
-        await cluster.time.advance(5)
-        await run(near.mget(['{k}', '{k}n']))
-        expect([near.peek('{k}'), near.peek('{k}n')]).toEqual([1, 1])
-        await run(change(by))
-        await cluster.time.advance(5)
-        const kept = [near.peek('{k}'), near.peek('{k}n')]
-        expect(kept).not.toEqual([1, 1])
-        expect(await run(near.mget(['{k}', '{k}n']))).toEqual(await run(other.mget(['{k}', '{k}n'])))
-      }
-    },
-  )
+  ])('drops the entries affected by %s, whichever client makes the call', async (_name, change) => {
+    const [near, other] = await pair(3)
+    for (const by of [other, near]) {
+      await run(other.delete('{k}n'))
+      await run(other.set('{k}', 1, { tags: ['t'] }))
+      await run(other.increment('{k}n'))
+      await cluster.time.advance(5)
+      await run(near.mget(['{k}', '{k}n']))
+      expect([near.peek('{k}'), near.peek('{k}n')]).toEqual([1, 1])
+      await run(change(by))
+      await cluster.time.advance(5)
+      const kept = [near.peek('{k}'), near.peek('{k}n')]
+      expect(kept).not.toEqual([1, 1])
+      expect(await run(near.mget(['{k}', '{k}n']))).toEqual(await run(other.mget(['{k}', '{k}n'])))
+    }
+  })
 
   it("returns its client's earlier write, even if that write was not awaited", async () => {
     const [near] = await pair(4)

@@ -55,17 +55,20 @@ describe('a Redis hash', () => {
   it.each([
     ['fields', (half: string) => times(HASH_FIELDS_MAX / 2, (i) => `${half}${i} v`).join(' ')],
     ['bytes', (half: string) => `${half} ${'x'.repeat(HASH_BYTES_MAX / 2 - 14)}`],
-  ])("the proxy warns at half of the limit on a hash's %s, and refuses to exceed the limit", async (_, fields) => {
-    const { proxy, ask } = await start()
-    await ask('HSET small a 1', `HSET h ${fields('a')}`)
-    expect(proxy.warnings).toEqual([expect.stringMatching(/hash .h. .* half of its limit/)])
-    expect(await ask(`HMSET h ${fields('b')}`, 'HSET h c 1', 'HEXISTS h c', 'HDEL h a a0')).toEqual([
-      '+OK',
-      expect.stringMatching(/^-ERR a hash may have at most/),
-      ':0',
-      ':1',
-    ])
-  })
+  ])(
+    "the proxy warns at half of the limit on a hash's %s, and refuses to exceed the limit",
+    async (_, fields) => {
+      const { proxy, ask } = await start()
+      await ask('HSET small a 1', `HSET h ${fields('a')}`)
+      expect(proxy.warnings).toEqual([expect.stringMatching(/hash .h. .* half of its limit/)])
+      expect(await ask(`HMSET h ${fields('b')}`, 'HSET h c 1', 'HEXISTS h c', 'HDEL h a a0')).toEqual([
+        '+OK',
+        expect.stringMatching(/^-ERR a hash may have at most/),
+        ':0',
+        ':1',
+      ])
+    },
+  )
 
   it('stays unchanged if a script writes to it and then runs an unsupported command', async () => {
     const { ask } = await start()

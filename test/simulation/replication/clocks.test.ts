@@ -232,27 +232,24 @@ describe('snapshots', () => {
 })
 
 describe.runIf(isFull)('random clock jumps, crashes and restarts', () => {
-  it.each([1, 2, 3, 4])(
-    'every entry expires on time (seed %i)',
-    async (seed) => {
-      await start([0, 0, 0], { seed })
-      const { random } = cluster
-      const between = (from: number, to: number): number => Math.floor(from + uniform(random) * (to - from))
-      for (const { host } of cluster.nodes) host.setClockRate(0.999 + 0.002 * uniform(random))
-      const written: Entries[] = []
-      for (let round = 0; round < 6; round++) {
-        written.push(await Entries.write(`round-${round}`, between(3000, 60_000)))
-        node(between(0, 3)).host.jumpWallClock(between(-1, 2) * HOUR_MS)
-        const victim = node(between(0, 3))
-        cluster.killNode(victim)
-        for (const entries of written) await entries.check()
-        if (uniform(random) < 0.5) victim.host.jumpWallClock(between(-1, 2) * HOUR_MS)
-        cluster.startNode(victim)
-        await waitForAllCopies()
-        for (const entries of written) await entries.check()
-        await cluster.time.advance(between(0, 5000))
-      }
-      for (const entries of written) await entries.checkExpiry()
-    },
-  )
+  it.each([1, 2, 3, 4])('every entry expires on time (seed %i)', async (seed) => {
+    await start([0, 0, 0], { seed })
+    const { random } = cluster
+    const between = (from: number, to: number): number => Math.floor(from + uniform(random) * (to - from))
+    for (const { host } of cluster.nodes) host.setClockRate(0.999 + 0.002 * uniform(random))
+    const written: Entries[] = []
+    for (let round = 0; round < 6; round++) {
+      written.push(await Entries.write(`round-${round}`, between(3000, 60_000)))
+      node(between(0, 3)).host.jumpWallClock(between(-1, 2) * HOUR_MS)
+      const victim = node(between(0, 3))
+      cluster.killNode(victim)
+      for (const entries of written) await entries.check()
+      if (uniform(random) < 0.5) victim.host.jumpWallClock(between(-1, 2) * HOUR_MS)
+      cluster.startNode(victim)
+      await waitForAllCopies()
+      for (const entries of written) await entries.check()
+      await cluster.time.advance(between(0, 5000))
+    }
+    for (const entries of written) await entries.checkExpiry()
+  })
 })

@@ -263,17 +263,20 @@ describe('soon after all nodes have started from their snapshots', () => {
   it.each([
     ['equal', []],
     ['behind', ['added']],
-  ])('replicas keep their snapshot data if the primary crashes while copying to them (logs: %s)', async (_, added) => {
-    const release = await restartAll(1)
-    await cluster.fill(added, 1)
-    const [primary] = cluster.replicas()
-    cluster.network.hold(({ type, to }) => type === FrameType.syncState && to === primary.nodeId)
-    release()
-    await cluster.time.advance(500)
-    expect(cluster.delivered(FrameType.syncBegin)).toBeGreaterThan(0)
-    cluster.killNode(primary)
-    expect(new Set(await cluster.read(keys))).toEqual(new Set(['old']))
-  })
+  ])(
+    'replicas keep their snapshot data if the primary crashes while copying to them (logs: %s)',
+    async (_, added) => {
+      const release = await restartAll(1)
+      await cluster.fill(added, 1)
+      const [primary] = cluster.replicas()
+      cluster.network.hold(({ type, to }) => type === FrameType.syncState && to === primary.nodeId)
+      release()
+      await cluster.time.advance(500)
+      expect(cluster.delivered(FrameType.syncBegin)).toBeGreaterThan(0)
+      cluster.killNode(primary)
+      expect(new Set(await cluster.read(keys))).toEqual(new Set(['old']))
+    },
+  )
 })
 
 describe('after two of three nodes have crashed', () => {
@@ -327,21 +330,24 @@ describe('after two of three nodes have crashed', () => {
     expect(await cluster.run(counted)).toBe(2)
   })
 
-  it.each([1500, 8000])('the data is recovered from the surviving node, even if that node had stalled for %i ms', async (stallMs) => {
-    cluster = await ScriptedCluster.start()
-    const keys = keysOf(100)
-    await cluster.fill(keys, 1, { durability: 'all' })
-    const [stalled, others] = [cluster.node(2), cluster.nodes.slice(0, 2)]
-    stalled.host.pause()
-    await cluster.time.advance(stallMs)
-    expect(cluster.replicas()).not.toContain(stalled)
-    for (const node of others) cluster.killNode(node)
-    for (const node of others) cluster.startNode(node)
-    await cluster.time.advance(500)
-    stalled.host.resume()
-    await cluster.healed()
-    expect(new Set(await cluster.read(keys))).toEqual(new Set([1]))
-  })
+  it.each([1500, 8000])(
+    'the data is recovered from the surviving node, even if that node had stalled for %i ms',
+    async (stallMs) => {
+      cluster = await ScriptedCluster.start()
+      const keys = keysOf(100)
+      await cluster.fill(keys, 1, { durability: 'all' })
+      const [stalled, others] = [cluster.node(2), cluster.nodes.slice(0, 2)]
+      stalled.host.pause()
+      await cluster.time.advance(stallMs)
+      expect(cluster.replicas()).not.toContain(stalled)
+      for (const node of others) cluster.killNode(node)
+      for (const node of others) cluster.startNode(node)
+      await cluster.time.advance(500)
+      stalled.host.resume()
+      await cluster.healed()
+      expect(new Set(await cluster.read(keys))).toEqual(new Set([1]))
+    },
+  )
 })
 
 it('all data stays intact when single frames are disrupted during restarts, crashes and joins', async () => {

@@ -163,25 +163,28 @@ describe('when a node leaves', () => {
   it.each([
     ['waits for a large value', 2_000_000, 1, FrameType.stage],
     ['has a full window', 50_000, 100, FrameType.ack],
-  ])('the final comparison waits for a lagging replica to catch up (the replica %s)', async (_, bytes, count, type) => {
-    const [primary, follower, damaged] = await start()
-    const release = cluster.network.hold(
-      (frame) => frame.type === type && [frame.from, frame.to].includes(damaged.nodeId),
-    )
-    const value = new Uint8Array(bytes)
-    for (let i = 0; i < count; i++) await cluster.run(cluster.cache.set('big', value))
-    const replica = cluster.plane(primary).replicator.replica(0)
-    expect(replica?.members.some(({ sent }) => sent < replica.lastSequence)).toBe(true)
-    loseEntry(damaged)
-    const compared = (follower.core as NodeCore).lastComparison.run(2000)
-    const stopped = compared.then(() => cluster.replicas())
-    await cluster.time.advance(100)
-    release()
-    expect((await cluster.run(stopped)).map(({ nodeId }) => nodeId)).toEqual([
-      primary.nodeId,
-      follower.nodeId,
-    ])
-  })
+  ])(
+    'the final comparison waits for a lagging replica to catch up (the replica %s)',
+    async (_, bytes, count, type) => {
+      const [primary, follower, damaged] = await start()
+      const release = cluster.network.hold(
+        (frame) => frame.type === type && [frame.from, frame.to].includes(damaged.nodeId),
+      )
+      const value = new Uint8Array(bytes)
+      for (let i = 0; i < count; i++) await cluster.run(cluster.cache.set('big', value))
+      const replica = cluster.plane(primary).replicator.replica(0)
+      expect(replica?.members.some(({ sent }) => sent < replica.lastSequence)).toBe(true)
+      loseEntry(damaged)
+      const compared = (follower.core as NodeCore).lastComparison.run(2000)
+      const stopped = compared.then(() => cluster.replicas())
+      await cluster.time.advance(100)
+      release()
+      expect((await cluster.run(stopped)).map(({ nodeId }) => nodeId)).toEqual([
+        primary.nodeId,
+        follower.nodeId,
+      ])
+    },
+  )
 
   it.each(['down', 'silent'])(
     'the final comparison of replicas gives up early on a replica that is %s',

@@ -23,40 +23,43 @@ const DISTURBANCES = {
   },
 }
 
-describe.each(Object.entries(DISTURBANCES))('client sessions when %s happens repeatedly', (_name, disturb) => {
-  async function start(everyMs: number, level = 9) {
-    const bench = await ClusterBench.start({ node: { featureLevels: { min: 1, max: level } } })
-    const { cluster } = bench
-    onTestFinished(() => cluster.close())
-    const client = await bench.client(0)
-    client.firstIncomplete = 1
-    await bench.run(client.set(bench.keyOf(0), text('v'), { counter: 1 }))
-    let elapsedMs = 0
-    /** @returns the number of sessions on each node, `atMs` after the write */
-    return async (atMs: number) => {
-      while (elapsedMs < atMs) {
-        await cluster.time.advance(1000)
-        elapsedMs += 1000
-        if (elapsedMs % everyMs === 0) disturb(bench, elapsedMs / everyMs)
+describe.each(Object.entries(DISTURBANCES))(
+  'client sessions when %s happens repeatedly',
+  (_name, disturb) => {
+    async function start(everyMs: number, level = 9) {
+      const bench = await ClusterBench.start({ node: { featureLevels: { min: 1, max: level } } })
+      const { cluster } = bench
+      onTestFinished(() => cluster.close())
+      const client = await bench.client(0)
+      client.firstIncomplete = 1
+      await bench.run(client.set(bench.keyOf(0), text('v'), { counter: 1 }))
+      let elapsedMs = 0
+      /** @returns the number of sessions on each node, `atMs` after the write */
+      return async (atMs: number) => {
+        while (elapsedMs < atMs) {
+          await cluster.time.advance(1000)
+          elapsedMs += 1000
+          if (elapsedMs % everyMs === 0) disturb(bench, elapsedMs / everyMs)
+        }
+        return cluster.nodes.map(({ core }) => core?.dataPlane?.replicator.operations.sessionCount)
       }
-      return cluster.nodes.map(({ core }) => core?.dataPlane?.replicator.operations.sessionCount)
     }
-  }
 
-  it.each([17_000, 41_000, 70_000])(
-    'a session expires neither early nor late (interval: %i ms)',
-    async (everyMs) => {
-      const sessionsAt = await start(everyMs)
-      expect(await sessionsAt(IDLE_MS - 1000)).toEqual([1, 1, 1])
-      expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([0, 0, 0])
-    },
-  )
+    it.each([17_000, 41_000, 70_000])(
+      'a session expires neither early nor late (interval: %i ms)',
+      async (everyMs) => {
+        const sessionsAt = await start(everyMs)
+        expect(await sessionsAt(IDLE_MS - 1000)).toEqual([1, 1, 1])
+        expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([0, 0, 0])
+      },
+    )
 
-  it('sessions do not expire below feature level 9, where nodes do not exchange session idle times', async () => {
-    const sessionsAt = await start(17_000, 8)
-    expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([1, 1, 1])
-  })
-})
+    it('sessions do not expire below feature level 9, where nodes do not exchange session idle times', async () => {
+      const sessionsAt = await start(17_000, 8)
+      expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([1, 1, 1])
+    })
+  },
+)
 
 async function afterOneIncrement(counter: number, timeoutMaxMs = 30_000) {
   const bench = await ClusterBench.start({ node: { timeoutMaxMs } })

@@ -107,19 +107,22 @@ describe('stopping a full node that holds the only copy of some partitions', () 
     expect(await read()).toEqual(KEYS.map(() => undefined))
   })
 
-  it.each(['recover', 'remove'])('the operator command %s resets these partitions to empty', async (command) => {
-    const { cluster, read, nodes } = await full()
-    await stop(cluster, nodes[0])
-    const admin = adminOf(cluster)
-    await cluster.run<unknown>(
-      command === 'recover' ? admin.recover() : admin.removeNode({ nodeId: 'node-1' }),
-    )
-    const values = await read()
-    expect(values).toContain(undefined)
-    expect(nodes[1].core?.control.topology?.nodes.flatMap(({ kept = [] }) => kept)).toEqual([])
-    await start(cluster, nodes[0])
-    expect(await read()).toEqual(values)
-  })
+  it.each(['recover', 'remove'])(
+    'the operator command %s resets these partitions to empty',
+    async (command) => {
+      const { cluster, read, nodes } = await full()
+      await stop(cluster, nodes[0])
+      const admin = adminOf(cluster)
+      await cluster.run<unknown>(
+        command === 'recover' ? admin.recover() : admin.removeNode({ nodeId: 'node-1' }),
+      )
+      const values = await read()
+      expect(values).toContain(undefined)
+      expect(nodes[1].core?.control.topology?.nodes.flatMap(({ kept = [] }) => kept)).toEqual([])
+      await start(cluster, nodes[0])
+      expect(await read()).toEqual(values)
+    },
+  )
 
   it('the cluster waits for the node even if the stop left the voters without a majority', async () => {
     const { cluster, read, nodes } = await full()

@@ -12,9 +12,12 @@ describe.each(SCHEDULES.map((schedule) => [schedule.what, schedule] as const))('
     expect(await schedule.run(undefined)).toBeUndefined()
   })
 
-  it.runIf(isFull).each(schedule.rules)('the scenario fails when the safety rule %s is disabled', async (rule) => {
-    expect(await schedule.run(new Set([rule]))).toBeTypeOf('string')
-  })
+  it.runIf(isFull).each(schedule.rules)(
+    'the scenario fails when the safety rule %s is disabled',
+    async (rule) => {
+      expect(await schedule.run(new Set([rule]))).toBeTypeOf('string')
+    },
+  )
 })
 
 describe('the rules of the protocol', () => {

@@ -104,8 +104,11 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
       return cluster.serves(() => cluster.killNode(cluster.node(FAULTY)))
     },
   ),
-  clusterSchedule('a restarted node at once accepts a much newer topology that two nodes report', [], {}, (cluster) =>
-    checkNodeRejoins(cluster, [0, 1, 2], 600),
+  clusterSchedule(
+    'a restarted node at once accepts a much newer topology that two nodes report',
+    [],
+    {},
+    (cluster) => checkNodeRejoins(cluster, [0, 1, 2], 600),
   ),
   clusterSchedule(
     'a restarted node accepts a much newer topology from the only other running node',
@@ -113,10 +116,15 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
     {},
     (cluster) => checkNodeRejoins(cluster, [0, 2], 3000),
   ),
-  clusterSchedule('the highest possible ballot does not block topology changes', ['ballot-can-be-outbid'], {}, async (cluster) => {
-    send(cluster, { kind: 'prepare', ...bid(cluster, Number.MAX_SAFE_INTEGER) })
-    return checkClusterStillWorks(cluster)
-  }),
+  clusterSchedule(
+    'the highest possible ballot does not block topology changes',
+    ['ballot-can-be-outbid'],
+    {},
+    async (cluster) => {
+      send(cluster, { kind: 'prepare', ...bid(cluster, Number.MAX_SAFE_INTEGER) })
+      return checkClusterStillWorks(cluster)
+    },
+  ),
   clusterSchedule(
     'a node that keeps sending higher ballots does not block topology changes',
     ['ballots-leave-pauses'],
@@ -127,15 +135,25 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
       return cluster.commits()
     },
   ),
-  clusterSchedule('a malformed Paxos value does not block topology changes', ['value-yields-record'], {}, async (cluster) => {
-    send(cluster, { kind: 'accept', ...bid(cluster, 7), value: Uint8Array.of(1, 0, 0) })
-    return checkClusterStillWorks(cluster)
-  }),
-  clusterSchedule('a node cannot take over a partition by claiming a higher partition epoch', ['asked-epoch-confirmed'], {}, async (cluster) => {
-    ask(cluster, 'others', 1)
-    ask(cluster, 'own', FAR)
-    return checkClusterStillWorks(cluster)
-  }),
+  clusterSchedule(
+    'a malformed Paxos value does not block topology changes',
+    ['value-yields-record'],
+    {},
+    async (cluster) => {
+      send(cluster, { kind: 'accept', ...bid(cluster, 7), value: Uint8Array.of(1, 0, 0) })
+      return checkClusterStillWorks(cluster)
+    },
+  ),
+  clusterSchedule(
+    'a node cannot take over a partition by claiming a higher partition epoch',
+    ['asked-epoch-confirmed'],
+    {},
+    async (cluster) => {
+      ask(cluster, 'others', 1)
+      ask(cluster, 'own', FAR)
+      return checkClusterStillWorks(cluster)
+    },
+  ),
   clusterSchedule(
     'a primary that falsely claimed the next partition epoch is replaced after it dies',
     ['record-overrules-claim'],

@@ -101,18 +101,23 @@ function guarded(what: string, rule: Rule, act: (shop: Cache, admin: Cache) => P
 }
 
 export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
-  schedule('a delayed invalidation from an earlier partition epoch does not remove newer entries', ['search-names-epoch'], LEVEL, async (bench) => {
-    const client = await bench.client(0)
-    const { epoch } = bench
-    for (const at of [1, 0]) {
-      await bench.waitFor(() => bench.record.unsettled.length === 0)
-      bench.moveTo(at)
-      await bench.waitFor(() => bench.serves(at) && !bench.serves(1 - at))
-    }
-    await bench.run(fill(client, 'k', 'new', 0, ['t']))
-    await bench.run(invalidateTags(client, epoch, ['t']))
-    return (await bench.read(0, 'k')) === 'new' ? undefined : 'an acknowledged write is gone'
-  }),
+  schedule(
+    'a delayed invalidation from an earlier partition epoch does not remove newer entries',
+    ['search-names-epoch'],
+    LEVEL,
+    async (bench) => {
+      const client = await bench.client(0)
+      const { epoch } = bench
+      for (const at of [1, 0]) {
+        await bench.waitFor(() => bench.record.unsettled.length === 0)
+        bench.moveTo(at)
+        await bench.waitFor(() => bench.serves(at) && !bench.serves(1 - at))
+      }
+      await bench.run(fill(client, 'k', 'new', 0, ['t']))
+      await bench.run(invalidateTags(client, epoch, ['t']))
+      return (await bench.read(0, 'k')) === 'new' ? undefined : 'an acknowledged write is gone'
+    },
+  ),
   schedule(
     'entries stay invalidated after the invalidation stamp is dropped from a full hash bucket',
     ['mark-floor', 'read-checks-marks'],
@@ -124,12 +129,17 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       return (await readsOld(bench, client)) ?? readsOld(bench, await takeOver(bench))
     },
   ),
-  schedule('an invalidation removes entries that an earlier invalidation marked as stale', ['search-finds-stale'], LEVEL, async (bench) => {
-    const client = await withEntry(bench, ['page'])
-    await bench.run(invalidateTags(client, bench.epoch, ['page'], { staleMs: 60_000 }))
-    await bench.run(invalidateTags(client, bench.epoch, ['page']))
-    return readsOld(bench, client, LINEARIZABLE | Flag.allowStale)
-  }),
+  schedule(
+    'an invalidation removes entries that an earlier invalidation marked as stale',
+    ['search-finds-stale'],
+    LEVEL,
+    async (bench) => {
+      const client = await withEntry(bench, ['page'])
+      await bench.run(invalidateTags(client, bench.epoch, ['page'], { staleMs: 60_000 }))
+      await bench.run(invalidateTags(client, bench.epoch, ['page']))
+      return readsOld(bench, client, LINEARIZABLE | Flag.allowStale)
+    },
+  ),
   schedule(
     'an entry stays readable after many invalidations of unrelated tags',
     ['match-outside-history'],
@@ -164,13 +174,18 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       return returns(bench, answer)
     },
   ),
-  schedule('a scan for keys to delete waits until a pending delete of a matching key is committed', ['scan-page-confirmed'], LEVEL, async (bench) => {
-    const client = await withEntry(bench)
-    bench.isolate(0)
-    void (await bench.client(0)).delete('k')
-    await bench.time.advance(10)
-    return returns(bench, scanToDelete(client, 'k*'))
-  }),
+  schedule(
+    'a scan for keys to delete waits until a pending delete of a matching key is committed',
+    ['scan-page-confirmed'],
+    LEVEL,
+    async (bench) => {
+      const client = await withEntry(bench)
+      bench.isolate(0)
+      void (await bench.client(0)).delete('k')
+      await bench.time.advance(10)
+      return returns(bench, scanToDelete(client, 'k*'))
+    },
+  ),
   schedule(
     'an acknowledged invalidation stays in effect after the primary dies',
     ['search-confirmed'],
@@ -234,16 +249,21 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       return readsOld(bench, await bench.client(3))
     },
   ),
-  schedule('invalidation stamps are sent again after a replication stream breaks', ['marks-resent'], LEVEL, async (bench) => {
-    const client = await withEntry(bench)
-    bench.isolate(0)
-    const answer = invalidateTags(client, bench.epoch, ['page'])
-    await bench.time.advance(10)
-    for (const peer of ['n1', 'n2']) bench.network.reset('n0', peer)
-    bench.network.healAll()
-    if ((await bench.run(answer)).status !== Status.ok) return 'the invalidation failed'
-    return readsOld(bench, await takeOver(bench))
-  }),
+  schedule(
+    'invalidation stamps are sent again after a replication stream breaks',
+    ['marks-resent'],
+    LEVEL,
+    async (bench) => {
+      const client = await withEntry(bench)
+      bench.isolate(0)
+      const answer = invalidateTags(client, bench.epoch, ['page'])
+      await bench.time.advance(10)
+      for (const peer of ['n1', 'n2']) bench.network.reset('n0', peer)
+      bench.network.healAll()
+      if ((await bench.run(answer)).status !== Status.ok) return 'the invalidation failed'
+      return readsOld(bench, await takeOver(bench))
+    },
+  ),
   schedule(
     'a new primary gets the invalidation stamps that it has missed',
     ['marks-before-positions'],
@@ -260,19 +280,29 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       return readsOld(bench, await takeOver(bench))
     },
   ),
-  schedule('an invalidation hides a value whose load lease was granted before the invalidation', ['load-stamped-at-grant'], LEVEL, async (bench) => {
-    const client = await bench.client(0)
-    const token = await bench.run(fetchLease(client, 'k'))
-    await bench.run(invalidateTags(client, bench.epoch, ['page']))
-    await bench.run(fill(client, 'k', 'old', token ?? 0))
-    return readsOld(bench, client)
-  }),
-  schedule('an invalidated value stays invalidated after it is rewritten in another form', ['rewrite-keeps-stamp'], LEVEL, async (bench) => {
-    const client = await withEntry(bench)
-    await bench.run(invalidateTags(client, bench.epoch, ['page']))
-    await bench.run(rewrite(client, 'k', bench.epoch, bench.replica(0)?.lastSequence ?? 0))
-    return (await bench.read(0, 'k')) === 'rewritten' ? readsOld(bench, client) : 'it was not rewritten'
-  }),
+  schedule(
+    'an invalidation hides a value whose load lease was granted before the invalidation',
+    ['load-stamped-at-grant'],
+    LEVEL,
+    async (bench) => {
+      const client = await bench.client(0)
+      const token = await bench.run(fetchLease(client, 'k'))
+      await bench.run(invalidateTags(client, bench.epoch, ['page']))
+      await bench.run(fill(client, 'k', 'old', token ?? 0))
+      return readsOld(bench, client)
+    },
+  ),
+  schedule(
+    'an invalidated value stays invalidated after it is rewritten in another form',
+    ['rewrite-keeps-stamp'],
+    LEVEL,
+    async (bench) => {
+      const client = await withEntry(bench)
+      await bench.run(invalidateTags(client, bench.epoch, ['page']))
+      await bench.run(rewrite(client, 'k', bench.epoch, bench.replica(0)?.lastSequence ?? 0))
+      return (await bench.read(0, 'k')) === 'rewritten' ? readsOld(bench, client) : 'it was not rewritten'
+    },
+  ),
   schedule(
     'a majority read does not observe an invalidation that a failover could lose',
     ['marked-read-confirmed'],
@@ -335,8 +365,12 @@ export const INVALIDATION_STAMP_SCHEDULES: readonly Schedule[] = [
       return admin.get('page:1')
     },
   ),
-  guarded('the invalidation stamps of a caller hide only entries that the caller has permission to delete', 'mark-within-grants', async (shop, admin) => {
-    await shop.invalidateTags('layout')
-    return admin.get('page:1', { tags: 'layout' })
-  }),
+  guarded(
+    'the invalidation stamps of a caller hide only entries that the caller has permission to delete',
+    'mark-within-grants',
+    async (shop, admin) => {
+      await shop.invalidateTags('layout')
+      return admin.get('page:1', { tags: 'layout' })
+    },
+  ),
 ]

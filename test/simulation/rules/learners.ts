@@ -36,26 +36,31 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
         : `n0 is in sync and holds ${bench.digestOf(0)}, its primary ${bench.digestOf(next)}`
     },
   ),
-  schedule('a learner replaces entries whose version differs from the version on the primary', ['listed-by-version'], {}, async (bench) => {
-    const keys = Array.from({ length: 20 }, (_, i) => `k${i}`)
-    const client = await bench.client(0)
-    for (const key of keys) await bench.write(client, key, 'old', { durability: 3 })
-    bench.fail(bench.node(2))
-    for (const key of keys) await bench.write(client, key, 'new')
-    bench.commit({ kind: 'NodeJoined', node: bench.register.topology.nodes[2] as never })
-    await bench.waitFor(() => bench.record.unsettled.length === 0)
-    let hasListed = false
-    bench.network.onDelivery = (_from, _to, body) => {
-      hasListed ||= body[0] === FrameType.syncHeld
-    }
-    bench.addLearner(2)
-    await bench.time.advance(1000)
-    if (!hasListed) throw new Error('the learner has listed nothing')
-    // Treat a missing promotion as a failure. If the new replica had kept old values, its digest would never match the
-    // primary's, so it would never join the in-sync set.
-    if (!bench.inSync.includes(2)) return 'the learner was not brought up'
-    return bench.contentOf(2) === bench.contentOf(0) ? undefined : 'n2 is in sync and holds other values'
-  }),
+  schedule(
+    'a learner replaces entries whose version differs from the version on the primary',
+    ['listed-by-version'],
+    {},
+    async (bench) => {
+      const keys = Array.from({ length: 20 }, (_, i) => `k${i}`)
+      const client = await bench.client(0)
+      for (const key of keys) await bench.write(client, key, 'old', { durability: 3 })
+      bench.fail(bench.node(2))
+      for (const key of keys) await bench.write(client, key, 'new')
+      bench.commit({ kind: 'NodeJoined', node: bench.register.topology.nodes[2] as never })
+      await bench.waitFor(() => bench.record.unsettled.length === 0)
+      let hasListed = false
+      bench.network.onDelivery = (_from, _to, body) => {
+        hasListed ||= body[0] === FrameType.syncHeld
+      }
+      bench.addLearner(2)
+      await bench.time.advance(1000)
+      if (!hasListed) throw new Error('the learner has listed nothing')
+      // Treat a missing promotion as a failure. If the new replica had kept old values, its digest would never match the
+      // primary's, so it would never join the in-sync set.
+      if (!bench.inSync.includes(2)) return 'the learner was not brought up'
+      return bench.contentOf(2) === bench.contentOf(0) ? undefined : 'n2 is in sync and holds other values'
+    },
+  ),
   schedule(
     'a learner keeps no outdated value when expiry times change and the primary dies during the copy',
     ['unverified-touch-drops'],
@@ -83,54 +88,70 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
       return bench.contentOf(2) === bench.contentOf(1) ? undefined : 'n2 is in sync and holds other values'
     },
   ),
-  schedule('a learner is promoted only after it has received all entries', ['promote-only-whole'], { nodes: 4 }, async (bench) => {
-    const client = await bench.client(0)
-    for (let i = 0; i < 20; i++) await bench.write(client, `k${i}`, 'v')
-    let isCopying = false
-    const release = bench.network.hold(({ type }) => {
-      isCopying ||= type === FrameType.syncRange
-      return type === FrameType.syncRange
-    })
-    bench.addLearner(3)
-    await bench.waitFor(() => isCopying || bench.inSync.includes(3))
-    await bench.time.advance(300)
-    if (bench.inSync.includes(3)) return `n3 is in sync with ${bench.entriesOf(3)} of 20 entries`
-    release()
-    await bench.waitFor(() => bench.inSync.includes(3))
-    return bench.entriesOf(3) === 20 ? undefined : 'n3 is in sync without some entries'
-  }),
-  schedule('a partition is copied again if the learner lacks entries after the first copy', ['copy-compared'], { nodes: 4 }, async (bench) => {
-    const client = await bench.client(0)
-    for (let i = 0; i < 20; i++) await bench.write(client, `k${i}`, 'v')
-    let ends = 0
-    bench.network.hold(({ type }) => {
-      const engine = bench.node(3).plane?.engine
-      if (type !== FrameType.syncEnd || ends++ > 0) return false
-      // Remove the learner's entries just before the first copy ends, to imitate a bug in the copying.
-      for (let bucket = 0; bucket < 32; bucket++) engine?.forEachInBucket(0, bucket, (e) => engine.remove(e))
-      return false
-    })
-    bench.addLearner(3)
-    await bench.waitFor(() => bench.inSync.includes(3))
-    return bench.entriesOf(3) === 20 && ends === 2
-      ? undefined
-      : `n3 is in sync with ${bench.entriesOf(3)} entries`
-  }),
-  schedule('a delayed promotion from an earlier copy session of a learner is refused', ['learner-session'], { nodes: 4 }, async (bench) => {
-    bench.register.refuses = (transform) => transform.kind === 'LearnerPromoted'
-    bench.addLearner(3)
-    const session = bench.register.topology.epoch as Epoch
-    await bench.time.advance(200)
-    const learner = { partition: 0, partitionEpoch: bench.epoch, node: bench.positionOf(3), session }
-    bench.commit({ kind: 'LearnerDropped', learners: [learner] })
-    bench.network.cut('n0', 'n3')
-    bench.addLearner(3)
-    // Simulate a late proposal: try to add the node to the in-sync set on the basis of its first copy of the partition,
-    // which was abandoned.
-    return bench.commit({ kind: 'LearnerPromoted', learners: [learner] })
-      ? 'n3 is in sync by what it held in an earlier session'
-      : undefined
-  }),
+  schedule(
+    'a learner is promoted only after it has received all entries',
+    ['promote-only-whole'],
+    { nodes: 4 },
+    async (bench) => {
+      const client = await bench.client(0)
+      for (let i = 0; i < 20; i++) await bench.write(client, `k${i}`, 'v')
+      let isCopying = false
+      const release = bench.network.hold(({ type }) => {
+        isCopying ||= type === FrameType.syncRange
+        return type === FrameType.syncRange
+      })
+      bench.addLearner(3)
+      await bench.waitFor(() => isCopying || bench.inSync.includes(3))
+      await bench.time.advance(300)
+      if (bench.inSync.includes(3)) return `n3 is in sync with ${bench.entriesOf(3)} of 20 entries`
+      release()
+      await bench.waitFor(() => bench.inSync.includes(3))
+      return bench.entriesOf(3) === 20 ? undefined : 'n3 is in sync without some entries'
+    },
+  ),
+  schedule(
+    'a partition is copied again if the learner lacks entries after the first copy',
+    ['copy-compared'],
+    { nodes: 4 },
+    async (bench) => {
+      const client = await bench.client(0)
+      for (let i = 0; i < 20; i++) await bench.write(client, `k${i}`, 'v')
+      let ends = 0
+      bench.network.hold(({ type }) => {
+        const engine = bench.node(3).plane?.engine
+        if (type !== FrameType.syncEnd || ends++ > 0) return false
+        // Remove the learner's entries just before the first copy ends, to imitate a bug in the copying.
+        for (let bucket = 0; bucket < 32; bucket++)
+          engine?.forEachInBucket(0, bucket, (e) => engine.remove(e))
+        return false
+      })
+      bench.addLearner(3)
+      await bench.waitFor(() => bench.inSync.includes(3))
+      return bench.entriesOf(3) === 20 && ends === 2
+        ? undefined
+        : `n3 is in sync with ${bench.entriesOf(3)} entries`
+    },
+  ),
+  schedule(
+    'a delayed promotion from an earlier copy session of a learner is refused',
+    ['learner-session'],
+    { nodes: 4 },
+    async (bench) => {
+      bench.register.refuses = (transform) => transform.kind === 'LearnerPromoted'
+      bench.addLearner(3)
+      const session = bench.register.topology.epoch as Epoch
+      await bench.time.advance(200)
+      const learner = { partition: 0, partitionEpoch: bench.epoch, node: bench.positionOf(3), session }
+      bench.commit({ kind: 'LearnerDropped', learners: [learner] })
+      bench.network.cut('n0', 'n3')
+      bench.addLearner(3)
+      // Simulate a late proposal: try to add the node to the in-sync set on the basis of its first copy of the partition,
+      // which was abandoned.
+      return bench.commit({ kind: 'LearnerPromoted', learners: [learner] })
+        ? 'n3 is in sync by what it held in an earlier session'
+        : undefined
+    },
+  ),
   schedule(
     'a lost partition is not recovered from the incomplete copy on a learner',
     ['recovered-whole'],

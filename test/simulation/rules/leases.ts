@@ -72,42 +72,57 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
       return bench.overlaps(1, 0, 1500)
     },
   ),
-  schedule('a lease is timed from when the primary sent its frame, not from the acknowledgement', ['lease-from-send'], { replicas: 2 }, async (bench) => {
-    bench.network.delay('n1', 'n0', 600)
-    await bench.time.advance(2000)
-    // Cut the two directions 590 ms apart. The last acknowledgements then still arrive, 600 ms after they were sent,
-    // but later frames do not.
-    bench.network.cut('n0', 'n1')
-    await bench.time.advance(590)
-    bench.network.cut('n1', 'n0')
-    bench.holdDead(0)
-    return bench.overlaps(1, 0, 2500)
-  }),
-  schedule('leases do not overlap when clocks drift by up to 5 %', ['lease-ends-early'], { replicas: 2 }, async (bench) => {
-    bench.hosts[0]?.setClockRate(0.955)
-    bench.hosts[1]?.setClockRate(1.045)
-    await bench.time.advance(423)
-    bench.cut(0, 1)
-    bench.holdDead(0)
-    return bench.overlaps(1, 0, 1500)
-  }),
+  schedule(
+    'a lease is timed from when the primary sent its frame, not from the acknowledgement',
+    ['lease-from-send'],
+    { replicas: 2 },
+    async (bench) => {
+      bench.network.delay('n1', 'n0', 600)
+      await bench.time.advance(2000)
+      // Cut the two directions 590 ms apart. The last acknowledgements then still arrive, 600 ms after they were sent,
+      // but later frames do not.
+      bench.network.cut('n0', 'n1')
+      await bench.time.advance(590)
+      bench.network.cut('n1', 'n0')
+      bench.holdDead(0)
+      return bench.overlaps(1, 0, 2500)
+    },
+  ),
+  schedule(
+    'leases do not overlap when clocks drift by up to 5 %',
+    ['lease-ends-early'],
+    { replicas: 2 },
+    async (bench) => {
+      bench.hosts[0]?.setClockRate(0.955)
+      bench.hosts[1]?.setClockRate(1.045)
+      await bench.time.advance(423)
+      bench.cut(0, 1)
+      bench.holdDead(0)
+      return bench.overlaps(1, 0, 1500)
+    },
+  ),
   schedule(
     'a primary without followers needs a lease from the voters, and recovery waits for that lease to expire',
     ['lone-primary-needs-voters', 'recovered-waits'],
     { replicas: 1 },
     startsOver,
   ),
-  schedule('a linearizable read waits until a quorum holds the pending write', ['read-waits-for-commit'], {}, async (bench) => {
-    const client = await bench.client(0)
-    await bench.write(client, 'k', 'v', { durability: 3 })
-    await bench.time.advance(600)
-    bench.network.cut('n0', 'n1')
-    bench.network.cut('n0', 'n2')
-    await bench.run(client.delete('k', { durability: 1 }))
-    // Check a lease-based read, which only the rule under test can delay. The other kind of linearizable read contacts
-    // the followers, which would usually commit the pending write and so hide the bug.
-    return bench.answersAtOnce(0) ? `${UNANSWERABLE} with what no quorum holds` : undefined
-  }),
+  schedule(
+    'a linearizable read waits until a quorum holds the pending write',
+    ['read-waits-for-commit'],
+    {},
+    async (bench) => {
+      const client = await bench.client(0)
+      await bench.write(client, 'k', 'v', { durability: 3 })
+      await bench.time.advance(600)
+      bench.network.cut('n0', 'n1')
+      bench.network.cut('n0', 'n2')
+      await bench.run(client.delete('k', { durability: 1 }))
+      // Check a lease-based read, which only the rule under test can delay. The other kind of linearizable read contacts
+      // the followers, which would usually commit the pending write and so hide the bug.
+      return bench.answersAtOnce(0) ? `${UNANSWERABLE} with what no quorum holds` : undefined
+    },
+  ),
   schedule(
     'a primary without a lease answers a read only after a new confirmation from a quorum',
     ['confirm-after-arrival', 'read-under-lease'],

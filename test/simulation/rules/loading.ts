@@ -41,11 +41,16 @@ async function storesOld(
 }
 
 export const LOADING_SCHEDULES: readonly Schedule[] = [
-  schedule('the lease to load an entry is granted to one client at a time', ['one-load-at-a-time'], LEVEL, async (bench) => {
-    await granted(bench, await bench.client(0), 'k')
-    const second = await bench.run(fetchLease(await bench.client(0), 'k'))
-    return second === undefined ? undefined : 'two clients load the same entry'
-  }),
+  schedule(
+    'the lease to load an entry is granted to one client at a time',
+    ['one-load-at-a-time'],
+    LEVEL,
+    async (bench) => {
+      await granted(bench, await bench.client(0), 'k')
+      const second = await bench.run(fetchLease(await bench.client(0), 'k'))
+      return second === undefined ? undefined : 'two clients load the same entry'
+    },
+  ),
   schedule(
     'a value loaded before a delete is not stored after it',
     ['write-ends-load', 'load-needs-token'],

@@ -159,32 +159,42 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
       return bench.time.monotonicMs() < heldMs ? TWO : undefined
     },
   ),
-  schedule('releasing an expired lock does not release the lock of the next holder', ['lock-names-grant'], LEVEL, async (bench) => {
-    const client = await bench.client(0)
-    const late = await taken(bench, client, { attempt: 1, ttlMs: 500 })
-    await bench.time.advance(600)
-    await taken(bench, client, { attempt: 2 })
-    await bench.run(releaseLock(client, 'k', 1, late))
-    const third = await bench.run(takeLock(client, 'k', { attempt: 3 }))
-    return third === undefined ? undefined : TWO
-  }),
-  schedule('a client that repeats a lock request keeps its place in the queue', ['lock-keeps-place'], LEVEL, async (bench) => {
-    const client = await bench.client(0)
-    await taken(bench, client, { attempt: 1 })
-    const order: number[] = []
-    const ask = (attempt: number): void => {
-      void requestLock(client, 'k', { attempt, waitMs: 5000, timeoutMs: 10_000 }).then(({ status }) => {
-        if (status === 0) order.push(attempt)
-      })
-    }
-    for (const attempt of [2, 3, 2]) {
-      ask(attempt)
-      await bench.time.advance(20)
-    }
-    await bench.run(releaseLock(client, 'k', 1))
-    await bench.time.advance(100)
-    return order[0] === 2 ? undefined : `the lock went to ${order[0]}, who asked later`
-  }),
+  schedule(
+    'releasing an expired lock does not release the lock of the next holder',
+    ['lock-names-grant'],
+    LEVEL,
+    async (bench) => {
+      const client = await bench.client(0)
+      const late = await taken(bench, client, { attempt: 1, ttlMs: 500 })
+      await bench.time.advance(600)
+      await taken(bench, client, { attempt: 2 })
+      await bench.run(releaseLock(client, 'k', 1, late))
+      const third = await bench.run(takeLock(client, 'k', { attempt: 3 }))
+      return third === undefined ? undefined : TWO
+    },
+  ),
+  schedule(
+    'a client that repeats a lock request keeps its place in the queue',
+    ['lock-keeps-place'],
+    LEVEL,
+    async (bench) => {
+      const client = await bench.client(0)
+      await taken(bench, client, { attempt: 1 })
+      const order: number[] = []
+      const ask = (attempt: number): void => {
+        void requestLock(client, 'k', { attempt, waitMs: 5000, timeoutMs: 10_000 }).then(({ status }) => {
+          if (status === 0) order.push(attempt)
+        })
+      }
+      for (const attempt of [2, 3, 2]) {
+        ask(attempt)
+        await bench.time.advance(20)
+      }
+      await bench.run(releaseLock(client, 'k', 1))
+      await bench.time.advance(100)
+      return order[0] === 2 ? undefined : `the lock went to ${order[0]}, who asked later`
+    },
+  ),
   clients(
     'a client times a lock from its request, so a delayed grant does not extend the lock',
     ['lock-from-send'],
@@ -218,16 +228,20 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
       return isUsed && !next.signal.aborted ? TWO : undefined
     },
   ),
-  clients('an aborted lock request does not leave the lock held', ['lock-unwanted-released'], async (cluster, one, other) => {
-    const lock = await cluster.run(other.lock('k'))
-    const abort = new AbortController()
-    const given = one.lock('k', { signal: abort.signal }).catch(() => {})
-    await cluster.time.advance(100)
-    abort.abort()
-    await cluster.run(given)
-    await cluster.run(lock.release())
-    const beganMs = cluster.time.monotonicMs()
-    await cluster.run(other.lock('k', { waitTimeout: 20_000 }))
-    return cluster.time.monotonicMs() - beganMs < 1000 ? undefined : 'nobody has the lock for seconds'
-  }),
+  clients(
+    'an aborted lock request does not leave the lock held',
+    ['lock-unwanted-released'],
+    async (cluster, one, other) => {
+      const lock = await cluster.run(other.lock('k'))
+      const abort = new AbortController()
+      const given = one.lock('k', { signal: abort.signal }).catch(() => {})
+      await cluster.time.advance(100)
+      abort.abort()
+      await cluster.run(given)
+      await cluster.run(lock.release())
+      const beganMs = cluster.time.monotonicMs()
+      await cluster.run(other.lock('k', { waitTimeout: 20_000 }))
+      return cluster.time.monotonicMs() - beganMs < 1000 ? undefined : 'nobody has the lock for seconds'
+    },
+  ),
 ]

@@ -170,31 +170,46 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
       return harm(cache.peek('k'))
     },
   ),
-  near('a write waits until coherent near caches have dropped the old value', ['coherent-told'], {}, async (bench) => {
-    const { cluster, cached, others } = await coherent(bench)
-    cluster.network.delay(primaryOf(cluster).nodeId, 'app', 300)
-    await cluster.run(others.set('k', 'new'))
-    return harm(cached.peek('k'))
-  }),
-  near('a read returns a new value only after coherent near caches have dropped the old value', ['coherent-shown-when-told'], {}, async (bench) => {
-    const { cluster, cached, others } = await coherent(bench)
-    cluster.network.delay(primaryOf(cluster).nodeId, 'app', 300)
-    void others.set('k', 'new')
-    for (let i = 0; i < 200; i++) {
-      const read = await cluster.run(others.get('k'))
-      if (read === 'new') return harm(cached.peek('k'))
-      await cluster.time.advance(5)
-    }
-    return 'the new value is not shown'
-  }),
-  near('a write waits until coherent near caches have learned of earlier writes to the same key', ['coherent-in-order'], {}, async (bench) => {
-    const { cluster, cached, others } = await coherent(bench)
-    cluster.network.delay(primaryOf(cluster).nodeId, 'app', 300)
-    void others.set('k', 'newer')
-    await cluster.time.advance(20)
-    await cluster.run(others.set('k', 'newest'))
-    return harm(cached.peek('k'))
-  }),
+  near(
+    'a write waits until coherent near caches have dropped the old value',
+    ['coherent-told'],
+    {},
+    async (bench) => {
+      const { cluster, cached, others } = await coherent(bench)
+      cluster.network.delay(primaryOf(cluster).nodeId, 'app', 300)
+      await cluster.run(others.set('k', 'new'))
+      return harm(cached.peek('k'))
+    },
+  ),
+  near(
+    'a read returns a new value only after coherent near caches have dropped the old value',
+    ['coherent-shown-when-told'],
+    {},
+    async (bench) => {
+      const { cluster, cached, others } = await coherent(bench)
+      cluster.network.delay(primaryOf(cluster).nodeId, 'app', 300)
+      void others.set('k', 'new')
+      for (let i = 0; i < 200; i++) {
+        const read = await cluster.run(others.get('k'))
+        if (read === 'new') return harm(cached.peek('k'))
+        await cluster.time.advance(5)
+      }
+      return 'the new value is not shown'
+    },
+  ),
+  near(
+    'a write waits until coherent near caches have learned of earlier writes to the same key',
+    ['coherent-in-order'],
+    {},
+    async (bench) => {
+      const { cluster, cached, others } = await coherent(bench)
+      cluster.network.delay(primaryOf(cluster).nodeId, 'app', 300)
+      void others.set('k', 'newer')
+      await cluster.time.advance(20)
+      await cluster.run(others.set('k', 'newest'))
+      return harm(cached.peek('k'))
+    },
+  ),
   near(
     'a new primary waits until the near cache leases granted by the old primary have expired',
     ['coherent-takeover-waits'],
@@ -275,13 +290,18 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
       return read === 'new' ? harm(cached.peek('k')) : 'the write is lost'
     },
   ),
-  near('a handover does not wait for near cache leases to expire', ['coherent-move-drops'], {}, async (bench) => {
-    const { cluster, cached, others } = await coherent(bench)
-    const startMs = cluster.time.monotonicMs()
-    handOver(cluster)
-    await cluster.run(others.set('k', 'new'))
-    return cluster.time.monotonicMs() - startMs > 400 ? 'writes stall' : harm(cached.peek('k'))
-  }),
+  near(
+    'a handover does not wait for near cache leases to expire',
+    ['coherent-move-drops'],
+    {},
+    async (bench) => {
+      const { cluster, cached, others } = await coherent(bench)
+      const startMs = cluster.time.monotonicMs()
+      handOver(cluster)
+      await cluster.run(others.set('k', 'new'))
+      return cluster.time.monotonicMs() - startMs > 400 ? 'writes stall' : harm(cached.peek('k'))
+    },
+  ),
 ]
 
 /**

@@ -49,8 +49,11 @@ function loseAnswers(cluster: TestCluster): void {
 }
 
 export const ORDER_SCHEDULES: readonly Schedule[] = [
-  order('a delete does not overtake an earlier write of a large value', ['calls-keep-order'], undefined, (_, cache) =>
-    Promise.all([cache.set('k', 'x'.repeat(1_100_000)), cache.delete('k')]),
+  order(
+    'a delete does not overtake an earlier write of a large value',
+    ['calls-keep-order'],
+    undefined,
+    (_, cache) => Promise.all([cache.set('k', 'x'.repeat(1_100_000)), cache.delete('k')]),
   ),
   order(
     'the retry of a delete that found no entry does not remove a value written later',

@@ -48,13 +48,18 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
       return isReplaced(bench)
     },
   ),
-  schedule('a single cut link does not cause the primary to be replaced', ['silence-of-majority'], LEVEL, async (bench) => {
-    await bench.time.advance(600)
-    keepMembers(bench)
-    bench.cut(0, 1)
-    await bench.time.advance(2500)
-    return staysPrimary(bench)
-  }),
+  schedule(
+    'a single cut link does not cause the primary to be replaced',
+    ['silence-of-majority'],
+    LEVEL,
+    async (bench) => {
+      await bench.time.advance(600)
+      keepMembers(bench)
+      bench.cut(0, 1)
+      await bench.time.advance(2500)
+      return staysPrimary(bench)
+    },
+  ),
   schedule(
     'a follower that stalled reads its pending frames before it reports the primary as unresponsive',
     ['silence-after-reading'],
@@ -74,17 +79,22 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
       return staysPrimary(bench)
     },
   ),
-  schedule('a delayed report that the primary is unresponsive does not replace a recovered primary', ['silence-latest-question'], LEVEL, async (bench) => {
-    await bench.time.advance(600)
-    keepMembers(bench)
-    bench.cut(0, 1)
-    hang(bench, 0)
-    bench.network.delay('n2', 'n1', 800)
-    await bench.time.advance(1300)
-    bench.hosts[0]?.resume()
-    await bench.time.advance(2000)
-    return staysPrimary(bench)
-  }),
+  schedule(
+    'a delayed report that the primary is unresponsive does not replace a recovered primary',
+    ['silence-latest-question'],
+    LEVEL,
+    async (bench) => {
+      await bench.time.advance(600)
+      keepMembers(bench)
+      bench.cut(0, 1)
+      hang(bench, 0)
+      bench.network.delay('n2', 'n1', 800)
+      await bench.time.advance(1300)
+      bench.hosts[0]?.resume()
+      await bench.time.advance(2000)
+      return staysPrimary(bench)
+    },
+  ),
   schedule(
     'a replaced primary soon stops answering reads and writes',
     ['weak-reads-in-touch'],

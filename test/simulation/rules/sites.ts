@@ -94,28 +94,38 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       return checkSitesHold(bench, undefined, eu, us)
     },
   ),
-  siteSchedule('a duplicate message from another site has no effect', ['site-skips-repeats'], {}, async (bench) => {
-    const { eu, us, run, settle } = bench
-    await run(eu.cache.set('k', 1))
-    await settle()
-    const earlier = [...eu.sent]
-    await run(eu.cache.delete('k'))
-    await settle()
-    for (const send of earlier) await run(send())
-    return checkSitesHold(bench, undefined, eu, us)
-  }),
-  siteSchedule('a delete from another site keeps a running load from storing its value', ['site-import-ends-loads'], {}, async (bench) => {
-    const { eu, us, run, settle } = bench
-    await run(
-      us.cache.getOrSet('k', async () => {
-        await eu.cache.delete('k')
-        await new Promise<void>((resolve) => eu.cluster.time.after(500, resolve))
-        return 'old'
-      }),
-    )
-    await settle()
-    return checkSitesHold(bench, undefined, eu, us)
-  }),
+  siteSchedule(
+    'a duplicate message from another site has no effect',
+    ['site-skips-repeats'],
+    {},
+    async (bench) => {
+      const { eu, us, run, settle } = bench
+      await run(eu.cache.set('k', 1))
+      await settle()
+      const earlier = [...eu.sent]
+      await run(eu.cache.delete('k'))
+      await settle()
+      for (const send of earlier) await run(send())
+      return checkSitesHold(bench, undefined, eu, us)
+    },
+  ),
+  siteSchedule(
+    'a delete from another site keeps a running load from storing its value',
+    ['site-import-ends-loads'],
+    {},
+    async (bench) => {
+      const { eu, us, run, settle } = bench
+      await run(
+        us.cache.getOrSet('k', async () => {
+          await eu.cache.delete('k')
+          await new Promise<void>((resolve) => eu.cluster.time.after(500, resolve))
+          return 'old'
+        }),
+      )
+      await settle()
+      return checkSitesHold(bench, undefined, eu, us)
+    },
+  ),
   siteSchedule(
     'a delayed set does not overwrite a value that another site loaded after receiving that set',
     ['site-successor-wins'],
@@ -242,18 +252,23 @@ export const SITE_SCHEDULES: readonly Schedule[] = [
       return harm ?? checkSitesHold(bench, 'new', eu, us)
     },
   ),
-  siteSchedule('a conflict between two sites raises the conflict event in only one site', ['site-one-resolver'], {}, async (bench) => {
-    const { eu, us, settle } = bench
-    let raised = 0
-    for (const { sync } of [eu, us]) sync.on('conflict', () => raised++)
-    await whileLinksAreCut(
-      bench,
-      () => eu.cache.set('k', 1),
-      () => us.cache.set('k', 2),
-    )
-    await settle()
-    return raised === 1 ? undefined : `${raised} conflicts`
-  }),
+  siteSchedule(
+    'a conflict between two sites raises the conflict event in only one site',
+    ['site-one-resolver'],
+    {},
+    async (bench) => {
+      const { eu, us, settle } = bench
+      let raised = 0
+      for (const { sync } of [eu, us]) sync.on('conflict', () => raised++)
+      await whileLinksAreCut(
+        bench,
+        () => eu.cache.set('k', 1),
+        () => us.cache.set('k', 2),
+      )
+      await settle()
+      return raised === 1 ? undefined : `${raised} conflicts`
+    },
+  ),
   siteSchedule(
     'a tag invalidation wins over a set from a site that had not received the invalidation',
     ['site-tags-bar-values'],

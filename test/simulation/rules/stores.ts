@@ -282,6 +282,16 @@ export const STORE_SCHEDULES: readonly Schedule[] = [
       return reads('new')
     },
   ),
-  tableSchedule('writes to different columns of a row are merged', 'amend-adds-up', { a: 'new' }, { a: 'new', b: 'new' }),
-  tableSchedule('a write to one column of a deleted row does not restore the other columns', 'deletion-first', undefined, { a: null, b: 'new' }),
+  tableSchedule(
+    'writes to different columns of a row are merged',
+    'amend-adds-up',
+    { a: 'new' },
+    { a: 'new', b: 'new' },
+  ),
+  tableSchedule(
+    'a write to one column of a deleted row does not restore the other columns',
+    'deletion-first',
+    undefined,
+    { a: null, b: 'new' },
+  ),
 ]

@@ -48,15 +48,20 @@ export const TAG_SCHEDULES: readonly Schedule[] = [
       return checkAllHidden(bench, await bench.client(next), keys)
     },
   ),
-  schedule('invalidated entries stay hidden until they are removed', ['hidden-until-removed'], LEVEL, async (bench) => {
-    const client = await bench.client(0)
-    const keys = await store(bench, client, 't')
-    const first = invalidate(client, ['t'])
-    const second = invalidate(client, ['u'])
-    const harm = await checkAllHidden(bench, client, keys)
-    await bench.run(Promise.all([first, second]))
-    return harm
-  }),
+  schedule(
+    'invalidated entries stay hidden until they are removed',
+    ['hidden-until-removed'],
+    LEVEL,
+    async (bench) => {
+      const client = await bench.client(0)
+      const keys = await store(bench, client, 't')
+      const first = invalidate(client, ['t'])
+      const second = invalidate(client, ['u'])
+      const harm = await checkAllHidden(bench, client, keys)
+      await bench.run(Promise.all([first, second]))
+      return harm
+    },
+  ),
   schedule(
     'a learner learns which tags were invalidated',
     ['copy-has-invalidations'],

@@ -29,13 +29,18 @@ export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
       return bench.serves(1) ? 'n1 serves without the acknowledged write' : undefined
     },
   ),
-  schedule('a new primary adopts the longest log among the replicas', ['takeover-longest-log'], {}, async (bench) => {
-    await successorLacksWrite(bench)
-    const next = bench.primaryOf()
-    await bench.waitFor(() => bench.serves(next))
-    const found = await bench.read(next, 'k')
-    return found === 'v' ? undefined : `the acknowledged write is gone: ${found}`
-  }),
+  schedule(
+    'a new primary adopts the longest log among the replicas',
+    ['takeover-longest-log'],
+    {},
+    async (bench) => {
+      await successorLacksWrite(bench)
+      const next = bench.primaryOf()
+      await bench.waitFor(() => bench.serves(next))
+      const found = await bench.read(next, 'k')
+      return found === 'v' ? undefined : `the acknowledged write is gone: ${found}`
+    },
+  ),
   schedule(
     'a follower that has answered a new primary ignores the old primary',
     ['adopt-before-answer'],
@@ -51,28 +56,33 @@ export const TAKEOVER_SCHEDULES: readonly Schedule[] = [
         : undefined
     },
   ),
-  schedule('a follower refuses a log record from an older epoch', ['backup-epoch-fence'], {}, async (bench) => {
-    const client = await bench.client(0)
-    await bench.write(client, 'k', 'v', { durability: 3 })
-    await bench.time.advance(300)
-    // Delay the records from machine 0 to machine 2, so that they arrive after machine 1 has taken over and machine 2
-    // has become its follower.
-    bench.cut(0, 1)
-    bench.network.delay('n0', 'n2', 2500)
-    for (const value of ['x', 'y', 'z']) void client.set('k', text(value), { timeoutMs: 5000 })
-    await bench.time.advance(20)
-    bench.holdDead(0)
-    bench.moveTo(1)
-    await bench.waitFor(() => bench.serves(1))
-    await bench.time.advance(3000)
-    const next = await bench.client(1)
-    if (!(await bench.write(next, 'k', 'w'))) return undefined
-    bench.crash(0)
-    bench.die(1)
-    await bench.waitFor(() => bench.serves(2))
-    const found = await bench.read(2, 'k')
-    return found === 'w' ? undefined : `the acknowledged write is gone: ${found}`
-  }),
+  schedule(
+    'a follower refuses a log record from an older epoch',
+    ['backup-epoch-fence'],
+    {},
+    async (bench) => {
+      const client = await bench.client(0)
+      await bench.write(client, 'k', 'v', { durability: 3 })
+      await bench.time.advance(300)
+      // Delay the records from machine 0 to machine 2, so that they arrive after machine 1 has taken over and machine 2
+      // has become its follower.
+      bench.cut(0, 1)
+      bench.network.delay('n0', 'n2', 2500)
+      for (const value of ['x', 'y', 'z']) void client.set('k', text(value), { timeoutMs: 5000 })
+      await bench.time.advance(20)
+      bench.holdDead(0)
+      bench.moveTo(1)
+      await bench.waitFor(() => bench.serves(1))
+      await bench.time.advance(3000)
+      const next = await bench.client(1)
+      if (!(await bench.write(next, 'k', 'w'))) return undefined
+      bench.crash(0)
+      bench.die(1)
+      await bench.waitFor(() => bench.serves(2))
+      const found = await bench.read(2, 'k')
+      return found === 'w' ? undefined : `the acknowledged write is gone: ${found}`
+    },
+  ),
   schedule('an applied write is not reported as refused', ['applied-is-unknown'], {}, async (bench) => {
     const client = await bench.client(0)
     bench.cut(0, 1)

@@ -124,12 +124,15 @@ describe('the checker of the steady simulation', () => {
     ['the key "busy" has too many writes', 0],
     ['the node did not answer in time', 1],
     ['the key "busy" was not written: check the cluster', 1],
-  ])('requires an overload error to name the busy key and not to blame the cluster: "%s"', (message, violationCount) => {
-    const record = new CallRecord({ name: 'set', boundMs: 1, roundTripMs: 1, overloadedKeys: ['busy'] })
-    record.begin()
-    record.fail('busy', 2000, new CacheError('TIMEOUT', message))
-    expect(record.violations()).toHaveLength(violationCount)
-  })
+  ])(
+    'requires an overload error to name the busy key and not to blame the cluster: "%s"',
+    (message, violationCount) => {
+      const record = new CallRecord({ name: 'set', boundMs: 1, roundTripMs: 1, overloadedKeys: ['busy'] })
+      record.begin()
+      record.fail('busy', 2000, new CacheError('TIMEOUT', message))
+      expect(record.violations()).toHaveLength(violationCount)
+    },
+  )
 
   it.each([
     [9, ['set', 'getAndDelete'], 65_537],

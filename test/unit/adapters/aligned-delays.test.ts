@@ -8,9 +8,12 @@ it.each([
   ['with a longer period', 10_003, 1000, 997],
   ['with a short delay, which stays', 10_240, 100, 100],
   ['with a delay that ends before the next moment, which stays', 10_010, 200, 200],
-])('alignedTo computes the delay of a timer that is aligned to the wall clock (timer set %s)', (_, wallMs, delayMs, alignedMs) => {
-  expect(alignedTo(wallMs, delayMs)).toBe(alignedMs)
-})
+])(
+  'alignedTo computes the delay of a timer that is aligned to the wall clock (timer set %s)',
+  (_, wallMs, delayMs, alignedMs) => {
+    expect(alignedTo(wallMs, delayMs)).toBe(alignedMs)
+  },
+)
 
 it('aligning a periodic timer delays it by at most 5 ms, and never makes it fire twice for one period', () => {
   for (let wallMs = 0; wallMs < 500; wallMs++) {

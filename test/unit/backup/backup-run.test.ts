@@ -131,14 +131,20 @@ describe('a backup of a cluster', () => {
     await expect(world.time.until(run, 60_000)).rejects.toMatchObject({ code: 'ABORTED' })
     expect(await states(world)).toEqual({ one: 'incomplete' })
     const before = [...world.store.objects.keys()].filter((name) => name.endsWith('.data'))
-    await expect(world.create()).rejects.toMatchObject({ code: 'INVALID_ARGUMENT', message: expect.stringMatching(/--resume/) })
+    await expect(world.create()).rejects.toMatchObject({
+      code: 'INVALID_ARGUMENT',
+      message: expect.stringMatching(/--resume/),
+    })
     const manifest = await world.create({ resume: true })
     const used = manifest.parts.map(({ name }) => `one/parts/${name}.data`)
     expect(used).toEqual(expect.arrayContaining(before))
     expect((await world.verify()).isGood).toBe(true)
     // Resuming a complete backup changes nothing.
     expect(await world.create({ resume: true })).toEqual(manifest)
-    await expect(world.create()).rejects.toMatchObject({ code: 'INVALID_ARGUMENT', message: expect.stringMatching(/already/) })
+    await expect(world.create()).rejects.toMatchObject({
+      code: 'INVALID_ARGUMENT',
+      message: expect.stringMatching(/already/),
+    })
   })
 
   it.each(

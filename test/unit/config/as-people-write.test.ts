@@ -174,14 +174,17 @@ describe('suspicious configuration values', () => {
     ])
   })
 
-  it.each(['0.0.0.0', '[::]'])('the wildcard address %s causes a warning in a single-node cluster', (host) => {
-    expect(parse(`insecure: true\nnodes: [{ id: a, address: '${host}:7401' }]`).warnings).toEqual([
-      expect.stringContaining('insecure is true, and nodes listen on non-loopback addresses'),
-      expect.stringContaining(
-        'the node advertises this address, but clients on other machines cannot connect to it',
-      ),
-    ])
-  })
+  it.each(['0.0.0.0', '[::]'])(
+    'the wildcard address %s causes a warning in a single-node cluster',
+    (host) => {
+      expect(parse(`insecure: true\nnodes: [{ id: a, address: '${host}:7401' }]`).warnings).toEqual([
+        expect.stringContaining('insecure is true, and nodes listen on non-loopback addresses'),
+        expect.stringContaining(
+          'the node advertises this address, but clients on other machines cannot connect to it',
+        ),
+      ])
+    },
+  )
 
   it.each(['0.0.0.0', '[::]'])(
     'the wildcard address %s is refused in a cluster with several nodes',

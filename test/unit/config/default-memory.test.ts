@@ -21,25 +21,25 @@ describe('the default `memory.limit`', () => {
     [128, 256, 1],
     [1024, 3200, 3],
     [640, 2048, 3],
-  ])(
-    'is %i MB on a machine with %i MB and %i nodes',
-    (limitMib, memoryMib, nodeCount) => {
-      const { memoryChoice, ...config } = read('', memoryMib, nodeCount)
-      expect(config).toEqual(read(`memory: { limit: ${limitMib}mb }`, 8192))
-      expect(memoryChoice).toEqual({ level: 'info', message: expect.stringContaining(`takes ${limitMib}mb`) })
-    },
-  )
+  ])('is %i MB on a machine with %i MB and %i nodes', (limitMib, memoryMib, nodeCount) => {
+    const { memoryChoice, ...config } = read('', memoryMib, nodeCount)
+    expect(config).toEqual(read(`memory: { limit: ${limitMib}mb }`, 8192))
+    expect(memoryChoice).toEqual({ level: 'info', message: expect.stringContaining(`takes ${limitMib}mb`) })
+  })
 
   it.each([
     [100, 1, 256],
     [400, 3, 512],
-  ])('falls back to 128 MB with a warning if a machine with %i MB is too small for %i nodes', (memoryMib, nodeCount, neededMib) => {
-    expect(read('', memoryMib, nodeCount)).toMatchObject({
-      memory: { limitBytes: 128 * MIB },
-      memoryChoice: { level: 'warn', message: expect.stringContaining(`provide at least ${neededMib}mb`) },
-      warnings: [],
-    })
-  })
+  ])(
+    'falls back to 128 MB with a warning if a machine with %i MB is too small for %i nodes',
+    (memoryMib, nodeCount, neededMib) => {
+      expect(read('', memoryMib, nodeCount)).toMatchObject({
+        memory: { limitBytes: 128 * MIB },
+        memoryChoice: { level: 'warn', message: expect.stringContaining(`provide at least ${neededMib}mb`) },
+        warnings: [],
+      })
+    },
+  )
 
   it('stays 1 GB for CLI commands and embedded nodes, even on a machine with less memory', () => {
     expect(read('', 512).memory.limitBytes).toBe(1024 * MIB)
@@ -66,7 +66,10 @@ describe('the default `memory.limit`', () => {
     },
   )
 
-  it.each([512, 8192])("an oversized `replication.backlog` is refused regardless of the machine's memory (%i MB)", (memoryMib) => {
-    expect(() => read('replication: { backlog: 513mb }', memoryMib, 1)).toThrow('more than half')
-  })
+  it.each([512, 8192])(
+    "an oversized `replication.backlog` is refused regardless of the machine's memory (%i MB)",
+    (memoryMib) => {
+      expect(() => read('replication: { backlog: 513mb }', memoryMib, 1)).toThrow('more than half')
+    },
+  )
 })

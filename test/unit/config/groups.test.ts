@@ -103,11 +103,14 @@ describe('comparing cluster.yaml with a running cluster', () => {
     ],
     [{}, { maintenance }, 'info', 'ringcache jobs apply'],
     [{}, { tls, access }, 'info', 'ringcache access allow'],
-  ])('gives advice if the file has %j but the cluster was created with %j', (file, cluster, severity, advice) => {
-    expect(differences(configOf(file), createdWith(cluster))).toEqual([
-      { severity, text: expect.stringContaining(advice) },
-    ])
-  })
+  ])(
+    'gives advice if the file has %j but the cluster was created with %j',
+    (file, cluster, severity, advice) => {
+      expect(differences(configOf(file), createdWith(cluster))).toEqual([
+        { severity, text: expect.stringContaining(advice) },
+      ])
+    },
+  )
 
   it('names the edited YAML sections that need a node restart, without showing their values', () => {
     const edited = configOf({ memory: { limit: '2gb' }, replication: { factor: 2, onMajorityLoss: 'block' } })

@@ -75,73 +75,76 @@ class World {
 const partitionOf = (key: number): number => key % PARTITIONS.length
 const regionOf = (key: number): number => (key % 100 === 0 ? PINNED : REGION)
 
-describe.each(EVICTION_POLICIES)('switching between primary and follower, with the eviction policy %s', (policy) => {
-  it.each(sized([1], [1, 2, 3, 4]))(
-    'the engine counts, expires and evicts entries only where this node is the primary (seed %i)',
-    (seed) => {
-      const world = new World(policy)
-      const { engine, held } = world
-      const random = new SeededRandom(seed)
-      const below = (limit: number): number => integerBetween(random, 0, limit - 1)
-      const someTag = (): number => (below(2) === 0 ? below(3) : below(2000))
-      const put = (key: number): number =>
-        world.put(key, someTag(), below(2) * (world.nowMs + 1 + below(4000)))
-      for (let key = 0; key < KEYS; key++) put(key)
-      for (let step = 0; step < 4000; step++) {
-        const [draw, partition] = [below(1000), below(PARTITIONS.length)]
-        if (draw < 8) {
-          // A partition's clock may have a different offset each time this node becomes its primary.
-          if (!engine.isPrimary(partition)) engine.clock(partition).guess(below(200), 0)
-          engine.setPrimary(partition, !engine.isPrimary(partition))
-          assert.equal(engine.regionStats(REGION).entries, world.primaryEntries(REGION).length)
-        } else if (draw < 20) engine.buildIndexes()
-        else if (draw < 30) engine.maintain(1000)
-        else if (draw < 32) engine.setPolicy(REGION, EVICTION_POLICIES[below(4)] ?? policy)
-        else if (draw < 36) world.checkTag(partition, PINNED, below(3), engine.isPrimary(partition))
-        else if (draw < 44)
-          world.checkTag(
-            partition,
-            REGION,
-            someTag(),
-            engine.isPrimary(partition) && engine.tags.awaitIndex(partition),
-          )
-        else if (draw < 150) {
-          world.nowMs += below(10)
-          engine.expireDue(world.nowMs, 50, (e) => {
-            assert.ok(engine.isPrimary(engine.partition(e)), 'only a primary expires')
-            assert.ok(
-              engine.expiresAtMs(e) <= engine.clock(engine.partition(e)).offsetMs + world.nowMs,
-              'not early',
+describe.each(EVICTION_POLICIES)(
+  'switching between primary and follower, with the eviction policy %s',
+  (policy) => {
+    it.each(sized([1], [1, 2, 3, 4]))(
+      'the engine counts, expires and evicts entries only where this node is the primary (seed %i)',
+      (seed) => {
+        const world = new World(policy)
+        const { engine, held } = world
+        const random = new SeededRandom(seed)
+        const below = (limit: number): number => integerBetween(random, 0, limit - 1)
+        const someTag = (): number => (below(2) === 0 ? below(3) : below(2000))
+        const put = (key: number): number =>
+          world.put(key, someTag(), below(2) * (world.nowMs + 1 + below(4000)))
+        for (let key = 0; key < KEYS; key++) put(key)
+        for (let step = 0; step < 4000; step++) {
+          const [draw, partition] = [below(1000), below(PARTITIONS.length)]
+          if (draw < 8) {
+            // A partition's clock may have a different offset each time this node becomes its primary.
+            if (!engine.isPrimary(partition)) engine.clock(partition).guess(below(200), 0)
+            engine.setPrimary(partition, !engine.isPrimary(partition))
+            assert.equal(engine.regionStats(REGION).entries, world.primaryEntries(REGION).length)
+          } else if (draw < 20) engine.buildIndexes()
+          else if (draw < 30) engine.maintain(1000)
+          else if (draw < 32) engine.setPolicy(REGION, EVICTION_POLICIES[below(4)] ?? policy)
+          else if (draw < 36) world.checkTag(partition, PINNED, below(3), engine.isPrimary(partition))
+          else if (draw < 44)
+            world.checkTag(
+              partition,
+              REGION,
+              someTag(),
+              engine.isPrimary(partition) && engine.tags.awaitIndex(partition),
             )
-            world.remove(e)
-          })
-        } else if (draw < 300) {
-          const e = engine.victim(REGION)
-          if (e !== NO_ENTRY) assert.ok(engine.isPrimary(engine.partition(e)), 'only a primary evicts')
-          if (e !== NO_ENTRY) world.remove(e)
-        } else if (draw < 500) {
-          const e = 1 + below(KEYS)
-          if (held.has(e)) engine.touch(e)
-        } else if (draw < 600) world.remove(put(below(KEYS)))
-        else put(below(KEYS))
-      }
-      while (engine.buildIndexes() || engine.maintain(1000));
-      const linked = [...engine.linkedEntries(REGION)].sort((a, b) => a - b)
-      assert.deepEqual(
-        linked,
-        world.primaryEntries(REGION).sort((a, b) => a - b),
-      )
-      assert.equal(
-        engine.regionStats(REGION).bytes,
-        linked.reduce((sum, e) => sum + engine.entryBytes(e), 0),
-      )
-      assert.equal(
-        engine.stats.scheduled,
-        world.primaryEntries().filter((e) => held.get(e)?.expiresAtMs !== 0).length,
-      )
-    },
-  )
-})
+          else if (draw < 150) {
+            world.nowMs += below(10)
+            engine.expireDue(world.nowMs, 50, (e) => {
+              assert.ok(engine.isPrimary(engine.partition(e)), 'only a primary expires')
+              assert.ok(
+                engine.expiresAtMs(e) <= engine.clock(engine.partition(e)).offsetMs + world.nowMs,
+                'not early',
+              )
+              world.remove(e)
+            })
+          } else if (draw < 300) {
+            const e = engine.victim(REGION)
+            if (e !== NO_ENTRY) assert.ok(engine.isPrimary(engine.partition(e)), 'only a primary evicts')
+            if (e !== NO_ENTRY) world.remove(e)
+          } else if (draw < 500) {
+            const e = 1 + below(KEYS)
+            if (held.has(e)) engine.touch(e)
+          } else if (draw < 600) world.remove(put(below(KEYS)))
+          else put(below(KEYS))
+        }
+        while (engine.buildIndexes() || engine.maintain(1000));
+        const linked = [...engine.linkedEntries(REGION)].sort((a, b) => a - b)
+        assert.deepEqual(
+          linked,
+          world.primaryEntries(REGION).sort((a, b) => a - b),
+        )
+        assert.equal(
+          engine.regionStats(REGION).bytes,
+          linked.reduce((sum, e) => sum + engine.entryBytes(e), 0),
+        )
+        assert.equal(
+          engine.stats.scheduled,
+          world.primaryEntries().filter((e) => held.get(e)?.expiresAtMs !== 0).length,
+        )
+      },
+    )
+  },
+)
 
 describe('a large partition', () => {
   const filled = (): World => {

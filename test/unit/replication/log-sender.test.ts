@@ -327,21 +327,24 @@ describe('LogSender', () => {
   it.each([
     ['has no role', Rejection.noRole, 0, undefined],
     ['is under an older epoch', Rejection.epoch, 2, 3],
-  ])("asks for the peer's log position and resumes from there if the peer %s", (_, reason, lastSequence, epoch) => {
-    bench.start()
-    bench.append(0, 5)
-    bench.log.flush()
-    bench.reject(bench.frames().at(-1)?.number ?? 0, 0, reason, lastSequence, epoch)
-    expect(bench.member(0).state).toBe('probing')
-    bench.append(0, 5)
-    bench.append(1)
-    bench.log.flush()
-    expect(bench.sent(1)).toEqual([1])
-    expect(bench.asks).toEqual([{ partition: 0, partitionEpoch: 4, session: 0 }])
-    bench.position(0, 7)
-    expect(bench.sent(0)).toEqual([8, 9, 10])
-    expect(bench.member(0).acked).toBe(7)
-  })
+  ])(
+    "asks for the peer's log position and resumes from there if the peer %s",
+    (_, reason, lastSequence, epoch) => {
+      bench.start()
+      bench.append(0, 5)
+      bench.log.flush()
+      bench.reject(bench.frames().at(-1)?.number ?? 0, 0, reason, lastSequence, epoch)
+      expect(bench.member(0).state).toBe('probing')
+      bench.append(0, 5)
+      bench.append(1)
+      bench.log.flush()
+      expect(bench.sent(1)).toEqual([1])
+      expect(bench.asks).toEqual([{ partition: 0, partitionEpoch: 4, session: 0 }])
+      bench.position(0, 7)
+      expect(bench.sent(0)).toEqual([8, 9, 10])
+      expect(bench.member(0).acked).toBe(7)
+    },
+  )
 
   it('pauses replication to a peer that is in a later epoch until `askAgain` is called', () => {
     bench.start()

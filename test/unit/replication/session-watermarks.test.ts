@@ -51,6 +51,9 @@ it('a node keeps an idle client session for an extra grace period if a peer repo
   expect(merge(nodeAt(5000), '8000ac028001').hasGrace).toBe(true)
 })
 
-it.each(['80', '8000', '8000ac', '8000ac02'])('the truncated session report %s is refused with PROTOCOL_ERROR', (hex) => {
-  expect(() => merge(nodeAt(0), hex)).toThrow(expect.objectContaining({ code: 'PROTOCOL_ERROR' }))
-})
+it.each(['80', '8000', '8000ac', '8000ac02'])(
+  'the truncated session report %s is refused with PROTOCOL_ERROR',
+  (hex) => {
+    expect(() => merge(nodeAt(0), hex)).toThrow(expect.objectContaining({ code: 'PROTOCOL_ERROR' }))
+  },
+)

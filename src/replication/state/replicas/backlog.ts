@@ -14,10 +14,10 @@
  * that still lacks it can be marked as lagging.
  */
 
-import { unboxed } from '../../../kernel/small-integer.ts'
 import { copyBytes } from '../../../engine/record.ts'
 import type { ByteWriter } from '../../../kernel/bytes.ts'
 import { type BufferAllocator, HEAP_ALLOCATOR } from '../../../kernel/process-memory.ts'
+import { unboxed } from '../../../kernel/small-integer.ts'
 import { brokenInvariant } from '../invariant.ts'
 
 /** Memory that a record keeps alive outside the ring: the blocks of a large value. */

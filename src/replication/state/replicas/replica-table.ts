@@ -69,7 +69,8 @@ export class ReplicaTable implements ReplicaObserver {
     const { partition, role } = replica
     this.#possiblyAhead.add(replica)
     replica.isListedAsAhead = true
-    if (this.#replicas[partition] === replica) this.#isLed[partition] = role === 'primary' || role === 'taking-over'
+    if (this.#replicas[partition] === replica)
+      this.#isLed[partition] = role === 'primary' || role === 'taking-over'
   }
 
   /** The primaries with records that a member of their in-sync set may lack. */

@@ -34,15 +34,18 @@ describe('write-behind rows that the database refuses', () => {
   it.each([
     ['refuses', 'Ada'],
     ['refusesForNow', 'Eve'],
-  ] as const)('the next write of a key includes the refused fields only if the refusal was temporary (%s)', async (kind, name) => {
-    const { users, table, run, failure } = await openTable('behind')
-    table[kind] = () => true
-    await run(users.set('a', { name: 'Eve' }))
-    expect(await failure(users.flush())).toMatchObject({ code: 'INVALID_ARGUMENT', key: 'a' })
-    table[kind] = () => false
-    await run(users.set('a', { city: 'Rome' }).then(() => users.flush()))
-    expect(table.rows.get('a')).toEqual({ name, city: 'Rome', role: 'admin' })
-  })
+  ] as const)(
+    'the next write of a key includes the refused fields only if the refusal was temporary (%s)',
+    async (kind, name) => {
+      const { users, table, run, failure } = await openTable('behind')
+      table[kind] = () => true
+      await run(users.set('a', { name: 'Eve' }))
+      expect(await failure(users.flush())).toMatchObject({ code: 'INVALID_ARGUMENT', key: 'a' })
+      table[kind] = () => false
+      await run(users.set('a', { city: 'Rome' }).then(() => users.flush()))
+      expect(table.rows.get('a')).toEqual({ name, city: 'Rome', role: 'admin' })
+    },
+  )
 
   it('the next write of a key includes the refused fields, except for a field that has no column', async () => {
     const { users, table, run, failure } = await openTable('behind')
@@ -97,22 +100,25 @@ describe('writes that fail on a database lock', () => {
     ['the locked rows', (keys: string[]) => keys, 2],
     ['no row', () => undefined, 16],
     ['an empty list', () => [], 16],
-  ])('a write to a locked row stays pending while the other rows are stored (the database error names %s)', async (_, blames, callsMax) => {
-    const { users, table, run, time, errors, records } = await openTable('behind', { options })
-    table.locked.add('a')
-    table.blames = (keys) => (table.writes.length > 1000 ? 'table' : blames(keys))
-    await run(users.mset([['a', { name: 'Eve' }], ...rowsOf('good', 100)]))
-    await time.advance(1500)
-    expect(table.writes.length).toBeLessThanOrEqual(callsMax)
-    expect([table.rows.size, errors, await records('pending')]).toMatchObject([
-      101,
-      [{ keys: ['a'] }],
-      [{ key: 'a' }],
-    ])
-    table.locked.clear()
-    await time.advance(1000)
-    expect(table.rows.get('a')).toEqual({ ...ADA, name: 'Eve' })
-  })
+  ])(
+    'a write to a locked row stays pending while the other rows are stored (the database error names %s)',
+    async (_, blames, callsMax) => {
+      const { users, table, run, time, errors, records } = await openTable('behind', { options })
+      table.locked.add('a')
+      table.blames = (keys) => (table.writes.length > 1000 ? 'table' : blames(keys))
+      await run(users.mset([['a', { name: 'Eve' }], ...rowsOf('good', 100)]))
+      await time.advance(1500)
+      expect(table.writes.length).toBeLessThanOrEqual(callsMax)
+      expect([table.rows.size, errors, await records('pending')]).toMatchObject([
+        101,
+        [{ keys: ['a'] }],
+        [{ key: 'a' }],
+      ])
+      table.locked.clear()
+      await time.advance(1000)
+      expect(table.rows.get('a')).toEqual({ ...ADA, name: 'Eve' })
+    },
+  )
 
   it.each([
     [undefined, 70],

@@ -358,13 +358,10 @@ it.each<[string, string, JWTPayload]>([
     { aud: undefined as never, client_id: 'cache', token_use: 'access', 'cognito:groups': ['web'] },
   ],
   ['Entra', 'groups', { groups: [...Array.from({ length: 199 }, (_, i) => `group ${i}`), 'web'] }],
-])(
-  'the verifier reads the roles from %s tokens, and checks their audience',
-  async (_, roles, claims) => {
-    const keys = { type: 'jwksFile', path: file('provider.json', keySet(jwk(rsa.publicKey, 'a'))) } as const
-    const token = await sign(rsa.privateKey, 'RS256', { aud: 'cache', ...claims }, 'a')
-    const verifier = (audience: string) => open(keys, { audience, roles: roles.split('.') })
-    expect((await (await verifier('cache')).verify(token)).roles).toContain('web')
-    expect(await refusal(await verifier('other'), token)).toContain('claim aud')
-  },
-)
+])('the verifier reads the roles from %s tokens, and checks their audience', async (_, roles, claims) => {
+  const keys = { type: 'jwksFile', path: file('provider.json', keySet(jwk(rsa.publicKey, 'a'))) } as const
+  const token = await sign(rsa.privateKey, 'RS256', { aud: 'cache', ...claims }, 'a')
+  const verifier = (audience: string) => open(keys, { audience, roles: roles.split('.') })
+  expect((await (await verifier('cache')).verify(token)).roles).toContain('web')
+  expect(await refusal(await verifier('other'), token)).toContain('claim aud')
+})
