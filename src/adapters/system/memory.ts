@@ -23,6 +23,8 @@ const COMPILER_ROOM_BYTES = 64 * 1024 * 1024
 /** The minimum time between two trims of malloc's heaps, in normal operation and when memory is critically short. */
 const TRIM_MS = 500
 const URGENT_TRIM_MS = 20
+/** A process that uses less than half of its memory trims rarely, because each trimmed page costs a fault when it is reused. */
+const RELAXED_TRIM_MS = 10_000
 
 /**
  * The native memory that stopped nodes have left behind and that has not been garbage-collected yet. The next node to
@@ -68,7 +70,7 @@ export class SystemMemory implements ProcessMemory {
     if (bytes === undefined) return
     if (IS_NODE && bytes > this.#urgentBytes - COMPILER_ROOM_BYTES) limitCompilerQueue()
     const isUrgent = bytes > this.#urgentBytes
-    if (this.#trimIfDue(isUrgent)) bytes = residentBytes() ?? bytes
+    if (this.#trimIfDue(bytes)) bytes = residentBytes() ?? bytes
     this.#listener?.(bytes)
     // Measure the memory again before forcing an expensive garbage collection. The listener may just have released
     // enough spare memory to make the collection unnecessary.
@@ -94,11 +96,13 @@ export class SystemMemory implements ProcessMemory {
     this.sample()
   }
 
-  #trimIfDue(isUrgent: boolean): boolean {
+  #trimIfDue(bytes: number): boolean {
+    const isUrgent = bytes > this.#urgentBytes
+    const usualMs = 2 * bytes < this.#urgentBytes ? RELAXED_TRIM_MS : TRIM_MS
     const nowMs = performance.now()
     const isIdle = this.#trimmedMs > this.#busyMs + TRIM_MS && !isUrgent
     if (this.#native === undefined || isIdle) return false
-    if (nowMs - this.#trimmedMs < (isUrgent ? URGENT_TRIM_MS : TRIM_MS)) return false
+    if (nowMs - this.#trimmedMs < (isUrgent ? URGENT_TRIM_MS : usualMs)) return false
     this.#native.trim()
     this.#trimmedMs = performance.now()
     return true
