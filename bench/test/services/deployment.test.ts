@@ -48,7 +48,7 @@ it.skipIf(!hasRedis).for([[], ['--tls']])(
     expect(await runLikeForLike([...short, '--clients', '3', ...more])).toBe(0)
     const cells = JSON.parse(readFileSync(file, 'utf8')) as Cell[]
     expect(cells.map(({ row, subject }) => `${row} ${subject}`)).toEqual(
-      'set-early set-256 get-256 set-one get-one mset set get miss invalidate'
+      'set-early set-256 get-256 set-one get-one mset bulk-set bulk-mset set get miss invalidate'
         .split(' ')
         .flatMap((row) => [
           ...['ringcache', 'three Redis', 'one Redis'].map((subject) => `${row} ${subject}`),

@@ -136,8 +136,8 @@ export interface Workload {
   /** The number of busy keys for each key type that the calls use. */
   readonly keysPerType: number
   /**
-   * The call rate of all clients together, in calls per round trip. Multiply it by `keysPerType` to get the rate over
-   * all keys.
+   * The call rate of all clients together, in calls per busy key per round trip. Multiply it by `keysPerType` to get
+   * the rate over all keys.
    */
   readonly callsPerRoundTrip: number
   /** Whether calls arrive at equal intervals instead of random intervals. */
