@@ -55,6 +55,7 @@ class Bench {
       },
       replicas: {
         get: (partition: number) => replicas[partition],
+        getIfLed: (partition: number) => replicas[partition],
         led: replicas,
         time: { nowMs: () => 1e12 },
       },

@@ -65,7 +65,7 @@ describe('a CI run that is given no suite names', () => {
   it('prefers the suites whose code or tests have changed, and rotates among them', () => {
     const both = ['README.md', 'package.json', 'src/engine/engine.ts']
     expect([2, 3].map((count) => chosen(both, count)[1])).toEqual(['unit', 'installs'])
-    expect(chosen(['test/integration/nodes/kill.test.ts'])).toEqual(['core', 'short'])
+    expect(chosen(['test/integration/kill.test.ts'])).toEqual(['core', 'short'])
     expect(chosen(['test/packages/app/main.js'])).toEqual(['core', 'installs'])
     expect(chosen(['test/unit/a/x.test.ts'], 1)).toEqual(['core', 'installs'])
   })
