@@ -33,7 +33,7 @@ const pidOf = (node: string): number => Number(readFileSync(join(folder, `.ringc
 /** Runs `ringcache init`, and configures only a few partitions so that the nodes start and stop faster. */
 async function init(nodes: number): Promise<void> {
   expect((await ringcache('init', '--nodes', `${nodes}`, '--port', `${PORT}`)).code).toBe(0)
-  appendFileSync(config, 'replication: { partitions: 8 }\n')
+  writeFileSync(config, readFileSync(config, 'utf8').replace('partitions: 64', '{ partitions: 8 }'))
 }
 
 beforeEach(() => {

@@ -15,8 +15,8 @@ import { type Field, reachableTables } from './reachable-tables.ts'
  * name cache entries or records on disk.
  */
 const OUTSIDE = /^(Simulated\w+|VirtualTime|HostTask|End|Engine|CheckedStore)$/
-/** Matches the ids of nodes, processes, disks and sessions. */
-const IDS = /\bnode-\d+|\b[0-9a-f]{16,32}\b/g
+/** Matches the ids of nodes, processes, disks and sessions, but not the padded epochs in the keys of topology changes. */
+const IDS = /\bnode-\d+|(?<!register\/change\/)\b[0-9a-f]{16,32}\b/g
 const STREAMS = 'ClientSessions.#sessions'
 const BY_CLIENT_HOST = 'Shares.#byCaller'
 const BY_NODE_INDEX = [
