@@ -40,6 +40,8 @@ const REMEMBERING = [
   'DuplicateWatch.#greetings',
   'NodePhases.#stopping',
   'VoteChecks.#ballotsByNode',
+  // A former coordinator keeps this table as it was. The method that adds to it also drops the removed nodes.
+  'Absence.#histories',
 ]
 
 export function departed({ topology }: DataPlane, core: NodeCore): string[] {
