@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
 import { GrpcDialer } from '../../../src/adapters/grpc/dialer.ts'
 import { connect } from '../../../src/client/connect.ts'
-import { frame } from '../../contract/transport.contract.ts'
+import { encodeHello } from '../../../src/wire/handshake.ts'
 import { Launched, MAIN } from '../../harness/launch.ts'
 import { ObservedNode } from '../../support/clusters/observed-node.ts'
 import { ask } from '../../support/processes/commands.ts'
@@ -16,7 +16,22 @@ import { PATIENT } from '../../support/runner/patience.ts'
 const PORT = 9210
 const DROPPED = 'ringcache_log_lines_dropped_total'
 
-/** Makes the node log `lines` lines, by opening that many streams whose first frame is invalid. */
+const HELLO_FOR_ANOTHER_CLUSTER = encodeHello({
+  versionMin: 1,
+  versionMax: 1,
+  lane: 'operations',
+  session: '1'.repeat(16),
+  streamNumber: 1,
+  clusterId: 'f'.repeat(32),
+  clientName: 'test',
+  token: '',
+  timeoutMs: 1000,
+})
+
+/**
+ * Makes the node log `lines` lines, by opening that many streams that expect another cluster. Invalid frames would not
+ * do, because the node summarizes those refusals in one line.
+ */
 async function causeLogLines(address: string, lines: number): Promise<void> {
   const dialer = new GrpcDialer()
   for (let i = 0; i < lines; i += 10) {
@@ -25,7 +40,9 @@ async function causeLogLines(address: string, lines: number): Promise<void> {
       () =>
         new Promise<void>((closed) => {
           const handler = { frame(): void {}, drained(): void {}, closed: () => closed() }
-          dialer.open(address, { service: 'cache', connectTimeoutMs: 10_000 }, handler).send(frame(10, 1))
+          dialer
+            .open(address, { service: 'cache', connectTimeoutMs: 10_000 }, handler)
+            .send(HELLO_FOR_ANOTHER_CLUSTER)
         }),
     )
     await Promise.all(streams)
