@@ -11,7 +11,7 @@ import { asBuffer } from '../client/codecs/compression.ts'
 import { type Serializer, ValueMismatch } from '../client/codecs/value-format.ts'
 import { pathText } from '../client/formats/standard-schema.ts'
 import { invalidArgument } from '../kernel/errors.ts'
-import { refuseUnknown } from '../kernel/option-checks.ts'
+import { isPromise, refuseUnknown } from '../kernel/option-checks.ts'
 import { resolved } from './avro/resolution.ts'
 
 /** An Avro schema as JSON data, such as the parsed content of an `.avsc` file. */
@@ -59,7 +59,10 @@ export function avro(schema: AvroSchema, options: AvroOptions = {}): Serializer 
   writers.set(fingerprintOf(type), { type, resolve: (datum) => type.fromBuffer(datum) })
   const datumIn = (bytes: Uint8Array): Buffer => asBuffer(bytes).subarray(HEADER_BYTES)
   return {
-    encode: (value) => Buffer.concat([header, datumOf(type, plain(value))]),
+    encode(value) {
+      if (isPromise(value)) throw new ValueMismatch('the value is a promise: await it')
+      return Buffer.concat([header, datumOf(type, plain(value))])
+    },
     decode: (bytes) => plain(writerOf(writers, asBuffer(bytes)).resolve(datumIn(bytes))),
     decodeAsWritten: (bytes) => plain(writerOf(writers, asBuffer(bytes)).type.fromBuffer(datumIn(bytes))),
   }

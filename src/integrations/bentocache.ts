@@ -8,8 +8,9 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
-import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { checkType, warnOfUnknown } from '../kernel/option-checks.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
+import { checkedKey, keyList } from './key-checks.ts'
 import { clearUnder } from './key-range.ts'
 import { timeToLive } from './time-to-live.ts'
 
@@ -49,6 +50,7 @@ export class RingcacheDriver {
 
   /** Applications call `ringcacheDriver` instead of this constructor. */
   constructor(source: CacheSource, prefix = '') {
+    checkType(prefix, 'prefix', 'string')
     this.#source = source
     this.#prefix = prefix.replace(/:+$/, '')
   }
@@ -100,7 +102,7 @@ export class RingcacheDriver {
 
   async deleteMany(keys: readonly string[]): Promise<boolean> {
     const cache = await this.#source.cache()
-    await cache.mdelete(keys.map((key) => this.#key(key)))
+    await cache.mdelete(keyList(keys).map((key) => this.#key(key)))
     return true
   }
 
@@ -110,6 +112,6 @@ export class RingcacheDriver {
   }
 
   #key(key: string): string {
-    return this.#prefix === '' ? key : `${this.#prefix}:${key}`
+    return this.#prefix === '' ? key : `${this.#prefix}:${checkedKey(key)}`
   }
 }

@@ -96,6 +96,8 @@ export function cassandraStore<V = unknown>(options: CassandraStoreOptions): Cas
     return new TableStore(options, client)
   }
   if (client === undefined && Array.isArray(contactPoints) && contactPoints.length > 0 && localDataCenter) {
+    for (const one of contactPoints) checkName('cassandraStore: each of contactPoints', one)
+    checkName('cassandraStore: localDataCenter', localDataCenter)
     warnOfUnknown(
       options,
       ['contactPoints', 'localDataCenter', 'credentials', ...TABLE_OPTIONS],

@@ -12,6 +12,7 @@ import { parseSpanMs } from '../client/options/client-options.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { refuseUnknown } from '../kernel/option-checks.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption, withLongKeys } from './cache-source.ts'
+import { checkedKey } from './key-checks.ts'
 import { clearUnder } from './key-range.ts'
 
 const NAME = 'RingcacheRateLimitStore'
@@ -94,14 +95,17 @@ export class RingcacheRateLimitStore {
    */
   async get(key: string): Promise<RateLimitHits | undefined> {
     const cache = await this.#source.cache()
-    const entry = await cache.getEntry<number>(this.prefix + key, { read: 'primary', maxStaleness: 0 })
+    const entry = await cache.getEntry<number>(this.prefix + checkedKey(key), {
+      read: 'primary',
+      maxStaleness: 0,
+    })
     return entry && hitsOf(entry.value, entry.ttlRemaining)
   }
 
   /** Forgets the hits of one client. */
   async resetKey(key: string): Promise<void> {
     const cache = await this.#source.cache()
-    await cache.delete(this.prefix + key)
+    await cache.delete(this.prefix + checkedKey(key))
   }
 
   /** Deletes every key that starts with the prefix. */

@@ -19,11 +19,12 @@ import { systemClock } from '../adapters/system/clock.ts'
 import type { Cache } from '../client/cache.ts'
 import type { Entry } from '../client/operations/entry.ts'
 import { parseTtlMs } from '../client/options/client-options.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
-import { oneOf, refuseUnknown } from '../kernel/option-checks.ts'
+import { checkType, isOptionsObject, oneOf, refuseUnknown } from '../kernel/option-checks.ts'
 import type { Duration } from '../kernel/units.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
+import { checkedKey } from './key-checks.ts'
 import { clearUnder, keysUnder } from './key-range.ts'
 import {
   cookieChanged,
@@ -47,6 +48,7 @@ const DESTROYED_TTL = '1h'
  * The maximum number of attempts of a save. An attempt fails if another request has saved the same session meanwhile.
  */
 const SAVES_MAX = 1000
+const NOT_A_SESSION = 'a session must be an object with a cookie'
 
 export interface RingcacheStoreOptions {
   /** An open cache, or the options of `connect`. `close` does not close a cache that was passed in. */
@@ -104,7 +106,7 @@ export class RingcacheStore extends Store {
     const { cache, prefix = 'sess:', ttl = '1d', whenDisconnected = 'fail' } = options
     parseTtlMs(ttl)
     oneOf(whenDisconnected, 'whenDisconnected', ['fail', 'skip'])
-    this.#prefix = prefix
+    this.#prefix = String(checkedKey(prefix, 'prefix'))
     this.#ttl = ttl
     this.#source = new CacheSource(cache, 'RingcacheStore', (opened) => {
       if (whenDisconnected === 'skip') this.#followStatus(opened)
@@ -115,12 +117,12 @@ export class RingcacheStore extends Store {
   override get<S = SessionData>(sid: string, callback: (error: unknown, session?: S | null) => void): void
   override get(sid: string, callback: (error: unknown, session?: SessionData | null) => void): void
   override get(sid: string, callback: (error: unknown, session?: SessionData | null) => void): void {
-    settleCallback(this.#get(sid), callback)
+    settleCallback(() => this.#get(sid), callback)
   }
 
   /** Saves what this request has changed. Does nothing if the session was destroyed or has expired. */
   override set(sid: string, session: SessionData, callback?: Callback): void {
-    settleCallback(this.#save(sid, session), callback)
+    settleCallback(() => this.#save(sid, session), callback ?? ignore)
   }
 
   /**
@@ -128,17 +130,17 @@ export class RingcacheStore extends Store {
    * Fails with the code `ENOENT` if the session was destroyed or regenerated, or has expired.
    */
   compareAndSet(sid: string, expectedGeneration: string, session: object, callback?: Callback): void {
-    settleCallback(this.#replace(sid, expectedGeneration, session), callback)
+    settleCallback(() => this.#replace(sid, expectedGeneration, session), callback ?? ignore)
   }
 
   /** Restarts the session's time to live. Does nothing if the session was destroyed or has expired. */
   override touch(sid: string, session: SessionData, callback?: Callback): void {
-    settleCallback(this.#touch(sid, session), callback)
+    settleCallback(() => this.#touch(sid, session), callback ?? ignore)
   }
 
   /** Destroys the session permanently. Nothing can be stored under its id for an hour. */
   override destroy(sid: string, callback?: Callback): void {
-    settleCallback(this.#destroy(sid), callback)
+    settleCallback(() => this.#destroy(sid), callback ?? ignore)
   }
 
   /**
@@ -154,17 +156,17 @@ export class RingcacheStore extends Store {
 
   /** Returns all sessions at once, each with its `id`. */
   override all(callback: (error: unknown, sessions?: SessionData[]) => void): void {
-    settleCallback(this.#all(), callback)
+    settleCallback(() => this.#all(), callback)
   }
 
   /** Reads every session to count them. */
   override length(callback: (error: unknown, length?: number) => void): void {
-    settleCallback(this.#length(), callback)
+    settleCallback(() => this.#length(), callback)
   }
 
   /** Deletes all sessions. A request that is still running cannot bring its session back by saving it. */
   override clear(callback?: Callback): void {
-    settleCallback(this.#clear(), callback)
+    settleCallback(() => this.#clear(), callback ?? ignore)
   }
 
   /** Closes the cache if the store opened it. */
@@ -175,7 +177,7 @@ export class RingcacheStore extends Store {
 
   async #get(sid: string): Promise<SessionData | null> {
     const cache = await this.#source.cache()
-    const key = this.#prefix + sid
+    const key = this.#prefix + checkedKey(sid)
     const entry = await cache.getEntry(key, { read: 'primary' })
     const data = sessionOf(entry, key)
     if (entry === undefined || data === undefined) return null
@@ -185,6 +187,7 @@ export class RingcacheStore extends Store {
   }
 
   async #save(sid: string, session: SessionData): Promise<void> {
+    if (!Object(session).cookie) throw invalidArgument(NOT_A_SESSION)
     const now = membersOf(session)
     const loaded = this.#loadedOf(session)
     if (loaded === undefined) return this.#write(sid, now, undefined)
@@ -208,7 +211,7 @@ export class RingcacheStore extends Store {
 
   async #write(sid: string, now: Members, loaded: Loaded | undefined): Promise<void> {
     const cache = await this.#source.cache()
-    const key = this.#prefix + sid
+    const key = this.#prefix + checkedKey(sid)
     let stored = loaded?.stored ?? NO_MEMBERS
     let version = loaded?.version
     for (let attempt = 0; attempt < SAVES_MAX; attempt++) {
@@ -235,9 +238,10 @@ export class RingcacheStore extends Store {
   }
 
   async #replace(sid: string, generation: string, session: object): Promise<void> {
+    if (!Object(session).cookie) throw invalidArgument(NOT_A_SESSION)
     const now = membersOf(session)
     const cache = await this.#source.cache()
-    const key = this.#prefix + sid
+    const key = this.#prefix + checkedKey(sid)
     let entry = await cache.getEntry(key, { read: 'primary', maxStaleness: 0 })
     for (let attempt = 0; attempt < SAVES_MAX; attempt++) {
       const data: FastifySession | undefined = parseSession(entry?.value, key)
@@ -255,6 +259,7 @@ export class RingcacheStore extends Store {
   }
 
   async #touch(sid: string, session: SessionData): Promise<void> {
+    if (!isOptionsObject(session)) throw invalidArgument(NOT_A_SESSION)
     const now = membersOf({ cookie: session.cookie })
     const loaded = this.#loaded.get(session)
     // Save a changed cookie here, because express-session calls `touch` instead of `set` if only the cookie has
@@ -263,7 +268,7 @@ export class RingcacheStore extends Store {
     const ttl = this.#remaining(now)
     if (ttl === 'passed') return
     const cache = await this.#source.cache()
-    const key = this.#prefix + sid
+    const key = this.#prefix + checkedKey(sid)
     const [, entry] = await Promise.all([cache.expire(key, ttl), cache.getEntry(key, { read: 'primary' })])
     if (entry === undefined) return
     // The expiry that was just set is wrong if another request has destroyed the session or changed its lifetime.
@@ -275,8 +280,9 @@ export class RingcacheStore extends Store {
   }
 
   async #destroy(sid: string): Promise<void> {
+    if (Array.isArray(sid) && sid.length > 1) throw invalidArgument('destroy takes one session id')
     const cache = await this.#source.cache()
-    await cache.set(this.#prefix + sid, DESTROYED, { ttl: DESTROYED_TTL })
+    await cache.set(this.#prefix + checkedKey(sid), DESTROYED, { ttl: DESTROYED_TTL })
   }
 
   async #all(): Promise<SessionData[]> {
@@ -364,11 +370,11 @@ function tooManySaves(key: string): CacheError {
   return new CacheError('OVERLOADED', message, { key })
 }
 
-function settleCallback<T>(
-  work: Promise<T>,
-  callback: (error: unknown, result?: T) => void = () => {},
-): void {
-  void work.then(
+function ignore(): void {}
+
+function settleCallback<T>(work: () => Promise<T>, callback: (error: unknown, result?: T) => void): void {
+  checkType(callback, 'callback', 'function')
+  void work().then(
     (result) => callback(null, result),
     (error: unknown) => callback(error),
   )

@@ -9,7 +9,7 @@
  */
 
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
-import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
+import { isPromise, refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
 import type { Bus, BusConnection, BusContext } from '../sites/bus.ts'
 import { follow } from './kafka/follower.ts'
 import type { KafkaOptions } from './kafka/options.ts'
@@ -84,6 +84,8 @@ function checkOptions(options: KafkaOptions): void {
   if (typeof tls === 'object') warnOfUnknown(tls, TLS_OPTIONS, 'kafka(): tls')
   const ofMechanism =
     sasl?.mechanism === 'OAUTHBEARER' ? ['token', 'oauthBearerExtensions'] : ['username', 'password']
+  for (const name of ofMechanism)
+    if (isPromise(Object(sasl)[name])) throw invalidArgument(`sasl.${name} is a promise: await it`)
   warnOfUnknown(sasl, ['mechanism', ...ofMechanism, ...SASL_OPTIONS], 'kafka(): sasl')
 }
 

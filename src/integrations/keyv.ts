@@ -17,8 +17,10 @@
 
 import { EventEmitter } from 'node:events'
 import type { SetOptions } from '../client/options/client-options.ts'
-import { CacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import { checkType } from '../kernel/option-checks.ts'
 import { type CacheOrOptions, CacheSource } from './cache-source.ts'
+import { checkedKey, keyList } from './key-checks.ts'
 import { clearUnder, keysUnder } from './key-range.ts'
 import { timeToLive } from './time-to-live.ts'
 
@@ -66,7 +68,7 @@ export class KeyvRingcache extends EventEmitter {
   async get<T = unknown>(key: string): Promise<T | undefined> {
     try {
       const cache = await this.#source.cache()
-      return (await cache.get(this.#prefix() + key)) as T | undefined
+      return (await cache.get(this.#prefix() + checkedKey(key))) as T | undefined
     } catch (error) {
       // Emit the error under Keyv 5, which silently treats a failed read as a miss. Keyv 6 reports the error itself.
       if (!this.#underKeyv6 && this.listenerCount('error') > 0) this.emit('error', error)
@@ -86,32 +88,34 @@ export class KeyvRingcache extends EventEmitter {
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
     const cache = await this.#source.cache()
     const life = timeToLive(ttl)
-    if (life === 'passed') await cache.delete(this.#prefix() + key)
-    else await cache.set(this.#prefix() + key, value, { ttl: life })
+    if (life === 'passed') await cache.delete(this.#prefix() + checkedKey(key))
+    else await cache.set(this.#prefix() + checkedKey(key), value, { ttl: life })
     return true
   }
 
   /** Returns whether each entry was stored. The first failure is emitted as `error`. */
   async setMany(entries: readonly KeyvRingcacheEntry[]): Promise<boolean[]> {
+    if (!Array.isArray(entries) || !entries.every((entry) => 'key' in Object(entry)))
+      throw invalidArgument('setMany takes [{ key, value, ttl }, …]')
     const cache = await this.#source.cache()
     const prefix = this.#prefix()
     const writes: [string, unknown, SetOptions][] = []
     const passed: string[] = []
     for (const { key, value, ttl } of entries) {
       const life = timeToLive(ttl)
-      if (life === 'passed') passed.push(prefix + key)
-      else writes.push([prefix + key, value, { ttl: life }])
+      if (life === 'passed') passed.push(prefix + checkedKey(key))
+      else writes.push([prefix + checkedKey(key), value, { ttl: life }])
     }
     const [outcomes] = await Promise.all([cache.mset(writes), cache.mdelete(passed)])
     const failure = [...outcomes.values()].find((outcome) => outcome instanceof CacheError)
     if (failure !== undefined && this.listenerCount('error') > 0) this.emit('error', failure)
-    return entries.map(({ key }) => !(outcomes.get(prefix + key) instanceof CacheError))
+    return entries.map(({ key }) => !(outcomes.get(prefix + checkedKey(key)) instanceof CacheError))
   }
 
   /** Deletes the key, and returns whether it existed. */
   async delete(key: string): Promise<boolean> {
     const cache = await this.#source.cache()
-    return cache.delete(this.#prefix() + key)
+    return cache.delete(this.#prefix() + checkedKey(key))
   }
 
   /**
@@ -125,7 +129,7 @@ export class KeyvRingcache extends EventEmitter {
 
   async has(key: string): Promise<boolean> {
     const cache = await this.#source.cache()
-    return cache.has(this.#prefix() + key)
+    return cache.has(this.#prefix() + checkedKey(key))
   }
 
   async hasMany(keys: readonly string[]): Promise<boolean[]> {
@@ -162,7 +166,7 @@ export class KeyvRingcache extends EventEmitter {
 
   #stored(keys: readonly string[]): string[] {
     const prefix = this.#prefix()
-    return keys.map((key) => prefix + key)
+    return keyList(keys).map((key) => prefix + checkedKey(key))
   }
 
   /** Calls `run` for each stored key, many at a time. Returns the answers in the order of the keys. */
@@ -183,5 +187,6 @@ export class KeyvRingcache extends EventEmitter {
  */
 function prefixOf(namespace: string | undefined): string {
   if (namespace === undefined || namespace === '') return ''
+  checkType(namespace, 'namespace', 'string')
   return `${namespace.replace(/[%:]/g, (character) => encodeURIComponent(character))}:`
 }

@@ -171,7 +171,7 @@ function isSetTo(variable: string, value: string): boolean {
 }
 
 function tracesUrl(endpoint: string): string {
-  const url = URL.canParse(endpoint) ? new URL(endpoint) : undefined
+  const url = URL.canParse(String(endpoint)) ? new URL(endpoint) : undefined
   if (url?.protocol !== 'http:' && url?.protocol !== 'https:')
     throw invalidArgument("endpoint must be a URL, such as 'http://127.0.0.1:4318'")
   if (url.pathname === '/') url.pathname = '/v1/traces'

@@ -88,6 +88,7 @@ export function postgresStore<V = unknown>(options: PostgresStoreOptions): Postg
   const pattern = key === undefined ? undefined : keyPatternOf(keyColumns, keyPattern)
   if (columns !== undefined && (key === undefined || !Array.isArray(columns)))
     throw invalidArgument('postgresStore: columns must be a list of names, and needs the option key')
+  for (const one of columns ?? []) checkName('postgresStore: each of columns', one)
   const name = quotedTable(table)
   const place = `the PostgreSQL table ${name}`
 

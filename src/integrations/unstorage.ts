@@ -20,6 +20,7 @@ import { invalidArgument } from '../kernel/errors.ts'
 import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
 import type { Timer } from '../kernel/scheduler.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption, isCache, withLongKeys } from './cache-source.ts'
+import { checkedKey } from './key-checks.ts'
 import { clearUnder, keysUnder } from './key-range.ts'
 import { timeToLive } from './time-to-live.ts'
 
@@ -76,31 +77,32 @@ export function unstorageDriver(options: UnstorageDriverOptions): UnstorageDrive
   checkCacheOption(options, NAME)
   refuseUnknown(options, OPTIONS, NAME)
   const { base = 'unstorage', ttl: defaultTtl = '1d' } = options
-  if (typeof base !== 'string') throw invalidArgument("base must be a string, such as 'shop'")
   if (ttlOf(defaultTtl) === 'passed') throw wrongTtl(defaultTtl)
   const prefix = withColon(base)
   const source = new IdleClosingSource(withLongKeys(options.cache))
 
   const getItemRaw = (key: string): Promise<unknown> =>
-    source.use(async (cache) => (await cache.get(prefix + key)) ?? null)
+    source.use(async (cache) => (await cache.get(prefix + checkedKey(key))) ?? null)
   const setItemRaw: UnstorageDriver['setItemRaw'] = (key, value, own) =>
     source.use(async (cache) => {
       warnOfUnknown(own, ['ttl'], `setItem of ${NAME}`)
       const ttl = ttlOf(own?.ttl ?? defaultTtl)
-      await (ttl === 'passed' ? cache.delete(prefix + key) : cache.set(prefix + key, value, { ttl }))
+      await (ttl === 'passed'
+        ? cache.delete(prefix + checkedKey(key))
+        : cache.set(prefix + checkedKey(key), value, { ttl }))
     })
 
   return {
     name: 'ringcache',
     flags: { ttl: true },
-    hasItem: (key) => source.use((cache) => cache.has(prefix + key)),
+    hasItem: (key) => source.use((cache) => cache.has(prefix + checkedKey(key))),
     getItem: async (key) => textOf(await getItemRaw(key)),
     getItemRaw,
     setItem: setItemRaw,
     setItemRaw,
-    removeItem: (key) => source.use(async (cache) => void (await cache.delete(prefix + key))),
+    removeItem: (key) => source.use(async (cache) => void (await cache.delete(prefix + checkedKey(key)))),
     getMeta: async (key) => {
-      const ms = await source.use((cache) => cache.ttl(prefix + key))
+      const ms = await source.use((cache) => cache.ttl(prefix + checkedKey(key)))
       if (ms === undefined) return null
       return Number.isFinite(ms) ? { ttl: Math.ceil(ms / 1000) } : {}
     },
@@ -178,6 +180,7 @@ function wrongTtl(ttl: unknown): Error {
 }
 
 function withColon(base: string): string {
+  if (typeof base !== 'string') throw invalidArgument("base must be a string, such as 'shop'")
   return base === '' || base.endsWith(':') ? base : `${base}:`
 }
 

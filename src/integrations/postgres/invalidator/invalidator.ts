@@ -172,7 +172,7 @@ class Invalidator implements PostgresInvalidator {
 
   async flush(options: { readonly timeout?: Duration } = {}): Promise<void> {
     refuseUnknown(options, ['timeout'], 'flush')
-    const limitMs = parseDurationMs(options.timeout ?? FLUSH_TIMEOUT_MS, 'timeout')
+    const limitMs = parseDurationMs(options?.timeout ?? FLUSH_TIMEOUT_MS, 'timeout')
     const late = `the outbox was not worked off within ${limitMs} ms; its invalidations follow later`
     return within(systemScheduler, limitMs, this.#pass(), () =>
       Promise.reject(new CacheError('TIMEOUT', late)),
