@@ -80,13 +80,15 @@ async function measure(options: Options): Promise<number> {
       const addresses = kind === undefined ? [] : (servers.get(kind)?.addresses ?? [])
       readers.set(name, await subject.connect(addresses, data))
     }
-    let wrong = 0
+    let hasFailed = false
     for (const [name, reader] of readers) {
+      let wrong = 0
       for (const [i, key] of data.keys.entries()) {
         const value = (await reader.get(key)) as UserRecord | undefined
         if (!sameRecord(value, data.records[i] as UserRecord)) wrong++
       }
       if (wrong > 0) console.error(`FAILED ${name}: ${wrong} wrong values`)
+      hasFailed ||= wrong > 0
     }
     const figures = new Map<string, Figures>()
     for (let round = 0; round <= rounds; round++) {
@@ -109,7 +111,7 @@ async function measure(options: Options): Promise<number> {
     for (const name of subjects) console.log(`${name}: ${SUBJECTS[name]?.about}`)
     const ringcache = servers.get('ringcache')
     if (ringcache !== undefined) await timeWrites(ringcache.addresses, options.writes)
-    return wrong === 0 ? 0 : 1
+    return hasFailed ? 1 : 0
   } finally {
     for (const reader of readers.values()) await reader.close()
     for (const one of servers.values()) await one.stop()

@@ -20,7 +20,7 @@ export interface DurableStore {
   entries(prefix: string): Promise<readonly (readonly [string, Uint8Array])[]>
   /**
    * Writes a batch of changes.
-   * @throws CacheError INTERNAL if the disk is full or broken. Any part of the batch may then be missing.
+   * @throws CacheError INTERNAL if the disk is full or broken. The batch may then be present or missing.
    */
   write(changes: readonly DurableChange[], options: { readonly sync: boolean }): Promise<void>
   close(): Promise<void>

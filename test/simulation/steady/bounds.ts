@@ -53,8 +53,8 @@ const SWEEP_ROUND_TRIPS = SEARCH_ROUND_TRIPS + 5 * 2 * 2
  */
 const FLUSH_PASS_ROUND_TRIPS = 8
 /**
- * The bound of a Redis command. The proxy runs the commands of a key in batches, so a command waits for the previous
- * batch and then for its own batch.
+ * The longest time that a Redis command may take. The proxy runs the commands of a key in batches, so a command
+ * waits for the previous batch and then for its own batch.
  */
 const PROXY_ROUND_TRIPS = 2 * KEY_ROUND_TRIPS
 /** The minimum batch size, in keys, into which the client splits a call with many keys. */

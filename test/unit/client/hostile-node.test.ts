@@ -1,12 +1,9 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { CacheError } from '../../../src/kernel/errors.ts'
+import { CacheError, ERROR_KINDS } from '../../../src/kernel/errors.ts'
 import { FRAME_HEADROOM, sealFrame } from '../../../src/wire/frames.ts'
 import { openBench } from '../../support/clients/client-on-loopback.ts'
 import { sized } from '../../support/runner/test-size.ts'
-
-const CODES =
-  /^(PROTOCOL_ERROR|SERIALIZATION|OUTCOME_UNKNOWN|UNAVAILABLE|TIMEOUT|WRONG_CLUSTER|INTERNAL|[A-Z_]+)$/
 
 describe('a node that sends malformed responses', () => {
   it('the client fails its pending calls, and opens a new connection for the next call', async () => {
@@ -116,7 +113,8 @@ describe('a node that sends malformed responses', () => {
         for (const result of await settled) {
           if (result.status === 'fulfilled') continue
           expect(result.reason).toBeInstanceOf(CacheError)
-          expect((result.reason as CacheError).code).toMatch(CODES)
+          // A damaged response can carry any error code, so the test requires only that the code is a known one.
+          expect(ERROR_KINDS).toHaveProperty(result.reason.code)
         }
         await cache.close()
         await time.advance(10)
