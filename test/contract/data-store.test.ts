@@ -40,24 +40,24 @@ describe('the contract test suite', () => {
 
   it.each<[string, string, Mistake]>([
     [
-      'returns absent keys',
+      'includes missing keys in the result of load',
       'load leaves out',
       (store) => ({ load: async (keys) => new Map(keys.map((key) => [key, store.rows.get(key)])) }),
     ],
     ['skips deletes', 'deletes the row', changing((rows) => rows.filter((row) => row.value !== undefined))],
-    ['cuts batches', '500 rows', changing((rows) => rows.slice(0, 100))],
+    ['writes only the first 100 rows of a batch', '500 rows', changing((rows) => rows.slice(0, 100))],
     [
-      'ignores stamps',
+      'ignores the stamps that order writes',
       'lower stamp',
       changing((rows) => rows.map((row) => ({ ...row, stamp: BigInt(++counter) }))),
     ],
     [
-      'rounds stamps',
+      'loses precision by converting write stamps to numbers',
       'replaces its row',
       changing((rows) => rows.map((row) => ({ ...row, stamp: BigInt(Number(row.stamp)) }))),
     ],
     [
-      'forgets the stamps of deletes',
+      'forgets the write stamp of a deleted row',
       'keeps its stamp',
       (store) => ({
         async write(rows, signal) {
@@ -70,7 +70,7 @@ describe('the contract test suite', () => {
       }),
     ],
     [
-      'compares stamps and writes in two steps',
+      'does not compare the stamp and write the row atomically',
       'concurrent writes',
       (store) => {
         const stamps = new Map<string, bigint>()
@@ -87,10 +87,14 @@ describe('the contract test suite', () => {
         }
       },
     ],
-    ['has one generation', 'greater one', () => ({ generation: async () => 1 })],
-    ['forgets owners', 'keeps its generation', () => ({ generation: async () => ++counter })],
+    ['always returns the same generation number', 'greater one', () => ({ generation: async () => 1 })],
     [
-      'hides refusals',
+      'returns a new generation number to the same owner',
+      'keeps its generation',
+      () => ({ generation: async () => ++counter }),
+    ],
+    [
+      'reports a refused row as a generic error',
       'StoreRefusal',
       (store) => ({
         write: (rows, signal) => store.write(rows, signal).catch(() => Promise.reject(new Error('failed'))),

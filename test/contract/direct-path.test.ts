@@ -196,16 +196,16 @@ describe("a node that uses ringcache's own HTTP/2 framing", () => {
 
   it.each([
     ['a second stream', http2Frame(Http2Frame.headers, 4, 3, callHeaders('/ringcache.v1.Cache/Get'))],
-    ['data of another stream', http2Frame(Http2Frame.data, 0, 3, Buffer.alloc(1))],
-    ['empty data', data(Buffer.alloc(0))],
-    ['padded data', http2Frame(Http2Frame.data, 8, 1, Buffer.alloc(1))],
-    ['more settings', frames.SETTINGS],
-    ['the header of a long control frame', Buffer.from('ffffff060000000000', 'hex')],
+    ['a DATA frame for another stream', http2Frame(Http2Frame.data, 0, 3, Buffer.alloc(1))],
+    ['an empty DATA frame', data(Buffer.alloc(0))],
+    ['a padded DATA frame', http2Frame(Http2Frame.data, 8, 1, Buffer.alloc(1))],
+    ['a second SETTINGS frame', frames.SETTINGS],
+    ['the header of an oversized control frame', Buffer.from('ffffff060000000000', 'hex')],
     ['a burst of pings', Buffer.alloc(100 * frames.PING.length, frames.PING)],
-    ['the answer to no ping', frames.PING_ACK],
-    ['a tiny increment of the window', increment(1)],
-    ['a window above 2 GiB', increment(2 ** 31 - 1)],
-    ['data after its end', Buffer.concat([frames.END_OF_DATA, data(Buffer.alloc(1))])],
+    ['an unsolicited ping acknowledgement', frames.PING_ACK],
+    ['a flow-control window update of one byte', increment(1)],
+    ['an update that grows the flow-control window beyond 2 GiB', increment(2 ** 31 - 1)],
+    ['data after the end of its stream', Buffer.concat([frames.END_OF_DATA, data(Buffer.alloc(1))])],
   ])('ends a connection that sends %s, and says why', async (_, bytes) => {
     await listen()
     const connection = await raw(Buffer.concat([OPENING, bytes]))
@@ -288,8 +288,8 @@ describe("a node that uses ringcache's own HTTP/2 framing", () => {
 
   it.each([
     ['nothing', Buffer.alloc(0)],
-    ['half of an opening', frames.OFFER.subarray(0, 30)],
-    ['no request after its opening', frames.OFFER],
+    ['half of the handshake', frames.OFFER.subarray(0, 30)],
+    ['no request after the handshake', frames.OFFER],
   ])('waits ten seconds, and then ends a connection that has sent %s', async (_, bytes) => {
     await listen()
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })

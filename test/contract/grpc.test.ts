@@ -176,10 +176,10 @@ describe('gRPC transport', () => {
   })
 
   it.each([
-    ['no protobuf', Buffer.from([0xff, 0xff, 0xff])],
-    ['nothing', Buffer.alloc(0)],
+    ['a message that is not valid protobuf', Buffer.from([0xff, 0xff, 0xff])],
+    ['an empty message', Buffer.alloc(0)],
     ['an empty body', Buffer.from([0x0a, 0x00])],
-    ['a length beyond the message', Buffer.from([0x0a, 0x7f, 0x02])],
+    ['a length prefix that exceeds the message', Buffer.from([0x0a, 0x7f, 0x02])],
   ])('answers %s with a PROTOCOL_ERROR frame and ends that stream only', async (_what, bytes) => {
     const good = open()
     await until(() => accepted.length === 1)

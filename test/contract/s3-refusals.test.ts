@@ -267,8 +267,8 @@ describe('a multipart upload', () => {
 
 describe('the request that completes a multipart upload', () => {
   it.each<[string, ScriptedResponse]>([
-    ['with an error after its success', { ...refusal(200, 'InternalError') }],
-    ['with nothing', {}],
+    ['with status 200 and an error in the body', { ...refusal(200, 'InternalError') }],
+    ['with an empty response', {}],
   ])('is retried if the server answers %s', async (_what, first) => {
     const { server, endpoint } = await serve(multipartHandler((tries) => (tries === 1 ? first : COMPLETE)))
     expect(await (await open(endpoint)).put('x', randomChunks(9 * MIB))).toBe(9 * MIB)

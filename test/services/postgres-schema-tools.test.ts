@@ -49,9 +49,9 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
     ['a table of keys and values', undefined],
   ])('a store on %s', (_, key) => {
     it.each([
-      ['its own tables are dropped', 'drop table $S, $G'],
-      ['its generations are dropped', 'drop table $G'],
-      ['a failover loses its generation', 'delete from $G where generation = 3'],
+      ['its stamp and generation tables are dropped', 'drop table $S, $G'],
+      ['its generation table is dropped', 'drop table $G'],
+      ['a database failover loses a row of the generation table', 'delete from $G where generation = 3'],
     ])('loses no write from any process when %s', async (_, harm) => {
       const { run, open, opened } = await create(key)
       await run(harm)

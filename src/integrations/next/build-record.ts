@@ -1,22 +1,24 @@
 /**
- * Tracks whether the pages prerendered by the build have been invalidated (decision 0036).
+ * Tracks whether the pages that `next build` prerendered have been invalidated (decision 0036).
  *
- * Invalidations are detected through a start record, an empty entry that is written before a render (results.ts). `next
- * build` cannot write such a record, so the application instances that serve the build agree on a shared record. Each
- * instance writes a record when it starts, and all instances use the record of the instance that first gets a request.
- * Each process also remembers the invalidations that it has made or been notified of, and the pages that it has found
- * outdated.
+ * The integration detects invalidations with a marker: an empty cache entry that is written before a page is rendered
+ * (a "start record" in results.ts). `next build` cannot write a marker, so the application instances that serve the
+ * build share one. Each instance writes a marker at startup, and all instances then use the marker of the first
+ * instance that receives a request. Each process also keeps local state: the invalidations that it has made or been
+ * notified of, and the pages that it has found to be outdated.
  *
  * Invariants:
- * - A page that a process knows to be outdated stays outdated, whatever the cluster answers.
- * - While the cluster is unavailable, this local knowledge alone decides, as in an instance without ringcache.
- * - A new record does not reflect earlier invalidations. If the record is lost, all pages with data tags therefore
- *   count as outdated, because any service may have invalidated those tags. Paths are invalidated by the instances
- *   themselves, so within POLL_MS each instance replays the path invalidations that it knows. Reads wait for this
- *   replay.
- * - Invalidations are replayed under build-specific tags, so that they affect no other cached result.
+ * - Once a process knows that a page is outdated, the page stays outdated, regardless of what the cluster answers.
+ * - While the cluster is unavailable, a process checks pages against its local state only, as an instance without
+ *   ringcache does.
+ * - A new marker does not show invalidations that happened before it was written. If the shared marker is lost, all
+ *   pages with data tags (tags that do not name a path) therefore count as outdated, because any service may have
+ *   invalidated those tags. Path invalidations come from the instances themselves, so each instance replays the path
+ *   invalidations that it remembers, within POLL_MS. Reads wait for this replay.
+ * - The replay uses tags that are specific to the build, so that no other cached result is invalidated.
  *
- * Checking a page costs one read. Each poll costs three reads, and also keeps the record from being evicted as idle.
+ * Checking a page costs one cache read. Each periodic poll of the cluster costs three reads, and also keeps the marker
+ * from being evicted as idle.
  */
 
 import { inSharedContext } from '../../adapters/system/async-context.ts'

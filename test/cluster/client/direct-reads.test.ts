@@ -215,7 +215,7 @@ describe('errors of direct reads from the in-process node', () => {
     ['half a surrogate pair', ({ cache }) => cache.get('\ud800')],
     ['an unknown region', ({ cache }) => cache.region('none').get('k')],
     ['a signal that was aborted', ({ cache }) => cache.get('k', { signal: AbortSignal.abort('enough') })],
-    ['a wrong option', ({ cache }) => cache.get('k', { read: 'all' as 'primary' })],
+    ['an invalid option', ({ cache }) => cache.get('k', { read: 'all' as 'primary' })],
     [
       'a closed client',
       async ({ cache }) => {

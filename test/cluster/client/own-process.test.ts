@@ -21,10 +21,10 @@ const SELF_DEADLOCK_ERROR = { message: expect.stringContaining('would wait for i
 describe.concurrent('self-deadlock detection', () => {
   const own = (): Promise<Cache> => connect({ ...PATIENT, embedded: { memory: '16mb' } })
   const nested: Readonly<Record<string, (one: Cache) => Promise<unknown>>> = {
-    'a loader that asks for its key': (one) => one.getOrSet('k', () => one.getOrSet('k', () => 1)),
-    'a loader of many keys': (one) =>
+    'a loader that requests its own key': (one) => one.getOrSet('k', () => one.getOrSet('k', () => 1)),
+    'a getOrSetMany loader that requests one of its own keys': (one) =>
       one.getOrSetMany(['a', 'b'], async () => [1, await one.getOrSet('a', () => 2)]),
-    'a loader of a stale entry': async (one) => {
+    'a loader that requests the stale key that it is refreshing': async (one) => {
       await one.set('k', 'old', { grace: '1h' })
       await one.delete('k', { mode: 'stale' })
       return new Promise((resolve, reject) => {
@@ -38,9 +38,10 @@ describe.concurrent('self-deadlock detection', () => {
         one.getOrSet(key, () => sleep(20).then(() => one.getOrSet(other, () => needs(other, key))))
       return Promise.all([needs('a', 'b'), needs('b', 'a')])
     },
-    'withLock inside itself': (one) =>
+    'a nested withLock call for the same lock': (one) =>
       one.withLock('k', () => one.withLock('k', () => 1, { waitTimeout: '1h' })),
-    'a drain from a loader': (one) => one.getOrSet('k', () => one.close({ drain: true })),
+    'close({ drain: true }) from inside a loader': (one) =>
+      one.getOrSet('k', () => one.close({ drain: true })),
   }
   it.each(Object.keys(nested))('rejects %s', async (name) => {
     await using one = await own()

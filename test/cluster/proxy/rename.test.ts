@@ -67,10 +67,10 @@ it.each([
 )
 
 it.each([
-  ['removes its copy', [['DEL old']], 'nil'],
-  ['removes a copy that it has repeated', [['SET old w'], ['DEL old']], 'nil'],
-  ['leaves the copy of a winner with the same new key', [['RENAME old new']], '$v'],
-  ['leaves a later write to the new key', [['DEL old', 'SET new w']], '$w'],
+  ['removes the copy that it wrote to the new key', [['DEL old']], 'nil'],
+  ['removes the new key even after copying the source twice', [['SET old w'], ['DEL old']], 'nil'],
+  ['keeps the new key if a competing rename wrote it', [['RENAME old new']], '$v'],
+  ['keeps a later write to the new key', [['DEL old', 'SET new w']], '$w'],
 ])('a rename whose source key is removed concurrently fails, and %s', async (_, pipelines, left) => {
   beforeDeletes(...pipelines)
   await expect(rename()).rejects.toThrow('ERR no such key')

@@ -97,11 +97,11 @@ describe('an atomic group', () => {
     ['absent', { kind: 'absent' }, a],
     ['present', { kind: 'present' }, b],
     ['version', { kind: 'version', partitionEpoch: 1, sequence: 77 }, a],
-    ['another epoch', { kind: 'version', partitionEpoch: 2, sequence: 1 }, a],
-    ['version of nothing', { kind: 'version', partitionEpoch: 1, sequence: 1 }, b],
+    ['version from another epoch', { kind: 'version', partitionEpoch: 2, sequence: 1 }, a],
+    ['version of a missing key', { kind: 'version', partitionEpoch: 1, sequence: 1 }, b],
     ['value', { kind: 'value', codec: 0, value: new Uint8Array(3) }, a],
     ['codec', { kind: 'value', codec: 1, value: text('one') }, a],
-    ['value of nothing', { kind: 'value', codec: 0, value: text('one') }, b],
+    ['value of a missing key', { kind: 'value', codec: 0, value: text('one') }, b],
   ] as const)(
     'changes nothing if the check "%s" fails, and reports the index of that check',
     async (_, what, key) => {

@@ -262,7 +262,7 @@ it('`down` does not stop an unrelated process that has the pid of a former node'
  */
 const MANAGERS = {
   'a shell or systemd': "const start = () => spawn(process.execPath, args, { stdio: 'inherit' })",
-  'a manager that loads its own code into the node':
+  'a process manager that loads its own code into the node':
     "const start = () => fork(args[0], args.slice(1), { execArgv: ['--import', 'data:text/javascript,setInterval(() => {}, 1000)'] })",
   'the cluster module':
     'cluster.setupPrimary({ exec: args[0], args: args.slice(1) }); const start = () => cluster.fork().process',

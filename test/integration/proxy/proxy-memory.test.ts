@@ -70,7 +70,7 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
     },
   ],
   [
-    'replies of many values',
+    'replies that contain many values',
     TOO_MUCH,
     async ({ redis, stall }) => {
       await redis.send('SET', 'k', noise(MIB))
@@ -115,7 +115,7 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
     },
   ],
   [
-    'scripts that search',
+    'scripts that list and read all keys',
     /EVAL .* was (stopped|refused)/,
     async ({ redis, stall }) => {
       for (const key of names(100)) await redis.send('SET', key, noise(MIB))
@@ -164,7 +164,7 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
     },
   ],
   [
-    'all its connections',
+    'the maximum number of connections',
     /the proxy has 10000 already/,
     async ({ stall }) => {
       for (let i = 0; i < 100; i++) await stall(100, command('PING'))

@@ -119,7 +119,7 @@ const WORKLOADS: readonly (readonly [string, Settings, Round, nodes?: number])[]
     ),
   ],
   [
-    'a takeover',
+    'a failover to another node',
     { maxEntries: 150 },
     after(async (_, round) => round === 25 && killThirdNode(), cacheAside()),
     3,

@@ -15,7 +15,7 @@ describe('many concurrent calls on one key', () => {
     ['get and touch', (cache) => cache.get('k'), (cache) => cache.touch('k')],
     ['ttl and increment', (cache) => cache.ttl('k'), (cache) => cache.increment('k')],
     ['mget and set', (cache) => cache.mget(['k', 'j']), (cache) => cache.set('k', 1)],
-    ['get and a delete of nothing', (cache) => cache.get('k'), (cache) => cache.delete('k')],
+    ['get and a delete of a missing key', (cache) => cache.get('k'), (cache) => cache.delete('k')],
     [
       'a linearizable getEntry and a set whose condition fails',
       (cache) => cache.getEntry('k', { read: 'linearizable' }),

@@ -141,7 +141,7 @@ describe.each([
   it.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['invalidateTags', (cache) => cache.invalidateTags('t')],
     ['clear', (cache) => cache.clear()],
-    ['a pattern', (cache) => cache.invalidate('pattern', 'k*')],
+    ['invalidate with a key pattern', (cache) => cache.invalidate('pattern', 'k*')],
   ])('a later invalidation removes the value of a pending set (%s)', async (_, remove) => {
     const { cache, all, read } = await start({}, 20)
     await all(cache.set('k', value, { tags: 't' }), remove(cache))
@@ -395,8 +395,8 @@ describe('on a healthy cluster', () => {
   it.each<[string, (cache: Cache, i: number) => Promise<unknown>]>([
     ['increments', (cache) => cache.increment('k')],
     ['sets and gets', (cache, i) => (i % 2 === 0 ? cache.set('k', i) : cache.get('k'))],
-    ['deletes of nothing', (cache) => cache.delete('k')],
-    ['sets of which one succeeds', (cache, i) => cache.set('k', i, { when: 'absent' })],
+    ['deletes of a missing entry', (cache) => cache.delete('k')],
+    ['conditional sets, of which one succeeds,', (cache, i) => cache.set('k', i, { when: 'absent' })],
     ['rate limits', (cache) => cache.rateLimit('k', { limit: 500, window: '1m' })],
     ['atomic groups', (cache) => cache.atomic().increment('k').increment('j').execute()],
   ])('a thousand %s on one key are sent in fewer than five frames', async (_, call) => {

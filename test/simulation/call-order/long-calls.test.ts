@@ -58,7 +58,7 @@ describe('a single-key call during a long multi-key call', () => {
 
   it.each<[string, (cache: Cache, options: WarmerOptions) => Promise<unknown>]>([
     [
-      'warming',
+      'cache warming',
       (cache, options) =>
         new Warmer(cache, options).warm(KEYS, { key: (key) => key, ttl: '1h', concurrency: 1 }),
     ],
@@ -121,7 +121,7 @@ describe('a single-key call during a long multi-key call', () => {
 describe('an invalidation that matches no entry of a long mset', () => {
   it.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['invalidateTags', (cache) => cache.invalidateTags('ada')],
-    ['a pattern', (cache) => cache.invalidate('pattern', 'cart:*')],
+    ['invalidate with a key pattern', (cache) => cache.invalidate('pattern', 'cart:*')],
   ])('does not wait for the mset, and is not repeated when the mset ends (%s)', async (_, invalidate) => {
     const { cache, other, timed, run } = await start()
     await run(other.set('cart:ada', 'old', { tags: 'ada' }))
@@ -133,7 +133,7 @@ describe('an invalidation that matches no entry of a long mset', () => {
     expect(await run(other.mget(['cart:ada', LAST]))).toEqual(['new', 1])
   })
 
-  it('still makes a read of those entries miss if the read names the invalidated tag', async () => {
+  it("causes a miss when the mset's entries are read with the invalidated tag in the tags option", async () => {
     const { cache, other, run } = await start()
     await run(other.invalidateTags('older'))
     const writing = mset(cache, 1)

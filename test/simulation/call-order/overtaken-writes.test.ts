@@ -109,7 +109,7 @@ describe('when an invalidation overtakes an earlier write of the same client', (
   })
 
   it.each([
-    ['alone', 0],
+    ['with no mset running', 0],
     ['during a long mset', 3000],
   ])('the client avoids comparing every pending write with every invalidation (%s)', async (_, listed) => {
     const { cache, run } = await start()
@@ -304,8 +304,8 @@ describe('with access rules', () => {
   })
 
   it.each([
-    ['removes an overtaken upload', undefined],
-    ['spares a later write of another client', 'later'],
+    ['removes the value of an earlier, unfinished upload', undefined],
+    ['keeps a later write from another client', 'later'],
   ])('an invalidation during a reconnect %s, even without read permission', async (_, later) => {
     const { cluster, cache, other, reader, run } = await guarded({
       pattern: '*',

@@ -163,7 +163,7 @@ const FAILURES: Readonly<Record<string, Failure>> = {
       await guarded.allow(WRITERS)
     },
   },
-  'the limit of values': { codes: ['VALUE_TOO_LARGE'], node: { valueBytesMax: MIB + KIB } },
+  'the value size limit': { codes: ['VALUE_TOO_LARGE'], node: { valueBytesMax: MIB + KIB } },
   'full memory': {
     codes: ['OVERLOADED'],
     node: SMALL_NODE,
@@ -178,14 +178,14 @@ const FAILURES: Readonly<Record<string, Failure>> = {
       abort.abort()
     },
   },
-  'reset connections of clients': {
+  'client connection resets': {
     codes: [],
     async strike({ cluster, soon }) {
       await soon()
       for (const { nodeId } of cluster.nodes) cluster.network.reset(APP, nodeId)
     },
   },
-  'reset connections between nodes': {
+  'connection resets between nodes': {
     codes: [],
     async strike({ cluster, soon, node, peer }) {
       await soon()

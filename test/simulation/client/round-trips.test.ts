@@ -124,7 +124,7 @@ describe('calls during other traffic', () => {
   const others: Record<string, (cache: Cache) => Promise<unknown>> = {
     'a thousand reads': (cache) => cache.mget(keysOf(1000)),
     'a batch of 1 MB': (cache) => cache.mset(keysOf(100, 'b').map((key) => [key, bytes(10_000)] as const)),
-    'more large values than the bulk stream takes': (cache) =>
+    'more large values than the bulk stream can carry at once': (cache) =>
       Promise.all(keysOf(5, '{k}').map((key) => cache.set(key, bytes(3 * MIB)))),
   }
   it.each(Object.keys(others))('take no extra round trip while the client also sends %s', async (name) => {

@@ -90,7 +90,7 @@ async function formed(options: TestClusterOptions = {}): Promise<SlowCluster> {
 
 describe('voters with competing Paxos proposals', () => {
   it.for([
-    ['a sync takes 900 ms', (cluster: SlowCluster) => cluster.slowDisks(900)],
+    ['a disk sync takes 900 ms', (cluster: SlowCluster) => cluster.slowDisks(900)],
     ['a round trip takes 900 ms', (cluster: SlowCluster) => cluster.slowLinks(900)],
   ] as const)('replace a dead node and readmit it even if %s', async ([, slowDown]) => {
     const cluster = await formed()

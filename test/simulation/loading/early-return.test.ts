@@ -320,9 +320,9 @@ describe('a background write that fails', () => {
 
 describe('background writes', () => {
   it.each([
-    ['number', {}, 8, BACKGROUND_STORES_MAX],
-    ['bytes', {}, BACKGROUND_BYTES_MAX / 4, 4],
-    ['share of maxPending', { maxPending: 10 }, 8, 5],
+    ['the number of writes', {}, 8, BACKGROUND_STORES_MAX],
+    ['the total size in bytes', {}, BACKGROUND_BYTES_MAX / 4, 4],
+    ['their share of maxPending', { maxPending: 10 }, 8, 5],
   ])('callers wait once the background writes reach a limit (%s)', async (_, options, size, room) => {
     await start({ ...options, timeout: '30s' }, { nodes: 1 })
     const value = Buffer.alloc(size)

@@ -6,8 +6,8 @@ let cluster: TestCluster
 afterEach(() => cluster.close())
 
 it.each([
-  ['a string of ASCII', 'x'.repeat(30_000), 3],
-  ['another text', '€'.repeat(20_000), 2],
+  ['an ASCII string', 'x'.repeat(30_000), 3],
+  ['a non-ASCII string', '€'.repeat(20_000), 2],
   ['an object', { text: 'x'.repeat(30_000) }, 1],
 ])('a near cache counts the uncompressed size of a value towards maxBytes (%s)', async (_, value, kept) => {
   cluster = await createTestCluster({ nodes: 3, seed: 1 })

@@ -162,7 +162,7 @@ describe('when a node leaves', () => {
 
   it.each([
     ['waits for a large value', 2_000_000, 1, FrameType.stage],
-    ['has a full window', 50_000, 100, FrameType.ack],
+    ['has reached the limit of unacknowledged data', 50_000, 100, FrameType.ack],
   ])(
     'the final comparison waits for a lagging replica to catch up (the replica %s)',
     async (_, bytes, count, type) => {

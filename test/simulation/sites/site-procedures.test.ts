@@ -162,8 +162,8 @@ it('regions that cannot be linked are refused with an error that explains the fi
 })
 
 it.each([
-  ['keeps its number', WITH_CARTS, ['eu', 'us']],
-  ['needs a new number everywhere', OTHER_ORDER, []],
+  ['has the same id at every site', WITH_CARTS, ['eu', 'us']],
+  ['needs a new id at every site', OTHER_ORDER, []],
 ])(
   'running addSite again completes it after a failure at any step (the region %s)',
   async (_, regions, kept) => {

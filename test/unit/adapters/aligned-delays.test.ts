@@ -2,12 +2,12 @@ import { expect, it } from 'vitest'
 import { alignedTo } from '../../../src/adapters/system/scheduler.ts'
 
 it.each([
-  ['on time', 10_000, 250, 250],
-  ['late', 10_090, 250, 160],
-  ['a little early', 9_999, 250, 251],
-  ['with a longer period', 10_003, 1000, 997],
-  ['with a short delay, which stays', 10_240, 100, 100],
-  ['with a delay that ends before the next moment, which stays', 10_010, 200, 200],
+  ['exactly on a period boundary', 10_000, 250, 250],
+  ['90 ms after a period boundary', 10_090, 250, 160],
+  ['1 ms before a period boundary', 9_999, 250, 251],
+  ['with a period of one second', 10_003, 1000, 997],
+  ['with a delay too short to be aligned', 10_240, 100, 100],
+  ['to fire before the next boundary, so its delay is unchanged', 10_010, 200, 200],
 ])(
   'alignedTo computes the delay of a timer that is aligned to the wall clock (timer set %s)',
   (_, wallMs, delayMs, alignedMs) => {

@@ -62,11 +62,17 @@ describe('a chaos run', () => {
 
   it.each<[string, Partial<RunRecord>]>([
     ['an acknowledged write is lost', { ledger: [{ checked: 2, lost: ['ledger-0-1'], unread: [] }] }],
-    ['one cannot be read in the end', { ledger: [{ checked: 2, lost: [], unread: ['ledger-0-1'] }] }],
+    [
+      'an acknowledged write cannot be read at the end of the run',
+      { ledger: [{ checked: 2, lost: [], unread: ['ledger-0-1'] }] },
+    ],
     ['the history is not linearizable', { history: { ...clean.history, verdict: 'violation' } }],
-    ['the history is undecided', { history: { ...clean.history, verdict: 'undecided', undecided: ['k'] } }],
+    [
+      'the linearizability check is inconclusive',
+      { history: { ...clean.history, verdict: 'undecided', undecided: ['k'] } },
+    ],
     ['nothing was checked', { history: { ...clean.history, operations: 0 } }],
-    ['a node ended by itself', { surprises: ['node1 ended by itself'] }],
+    ['a node exited unexpectedly', { surprises: ['node1 ended by itself'] }],
     [
       'a linearizable read was stale',
       { clients: [{ ...client, ledger: { ...client.ledger, staleReads: ['ledger-0-1'] } }] },

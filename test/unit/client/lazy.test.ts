@@ -56,7 +56,7 @@ const CALLS: readonly [string, (cache: Cache) => Promise<unknown>, unknown][] = 
   ['scan', async (cache) => (await cache.scan()[Symbol.asyncIterator]().next()).done, true],
   ['clear', (cache) => cache.clear(), 0],
   ['stats', async (cache) => (await cache.stats()).missing, []],
-  ['a call of another region', (cache) => cache.region('sessions').clear(), 0],
+  ['a call to another region', (cache) => cache.region('sessions').clear(), 0],
 ]
 
 describe('a client that connects in the background', () => {

@@ -47,11 +47,11 @@ describe('a file saved by a text editor', () => {
     ['UTF-8', Buffer.from(text)],
     ['UTF-8 with a byte-order mark', Buffer.from(`\ufeff${text}`)],
     ['UTF-16, little endian', Buffer.from(`\ufeff${text}`, 'utf16le')],
-    ['UTF-16, little endian, without a mark', Buffer.from(text, 'utf16le')],
+    ['UTF-16, little endian, without a byte-order mark', Buffer.from(text, 'utf16le')],
     ['UTF-16, big endian', Buffer.from(`\ufeff${text}`, 'utf16le').swap16()],
-    ['UTF-16, big endian, without a mark', Buffer.from(text, 'utf16le').swap16()],
-    ['lines of Windows', Buffer.from(text.replaceAll('\n', '\r\n'))],
-    ['lines of old Macs', Buffer.from(text.replaceAll('\n', '\r'))],
+    ['UTF-16, big endian, without a byte-order mark', Buffer.from(text, 'utf16le').swap16()],
+    ['Windows line endings (CRLF)', Buffer.from(text.replaceAll('\n', '\r\n'))],
+    ['classic Mac line endings (CR)', Buffer.from(text.replaceAll('\n', '\r'))],
     ['Windows-1252 in a comment', Buffer.from(text.replace('€', ''), 'latin1')],
   ])('gives the same configuration regardless of its encoding: %s', async (_, bytes) => {
     expect(await load(bytes)).toEqual(await load(Buffer.from(text)))
@@ -149,12 +149,12 @@ describe('a common YAML pitfall', () => {
     ['a tab', 'regions:\n\tsessions: { ttl: 5m }', '5:1: YAML must be indented with spaces'],
     ['typographic quotes', 'name: “x”', 'a typographic quote'],
     [
-      'a policy that there is not',
+      'an unknown eviction policy',
       'regions: { r: { policy: lfu } }',
       '4:25: regions.r.policy is "lfu"; allowed: lru, fifo, s3-fifo, w-tinylfu',
     ],
-    ['a unit in words', 'regions: { r: { ttl: 5 min } }', 'Write 5m'],
-    ['a number that means two things', 'regions: { r: { ttl: 10.000 } }', 'Write 10000 or 10'],
+    ['a duration written as "5 min"', 'regions: { r: { ttl: 5 min } }', 'Write 5m'],
+    ['an ambiguous number such as 10.000', 'regions: { r: { ttl: 10.000 } }', 'Write 10000 or 10'],
   ])('gets a specific error message: %s', (_, text, said) => {
     expect(() => parse(NODES + text)).toThrow(said)
   })

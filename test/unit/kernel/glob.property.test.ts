@@ -142,14 +142,14 @@ describe('a glob pattern', () => {
 
   it.each([
     ['many stars', '*a'.repeat(500)],
-    ['a long end that almost occurs everywhere', `*${'a'.repeat(510)}b`],
-    ['characters that may be any', `*${'a?'.repeat(400)}b`],
-    ['sets that are never closed', '*[b'.repeat(340)],
-    ['long sets', `*[${'b'.repeat(1000)}]`],
-    ['many sets', `*${'[a-c]'.repeat(200)}d`],
-    ['sets of many ranges', `*${'[^b-cd-e]'.repeat(100)}z`],
+    ['a long suffix that almost matches at every position', `*${'a'.repeat(510)}b`],
+    ['many ? wildcards', `*${'a?'.repeat(400)}b`],
+    ['unclosed character classes', '*[b'.repeat(340)],
+    ['long character classes', `*[${'b'.repeat(1000)}]`],
+    ['many character classes', `*${'[a-c]'.repeat(200)}d`],
+    ['character classes that have many ranges', `*${'[^b-cd-e]'.repeat(100)}z`],
     ['escapes', `*${'\\a'.repeat(500)}b`],
-    ['characters of three bytes', `*${'漢'.repeat(300)}字`],
+    ['three-byte characters', `*${'漢'.repeat(300)}字`],
   ])('matching takes far fewer steps than pattern length times key length (pattern with %s)', (_, text) => {
     const pattern = encoder.encode(text)
     const key = encoder.encode((text.includes('漢') ? '漢' : 'a').repeat(1024)).subarray(0, 1023)
@@ -178,7 +178,7 @@ function matchesOnePass(pattern: string, key: string): boolean {
 
 it.each([
   ['letters', ['a', 'b', 'c', ':']],
-  ['characters of every length', ['a', 'é', 'è', 'ɩ', '漢', '🙂', '🙃']],
+  ['characters of every UTF-8 length', ['a', 'é', 'è', 'ɩ', '漢', '🙂', '🙃']],
 ])('the glob automaton gives the same results as the backtracking matcher, with %s', (_, letters) => {
   const keys = fc.array(fc.constantFrom(...letters, '-', '^', ']'), { maxLength: 10 })
   const patterns = fc.array(fc.constantFrom(...letters, ...SPECIAL), { minLength: 1, maxLength: 70 })

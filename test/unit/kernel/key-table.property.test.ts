@@ -4,7 +4,7 @@ import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 
 it.each([
   ['differ', ''],
-  ['all share a slot', 'x'.repeat(40)],
+  ['all map to the same slot', 'x'.repeat(40)],
 ])('KeyTable behaves like a Map when the last characters of its keys %s', (_, end) => {
   const random = new SeededRandom(1)
   const table = new KeyTable<Keyed>()

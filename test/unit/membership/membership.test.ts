@@ -129,7 +129,7 @@ describe('membership', () => {
 
   it.each([
     ['timed out', () => down('a', 'timeout')],
-    ['still stands', () => {}],
+    ['is still open', () => {}],
   ])('ignores a refused connection when its stream to the member %s', (_what, before) => {
     before()
     handle({ type: 'refused', nodeId: 'a' })

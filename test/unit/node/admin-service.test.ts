@@ -218,15 +218,23 @@ describe('a region', () => {
   })
 
   it.each<[string, (service: AdminApi) => Promise<unknown>, string]>([
-    ['a name', (s) => s.createRegion({ name: 'a b', group: '', settings: null }), '1 to 64 letters'],
-    ['a group', (s) => s.createRegion({ name: 'a', group: 'x', settings: null }), 'no group x'],
-    ['a setting', (s) => s.createRegion({ name: 'a', group: '', settings: { read: 'x' } }), 'use primary'],
     [
-      'a figure',
+      'an invalid region name',
+      (s) => s.createRegion({ name: 'a b', group: '', settings: null }),
+      '1 to 64 letters',
+    ],
+    ['an unknown group', (s) => s.createRegion({ name: 'a', group: 'x', settings: null }), 'no group x'],
+    [
+      'an unknown read mode',
+      (s) => s.createRegion({ name: 'a', group: '', settings: { read: 'x' } }),
+      'use primary',
+    ],
+    [
+      'a negative time to live',
       (s) => s.createRegion({ name: 'a', group: '', settings: { ttlMs: -1 } }),
       'ttl of region a is -1',
     ],
-    ['an unknown one', (s) => s.alterRegion({ name: 'a', settings: null }), 'no region a'],
+    ['an unknown region', (s) => s.alterRegion({ name: 'a', settings: null }), 'no region a'],
     ['default', (s) => s.dropRegion({ name: 'default' }), 'cannot be dropped'],
   ])('cannot be created, altered or dropped with an invalid argument: %s', async (_, call, said) => {
     await expect(call(new AdminFixture(3).service)).rejects.toThrow(said)

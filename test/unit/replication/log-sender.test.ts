@@ -326,8 +326,8 @@ describe('LogSender', () => {
   })
 
   it.each([
-    ['has no role', Rejection.noRole, 0, undefined],
-    ['is under an older epoch', Rejection.epoch, 2, 3],
+    ['has no role in the partition', Rejection.noRole, 0, undefined],
+    ['is still in an older epoch', Rejection.epoch, 2, 3],
   ])(
     "asks for the peer's log position and resumes from there if the peer %s",
     (_, reason, lastSequence, epoch) => {

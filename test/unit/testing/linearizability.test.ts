@@ -30,16 +30,25 @@ const get = (value: number | null, call: number, returned: number, version?: str
   ok('get', call, returned, {}, version === undefined ? { value } : { value, version })
 
 const good: readonly (readonly [string, readonly HistoryOperation[]])[] = [
-  ['nothing', []],
-  ['a read of nothing', [get(null, 0, 1)]],
+  ['an empty history', []],
+  ['a read of a missing key', [get(null, 0, 1)]],
   ['a write and a read after it', [set(1, 0, 1), get(1, 2, 3)]],
-  ['a read beside a write, of what was before', [set(1, 0, 1), set(2, 2, 6), get(1, 3, 4), get(2, 4, 5)]],
-  ['two writes at one time, in the order that reads tell', [set(1, 0, 9), set(2, 0, 9), get(2, 10, 11)]],
-  ['an unknown write that was seen late', [unknown('set', 0, { value: 7 }), get(null, 5, 6), get(7, 8, 9)]],
-  ['an unknown write that never happened', [unknown('set', 0, { value: 7 }), get(null, 5, 6)]],
-  ['a write refused for certain, and never seen', [{ ...set(1, 0, 1), outcome: 'fail' }, get(null, 2, 3)]],
   [
-    'one of two compare-and-sets on one version wins',
+    'a read that returns the old value during a write',
+    [set(1, 0, 1), set(2, 2, 6), get(1, 3, 4), get(2, 4, 5)],
+  ],
+  ['two concurrent writes, in the order that reads observe', [set(1, 0, 9), set(2, 0, 9), get(2, 10, 11)]],
+  [
+    'a write with an unknown outcome that becomes visible late',
+    [unknown('set', 0, { value: 7 }), get(null, 5, 6), get(7, 8, 9)],
+  ],
+  [
+    'a write with an unknown outcome that never takes effect',
+    [unknown('set', 0, { value: 7 }), get(null, 5, 6)],
+  ],
+  ['a definitely refused write that is never read', [{ ...set(1, 0, 1), outcome: 'fail' }, get(null, 2, 3)]],
+  [
+    'two compare-and-sets on the same version, of which one succeeds',
     [
       set(1, 0, 1, { version: '1.1' }),
       ok('cas', 2, 8, { value: 2, version: '1.1' }, { applied: true, version: '1.2' }),
@@ -47,7 +56,7 @@ const good: readonly (readonly [string, readonly HistoryOperation[]])[] = [
     ],
   ],
   [
-    'a sum that needs two unknown increments',
+    'a sum that includes two increments with unknown outcomes',
     [
       unknown('increment', 0, { by: 1 }),
       unknown('increment', 0, { by: 1 }),
@@ -55,11 +64,11 @@ const good: readonly (readonly [string, readonly HistoryOperation[]])[] = [
     ],
   ],
   [
-    'an unknown write under an unknown increment',
+    'an increment on top of a write, both with unknown outcomes',
     [unknown('set', 0, { value: 10 }), unknown('increment', 0, { by: 5 }), get(15, 3, 4)],
   ],
   [
-    'a lock that changes hands',
+    'a lock that passes to another owner',
     [
       ok('lock', 0, 1, { owner: 'a' }, { applied: true, token: 1 }),
       ok('lock', 2, 3, { owner: 'b' }, { applied: false }),
@@ -70,17 +79,23 @@ const good: readonly (readonly [string, readonly HistoryOperation[]])[] = [
 ]
 
 const bad: readonly (readonly [string, readonly HistoryOperation[]])[] = [
-  ['a write that is not seen', [set(1, 0, 1), get(null, 2, 3)]],
+  ['a completed write that a later read misses', [set(1, 0, 1), get(null, 2, 3)]],
   ['a value that nobody wrote', [get(3, 0, 1)]],
-  ['a read that goes back', [set(1, 0, 1), set(2, 2, 9), get(2, 3, 4), get(1, 5, 6)]],
-  ['a write refused for certain that is seen', [{ ...set(1, 0, 1), outcome: 'fail' }, get(1, 2, 3)]],
-  ['an unknown write seen before it was called', [get(7, 0, 1), unknown('set', 5, { value: 7 })]],
   [
-    'an unknown write that happens twice',
+    'a read that returns an older value than an earlier read',
+    [set(1, 0, 1), set(2, 2, 9), get(2, 3, 4), get(1, 5, 6)],
+  ],
+  ['a read of a definitely refused write', [{ ...set(1, 0, 1), outcome: 'fail' }, get(1, 2, 3)]],
+  [
+    'a write with an unknown outcome that is read before it starts',
+    [get(7, 0, 1), unknown('set', 5, { value: 7 })],
+  ],
+  [
+    'a write with an unknown outcome that takes effect twice',
     [unknown('set', 0, { value: 7 }), get(7, 1, 2), set(8, 3, 4), get(7, 5, 6)],
   ],
   [
-    'two compare-and-sets win on one version',
+    'two successful compare-and-sets on the same version',
     [
       set(1, 0, 1, { version: '1.1' }),
       ok('cas', 2, 8, { value: 2, version: '1.1' }, { applied: true, version: '1.2' }),
@@ -91,18 +106,21 @@ const bad: readonly (readonly [string, readonly HistoryOperation[]])[] = [
     'an increment that counts twice',
     [ok('increment', 0, 1, { by: 1 }, { value: 1 }), ok('increment', 2, 3, { by: 1 }, { value: 3 })],
   ],
-  ['a delete of what was deleted', [set(1, 0, 1), ok('delete', 2, 3, {}, { existed: true }), get(1, 4, 5)]],
-  ['a version that goes back', [set(1, 0, 1, { version: '2.5' }), set(2, 2, 3, { version: '2.4' })]],
-  ['a value under the version of another', [set(1, 0, 1, { version: '1.1' }), get(1, 2, 3, '1.2')]],
   [
-    'a lock held by two',
+    'a successful delete of an already deleted key',
+    [set(1, 0, 1), ok('delete', 2, 3, {}, { existed: true }), get(1, 4, 5)],
+  ],
+  ['a version that decreases', [set(1, 0, 1, { version: '2.5' }), set(2, 2, 3, { version: '2.4' })]],
+  ['a value that has the version of another value', [set(1, 0, 1, { version: '1.1' }), get(1, 2, 3, '1.2')]],
+  [
+    'a lock held by two owners at once',
     [
       ok('lock', 0, 1, { owner: 'a' }, { applied: true, token: 1 }),
       ok('lock', 2, 3, { owner: 'b' }, { applied: true, token: 2 }),
     ],
   ],
   [
-    'a fencing token given twice',
+    'a fencing token that is issued twice',
     [
       ok('lock', 0, 1, { owner: 'a' }, { applied: true, token: 5 }),
       ok('unlock', 2, 3, { owner: 'a' }, { applied: true }),

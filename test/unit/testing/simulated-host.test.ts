@@ -21,8 +21,8 @@ describe('a simulated host', () => {
   })
 
   it.each([
-    ['more arrives', false],
-    ['it is paused again and more arrives', true],
+    ['more input arrives', false],
+    ['it is paused again and more input arrives', true],
   ])('delivers input in order after resuming from a pause, even if %s', async (_, pausesAgain) => {
     const time = new VirtualTime()
     const host = new SimulatedHost('a', time)

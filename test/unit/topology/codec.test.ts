@@ -230,7 +230,7 @@ describe('encoding and decoding a topology', () => {
 
   it.each([
     [
-      'a primary that is not the first in sync',
+      'a primary that is not first in the in-sync set',
       { partitions: [{ ...SAMPLE.partitions[0], primary: 2 }] },
       'not the first',
     ],
@@ -240,7 +240,7 @@ describe('encoding and decoding a topology', () => {
       'node 3 of 3',
     ],
     [
-      'an unsettled set of unknown nodes',
+      'unknown nodes in an unsettled in-sync set',
       { partitions: [{ ...SAMPLE.partitions[0], unsettled: [{ primary: 9, members: [] }] }] },
       'node 9 of 3',
     ],
@@ -250,7 +250,7 @@ describe('encoding and decoding a topology', () => {
       '4 learners',
     ],
     [
-      'a group past the partitions',
+      'a group that extends past the last partition',
       { groups: [{ ...SAMPLE.groups[0], partitionCount: 3 }] },
       'past the partitions',
     ],
@@ -266,18 +266,22 @@ describe('encoding and decoding a topology', () => {
       'names a node twice',
     ],
     [
-      'a restart in an epoch to come',
+      'a restart in a future epoch',
       { partitions: [{ ...SAMPLE.partitions[0], recoveredAt: 2 }] },
       'future epoch',
     ],
-    ['two nodes of one name', { nodes: Array(3).fill(SAMPLE.nodes[0]) }, 'two nodes have the same name'],
+    [
+      'two nodes with the same name',
+      { nodes: Array(3).fill(SAMPLE.nodes[0]) },
+      'two nodes have the same name',
+    ],
     [
       'a ring that leaves partitions out',
       { ring: { ...SAMPLE.ring, placement: [[0]] } },
       'place every partition',
     ],
-    ['a node that votes twice', { voters: Array(2).fill(SAMPLE.voters[0]) }, 'voter is listed twice'],
-    ['a region of a number not given yet', { nextRegionId: 1 }, 'never assigned'],
+    ['a duplicate voter', { voters: Array(2).fill(SAMPLE.voters[0]) }, 'voter is listed twice'],
+    ['a region id that has not been assigned yet', { nextRegionId: 1 }, 'never assigned'],
     [
       'a weight out of range',
       { nodes: SAMPLE.nodes.map((node) => ({ ...node, weight: 101 })) },

@@ -109,11 +109,15 @@ describe('the feature level', () => {
   })
 
   it.each([
-    ['a member said nothing', FIRST, { ...RAISE, members: MEMBERS.slice(1) }],
+    ['a member has not reported its supported level', FIRST, { ...RAISE, members: MEMBERS.slice(1) }],
     ['a member failed', withState('failed'), RAISE],
     ['a voter is gone', withState('gone'), RAISE],
     ['moves are paused', { ...FIRST, ring: { ...FIRST.ring, paused: true } }, RAISE],
-    ['it would fall', { ...FIRST, featureLevel: 3 }, { ...RAISE, from: 3 }],
+    [
+      'the proposed level is lower than the current level',
+      { ...FIRST, featureLevel: 3 },
+      { ...RAISE, from: 3 },
+    ],
   ])('does not change when %s', (_, topology, change) => {
     expect(refusal(topology, change as TopologyChange)).toBeDefined()
   })

@@ -75,16 +75,16 @@ describe('a frame', () => {
   })
 
   it.each([
-    ['nothing', []],
-    ['a tag alone', [0x0a]],
+    ['no bytes', []],
+    ['only a field tag', [0x0a]],
     ['an empty body', [0x0a, 0x00, 0x00]],
-    ['another field', [0x12, 0x01, 0x00]],
-    ['another wire type', [0x08, 0x01, 0x00]],
-    ['less than it announces', [0x0a, 0x05, 1, 2]],
-    ['more than it announces', [0x0a, 0x01, 1, 2]],
+    ['an unexpected field', [0x12, 0x01, 0x00]],
+    ['an unexpected wire type', [0x08, 0x01, 0x00]],
+    ['fewer bytes than its declared length', [0x0a, 0x05, 1, 2]],
+    ['more bytes than its declared length', [0x0a, 0x01, 1, 2]],
     ['a second body', [0x0a, 0x01, 1, 0x0a, 0x01, 1]],
-    ['a length without end', [0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]],
-    ['a length that ends with the message', [0x0a, 0x80, 0x80]],
+    ['an unterminated length prefix', [0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]],
+    ['a truncated length prefix', [0x0a, 0x80, 0x80]],
   ])('is refused if its envelope holds %s', (_, bytes) => {
     refusal(Uint8Array.from(bytes))
   })

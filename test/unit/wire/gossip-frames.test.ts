@@ -114,7 +114,7 @@ describe('gossip frames', () => {
   it.each([
     ['a trailing byte', (body: Uint8Array) => Uint8Array.from([...body, 0]), /trailing bytes/],
     [
-      'another type',
+      'the wrong frame type',
       (body: Uint8Array) => Uint8Array.from([FrameType.ack, ...body.subarray(1)]),
       /does not belong on the lane gossip/,
     ],

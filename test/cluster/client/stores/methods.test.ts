@@ -223,7 +223,7 @@ describe.each(['behind', 'through'] as const)('a region with write-%s', (mode) =
 
 it.each([
   ['evict', (users: StoredCache) => users.evict('a')],
-  ['a stale delete', (users: StoredCache) => users.delete('a', { mode: 'stale' })],
+  ['a delete in stale mode', (users: StoredCache) => users.delete('a', { mode: 'stale' })],
 ])('a pending write-behind write survives %s', async (_, drop) => {
   const { users, table, run } = await openTable('behind')
   await run(users.set('a', { name: 'Eve' }))

@@ -137,7 +137,7 @@ it('a direct connection delivers every frame complete and in order, and then clo
 
 it.each([
   ['the node', 1, frames.INITIAL_WINDOW_BYTES],
-  ['the dialler', 0, WINDOW_BYTES],
+  ['the connecting side', 0, WINDOW_BYTES],
 ] as const)(
   'while %s is paused, it receives at most one flow-control window of data and still answers pings',
   async (_, side, window) => {

@@ -216,11 +216,11 @@ describe('JSON Web Key Sets', () => {
   it.each<[string, RequestListener]>([
     ['is down', (request) => request.socket.destroy()],
     ['hangs', () => {}],
-    ['answers nonsense', (_, response) => response.end('<html>')],
-    ['answers 500', (_, response) => response.writeHead(500).end(keySet(jwk(otherRsa.publicKey)))],
+    ['returns HTML instead of a key set', (_, response) => response.end('<html>')],
+    ['returns status 500', (_, response) => response.writeHead(500).end(keySet(jwk(otherRsa.publicKey)))],
     ['has no keys', (_, response) => response.end('{"keys":[]}')],
     [
-      'never ends',
+      'never finishes its response',
       (_, response) => {
         response.on('error', () => {})
         const more = (): boolean =>

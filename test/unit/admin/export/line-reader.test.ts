@@ -86,9 +86,9 @@ describe('the encoding of an import file', () => {
   const files: readonly (readonly [string, Uint8Array])[] = [
     ['UTF-16 little-endian', little],
     ['UTF-16 big-endian', big],
-    ['UTF-16 little-endian with a mark', Buffer.concat([Buffer.from([0xff, 0xfe]), little])],
-    ['UTF-16 big-endian with a mark', Buffer.concat([Buffer.from([0xfe, 0xff]), big])],
-    ['UTF-8 with a mark', Buffer.from(`\ufeff${text}`)],
+    ['UTF-16 little-endian with a byte-order mark', Buffer.concat([Buffer.from([0xff, 0xfe]), little])],
+    ['UTF-16 big-endian with a byte-order mark', Buffer.concat([Buffer.from([0xfe, 0xff]), big])],
+    ['UTF-8 with a byte-order mark', Buffer.from(`\ufeff${text}`)],
   ]
   for (const [name, bytes] of files) {
     it(`a file in ${name} gives the same lines for every chunk size`, async () => {

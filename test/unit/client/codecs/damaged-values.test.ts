@@ -18,12 +18,12 @@ function claiming(rawBytes: number, block: Uint8Array): Uint8Array {
 
 describe('decoding damaged values', () => {
   it.each([
-    ['that claims gigabytes', claiming(2 ** 32, Uint8Array.of(0x10, 0x61))],
-    ['that claims more than its bytes can hold', claiming(2000, Uint8Array.of(0x10, 0x61))],
-    ['that claims more than is allowed', claiming(1_000_001, new Uint8Array(10_000))],
-    ['that is shorter than it claims', claiming(200, Uint8Array.of(0x10, 0x61))],
-    ['without its length', new Uint8Array(0)],
-    ['whose length does not end', new Uint8Array(9).fill(0xff)],
+    ['that declares a size of gigabytes', claiming(2 ** 32, Uint8Array.of(0x10, 0x61))],
+    ['that declares a larger size than its bytes can encode', claiming(2000, Uint8Array.of(0x10, 0x61))],
+    ['that declares a size above the limit', claiming(1_000_001, new Uint8Array(10_000))],
+    ['that is shorter than its declared size', claiming(200, Uint8Array.of(0x10, 0x61))],
+    ['without a length prefix', new Uint8Array(0)],
+    ['with an unterminated length prefix', new Uint8Array(9).fill(0xff)],
   ])('a compressed value %s is refused without a large allocation', (_, bytes) => {
     const before = process.memoryUsage().arrayBuffers
     expect(() => read(Codec.text | Codec.lz4, bytes)).toThrow(

@@ -21,11 +21,11 @@ describe.each([2000, 70_000])('a compressed value of about %i bytes', (length) =
   }
 
   it.each<[string, ValueCodecOptions['serializer'], unknown, boolean]>([
-    ['a text', 'msgpack', text, true],
+    ['a string', 'msgpack', text, true],
     ['JSON', 'json', { text }, true],
     ['nested typed arrays', 'msgpack', arrays, true],
     [
-      'a graph',
+      'an object graph',
       'msgpack',
       new Map<unknown, unknown>([
         [text, arrays],
@@ -34,7 +34,7 @@ describe.each([2000, 70_000])('a compressed value of about %i bytes', (length) =
       true,
     ],
     ['a Buffer', 'msgpack', arrays.buffer, false],
-    ['the views of a custom serializer', { encode: serialize, decode: deserialize }, arrays, false],
+    ['the buffer views of a custom serializer', { encode: serialize, decode: deserialize }, arrays, false],
   ])('the codec frees its unused buffers without damaging %s', async (_name, serializer, value, freesRaw) => {
     const uncompress = vi.spyOn(lz4(), 'uncompressSync')
     onTestFinished(() => uncompress.mockRestore())

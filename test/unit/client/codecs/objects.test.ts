@@ -129,18 +129,22 @@ class Money {
 }
 
 const STORED: readonly (readonly [name: string, value: unknown, expected: unknown])[] = [
-  ['an object of a class, by its visible members', new Point(), { x: 1 }],
-  ['an object of a class without members', new Empty(), {}],
+  ['the visible properties of a class instance', new Point(), { x: 1 }],
+  ['a class instance without properties', new Empty(), {}],
   ['an object whose members are optional', new Optional(), {}],
-  ['an object of a class that emits events', new Store(), { items: [1] }],
-  ['an empty query', parse(''), {}],
-  ['a query', parse('a=1'), { a: '1' }],
+  ['a class instance that emits events', new Store(), { items: [1] }],
+  ['the result of parsing an empty query string', parse(''), {}],
+  ['a parsed query string', parse('a=1'), { a: '1' }],
   ['a URL', new URL('http://a/b'), 'http://a/b'],
   ['the result of toJSON', new Money(), 5],
   ['boxed values', [new String('a'), new Number(1), new Boolean(false), Object(5n)], ['a', 1, false, 5n]],
-  ['a Date of a subclass', new Day(5), new Date(5)],
-  ['a Date of a subclass with a string of its own', new PreciseDate(5), '1970-01-01T00:00:00.005000001Z'],
-  ['bytes of a subclass', new Bytes([1, 2]), new Uint8Array([1, 2])],
+  ['an instance of a Date subclass', new Day(5), new Date(5)],
+  [
+    'an instance of a Date subclass with its own string format',
+    new PreciseDate(5),
+    '1970-01-01T00:00:00.005000001Z',
+  ],
+  ['an instance of a Uint8Array subclass', new Bytes([1, 2]), new Uint8Array([1, 2])],
   ['a Proxy of an object', proxyOf({ a: [proxyOf([1])] }), { a: [[1]] }],
   ['a string that begins with U+FEFF', '\ufeffa', '\ufeffa'],
 ]

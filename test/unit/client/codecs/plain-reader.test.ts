@@ -149,18 +149,18 @@ describe('PlainReader', () => {
   })
 
   it.each([
-    ['a name that is not a string', [0x81, 0x01, 0x02]],
-    ['the name __proto__', [0x81, 0xa9, ...Buffer.from('__proto__'), 0x80]],
+    ['a property name that is not a string', [0x81, 0x01, 0x02]],
+    ['the property name __proto__', [0x81, 0xa9, ...Buffer.from('__proto__'), 0x80]],
     ['an unknown extension', [0xd4, 0x05, 0x00]],
     ['a record definition', [0xd4, 0x72, 0x40, 0x91, 0xa1, 0x61, 0x01]],
-    ['bytes behind the value', [0x01, 0x01]],
+    ['trailing bytes after the value', [0x01, 0x01]],
     ['a string that is cut short', [0xa5, 0x61]],
     ['an array that is cut short', [0xdc, 0xff, 0xff, 0x01]],
     ['an object that is cut short', [0xde, 0xff, 0xff, 0xa1, 0x61]],
-    ['an array of 2^32 − 1', [0xdd, 0xff, 0xff, 0xff, 0xff]],
+    ['an array that declares 2^32 − 1 elements', [0xdd, 0xff, 0xff, 0xff, 0xff]],
     ['nothing', []],
-    ['a byte that means nothing', [0xc1]],
-    ['arrays in arrays in arrays …', [...new Array<number>(100).fill(0x91), 0x01]],
+    ['an unassigned type byte', [0xc1]],
+    ['arrays that are nested too deeply', [...new Array<number>(100).fill(0x91), 0x01]],
   ])('returns `NOT_PLAIN` for %s', (_, bytes) => {
     expect(readInside(new PlainReader(readElement), Uint8Array.from(bytes))).toBe(NOT_PLAIN)
   })
