@@ -68,8 +68,9 @@ export class PartView implements SnapshotStore {
   }
 
   /**
-   * Yields the records from the key `from` up to the key `to`. A partition is stored as its entries followed by their
-   * hashes. The range must cover all the entries, all the hashes, or both.
+   * Yields stored records (data blocks), from the record named `from` up to, but excluding, the record named `to`.
+   * These names come from `recordKey`, and are not cache keys. A partition is stored in two sections: records that hold
+   * cache entries, then records that list the entries' hashes. The range must cover one whole section or both.
    */
   async *read(from: string, to: string): AsyncIterable<readonly [string, Uint8Array]> {
     const begin = this.#byKey.get(from)?.[0]

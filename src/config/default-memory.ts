@@ -1,10 +1,11 @@
 /**
  * Chooses the default of `memory.limit`, which is 1 GB, or less if the node's machine or container has less memory.
  *
- * Validation always assumes the default of 1 GB, so that a file's validity does not depend on the machine. The default
- * is lowered only when a node starts in its own process. The replication backlog is then capped at half of the lowered
- * limit. The largest allowed value still fits into the backlog, because `limits.value` never exceeds half of the
- * smallest memory limit.
+ * Validation always assumes 1 GB, so that a configuration file's validity does not depend on the machine. The default
+ * is lowered only when a node starts in its own process.
+ *
+ * Lowering the default also caps the replication backlog at half of the node's memory limit. The cap still leaves room
+ * for any single value: the cap is at least 64 MB (half of LIMIT_BYTES_MIN), and `limits.value` is at most 64 MB.
  */
 
 import type { ClusterFile } from './schema.ts'

@@ -64,7 +64,7 @@ export class TopologyLog {
     return this.#topology?.epoch ?? 0
   }
 
-  /** The current topology record, encoded in the format that nodes use. */
+  /** The current topology, encoded in full for other nodes. Clients receive a shorter encoding. */
   get encoded(): Uint8Array {
     if (this.#topology === undefined) return new Uint8Array(0)
     this.#encoded ??= this.#encoder.encode(this.#topology)

@@ -93,11 +93,14 @@ export class TagImporter {
    */
   #clearings = 0
   /**
-   * An imported value may have to wait for tag invalidations that were made at sites other than its sender. `#wanted`
-   * holds, per site, the log position that the waiting values need. `#known` holds the position up to which this
-   * importer has read those invalidations and their serial numbers from the cluster.
+   * The position in each site's log up to which waiting values need that site's tag invalidations. If the sender
+   * of a value had seen invalidations from another site, the value is imported only once `#known` covers them.
    */
   #wanted: readonly Cursor[] = []
+  /**
+   * The position in each site's log up to which this importer has read that site's tag invalidations, and their serial
+   * numbers, from the cluster.
+   */
   #known: readonly Cursor[] = []
   /**
    * Whether the other site has sent any value yet. The importer reads the cluster's tag invalidations only to check

@@ -54,8 +54,8 @@ export function readToken(r: ByteReader): LockToken {
 }
 
 /**
- * The name and address by which operators recognize a lock's holder. Both are empty for a lock that an earlier release
- * granted.
+ * The name and address by which operators recognize a lock's holder. Both are empty if the lock was granted by a node
+ * running an older version of ringcache.
  */
 export interface ClientName {
   readonly name: string

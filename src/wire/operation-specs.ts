@@ -69,8 +69,8 @@ export interface OperationSpec {
    */
   readonly isConditional: boolean
   /**
-   * Whether the operation's tags are stored with the entry. Such tags may include roles, which restrict access to the
-   * entry.
+   * Whether the operation stores the request's tags with the entry. The roles that may access an entry are also stored
+   * as tags, so such an operation can restrict access to the entry.
    */
   readonly setsTags: boolean
   /** Whether the operation is allowed as a write in an atomic group. */

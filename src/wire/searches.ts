@@ -90,7 +90,10 @@ export class AskedLists {
  */
 export class CoveredList {
   readonly #bytes: Uint8Array
-  /** The offset of each partition's varint in `#bytes`. */
+  /**
+   * Maps each partition to the offset in `#bytes` of the variable-length integer that encodes the partition. The
+   * integer's lowest bit marks a match. The other bits count the partitions skipped since the previous listed one.
+   */
   readonly #starts = new Map<number, number>()
 
   constructor(covered: readonly { readonly partition: number }[]) {

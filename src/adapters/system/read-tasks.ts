@@ -13,8 +13,10 @@
  */
 const SAMPLE_INTERVAL = { min: 11, max: 17 } as const
 /**
- * These constants define a score that is high when an event-loop turn usually reads only one socket. Each sampled turn
- * adds 1, and each further socket read in that turn subtracts OTHER_READ_PENALTY. `tryAdd` accepts tasks only while the
+ * These constants define the score that decides whether a task, such as sending an acknowledgement, may run right after
+ * a socket read. Running the task at once is cheaper, but if more sockets are ready, waiting lets their work be
+ * batched. Each sampled event-loop turn adds 1 to the score, and each further socket read in that turn subtracts
+ * OTHER_READ_PENALTY, so a high score means that most turns read only one socket. `tryAdd` accepts tasks only while the
  * score is at least ACCEPTING_SCORE_MIN.
  */
 const OTHER_READ_PENALTY = 4

@@ -7,9 +7,10 @@ import type { InheritedEntries } from './inherited-entries.ts'
 export type IsUsefulVictim = (e: EntryIndex) => boolean
 
 /**
- * Decides which entry of a region is evicted next. The policy covers only the entries for which this node is primary.
- * Followers remove entries only as the replication log dictates. A call for one entry takes bounded time, apart from a
- * search among the lists in inherited-entries.ts.
+ * Decides which entry of a region is evicted next. The policy tracks only the entries for which this node is primary,
+ * because followers remove entries only as the replication log dictates. Methods that handle a single entry take
+ * bounded time, with one exception: they may search the lists of inherited entries, which are the entries that already
+ * existed when this node became primary (inherited-entries.ts).
  */
 export interface EvictionPolicy {
   /** The memory that the policy has allocated for its own data structures, if any. */

@@ -113,8 +113,9 @@ export class BuildRecord {
   /**
    * Checks whether a prerendered page with these tags has been invalidated.
    *
-   * If the cluster does not answer, the check uses only the invalidations that this process remembers, and `start` is
-   * omitted. If the process may also have forgotten an invalidation, `freshness` is `unknown`.
+   * The returned `start` refers to the build's shared marker, an empty cache entry that detects later invalidations. If
+   * the cluster does not answer, `start` is omitted, and the check uses only the invalidations that this process
+   * remembers. If the process may also have forgotten an invalidation, `freshness` is `unknown`.
    */
   async check(tags: readonly string[]): Promise<{ freshness: Freshness | 'unknown'; start?: Start }> {
     const names = [EVERY_RESULT, ...tags, ...(tags.every(isPathTag) ? [] : [WITH_DATA])]

@@ -20,8 +20,9 @@ import type { NextPorts } from './ports.ts'
 import type { Results, Start } from './results.ts'
 
 /**
- * A request keeps the data of only the first `KEPT_MAX` keys that it reads. The limit is needed because a build reads
- * the data of many pages in one request.
+ * The maximum number of keys whose values a request keeps in memory to answer repeated reads. Values are kept only for
+ * the first keys read. The limit bounds memory use during `next build`, which reads the data of many pages in one
+ * request.
  */
 export const KEPT_MAX = 100
 

@@ -116,7 +116,7 @@ describe('a failed write condition on a large entry', () => {
     return opened
   }
 
-  it('set returns the newer entry if the large entry is replaced before the client downloads it', async () => {
+  it('a refused set reports the newer entry if the key is overwritten before the value is downloaded', async () => {
     const { cache, run, time, connect } = await openWithDelayedRequests()
     const other = await connect()
     const refused = cache.set('k', 1, { when: 'absent' })
@@ -125,7 +125,7 @@ describe('a failed write condition on a large entry', () => {
     expect(await run(refused)).toMatchObject({ ok: false, current: { value: 'newer' } })
   })
 
-  it('set returns no entry if the large entry is deleted before the client downloads it', async () => {
+  it('a refused set reports no current entry if the key is deleted before the client downloads the value', async () => {
     const { cache, run, time, connect } = await openWithDelayedRequests()
     const other = await connect()
     const refused = cache.set('k', 1, { when: 'absent' })

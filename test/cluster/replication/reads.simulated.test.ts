@@ -116,7 +116,7 @@ describe('reads', () => {
     expect(shown(await cluster.run(client.get('k')))).toBe('v')
   })
 
-  it('a node answers no majority read before finishing its takeover, even with allowStale', async () => {
+  it('a new primary refuses majority reads, even with allowStale, until it has fetched missed writes', async () => {
     await start()
     cluster.register.refuses = () => true
     const client = await cluster.client(0)

@@ -10,7 +10,10 @@ import { startCommand } from '../run-command.ts'
 import { type Comparison, type Target, Writers, waitUntil } from './writers.ts'
 
 export interface BehindPlan {
-  /** The key number of each write. The length must be even, because two processes share the writes. */
+  /**
+   * The keys to write, with one element per write. Each element is a number that `keyOf` (table.ts) turns into a cache
+   * key. The length must be even, because each of the two writer processes takes half of the list.
+   */
   readonly keys: Uint32Array
   readonly pauseMs: number
   readonly outageMs: number

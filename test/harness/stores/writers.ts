@@ -25,7 +25,7 @@ export interface Target {
 }
 
 export interface WriterSettings extends Target {
-  /** The key number of each write. The list repeats after its last element. */
+  /** The key of each write, as a number that `keyOf` turns into a cache key. The list repeats after its end. */
   readonly keys: Uint32Array
   readonly journal: string
   /**

@@ -164,7 +164,7 @@ describe('nodes', () => {
 })
 
 describe('a client', () => {
-  it('connects even if opening a connection takes 1.3 s, and remembers the longer timeout for reconnects', async () => {
+  it('raises its connect timeout if connecting takes 1.3 s, and lowers it after a fast reconnect', async () => {
     const cluster = await formed(1)
     cluster.openingMs = 1300
     const cache = await cluster.connect({ timeout: 5000 }, 'app')

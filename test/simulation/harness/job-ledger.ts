@@ -25,7 +25,10 @@ const keyOf = ({ job, atMs, isManual }: RunName): string => `${job}/${atMs}/${is
 
 export class JobLedger {
   readonly #cluster: TestCluster
-  /** The most recent step of work of each job. */
+  /**
+   * Maps each job's name to the latest step that the simulated job (see `kind`) has executed. The record says which
+   * run, attempt and process executed the step, and when.
+   */
   readonly #last = new Map<string, Effect>()
   /** The attempts of each job that a later attempt has superseded. */
   readonly #over = new Map<string, Set<string>>()

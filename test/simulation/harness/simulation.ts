@@ -359,8 +359,9 @@ class Run {
   }
 
   /**
-   * Changes placement groups until `enough` returns true, and runs an application in the new group as soon as `client`
-   * knows that group.
+   * Runs a simulated operator who keeps changing placement groups until `enough` returns true. The operator also
+   * creates a group and a region, both named GROUPED. As soon as `client` can reach that region, a simulated
+   * application starts to read and write there.
    */
   async #regroup(client: Cache, enough: () => boolean): Promise<void> {
     const { seed, minInSync, timeoutMs, thinkMaxMs, keys } = this.#scenario

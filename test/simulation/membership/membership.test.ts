@@ -53,7 +53,7 @@ describe('a killed process', () => {
     }
   })
 
-  it('after a power loss, peers presume the process dead in about 3 s, and are certain once its node restarts', async () => {
+  it('is presumed dead about 3 s after its host loses power, and is proven dead once the node restarts', async () => {
     const cluster = await GossipCluster.started(3)
     const victim = cluster.node(3)
     const first = victim.incarnation

@@ -71,8 +71,9 @@ it('retries from an expired client session take effect exactly once, in whatever
   const bench = await startBench()
   const client = await bench.client(0)
   const counters = [0, -1, 4, -65_535, 65_535].map((distance) => 2 ** 40 + distance)
-  // The node refuses the first attempt, because it does not know the session. The node would have to guess which of the
-  // session's writes are complete, and must first ask its peers whether guessing is allowed.
+  // The node refuses the first attempt, because it does not know the session's watermark (the counter up to which all
+  // writes are complete). The node can estimate the watermark from the retry's counter, but must first ask whether its
+  // peers support estimated watermarks.
   expect(await retry(bench, client, 1, 2 ** 40)).toBeNaN()
   await bench.cluster.time.advance(100)
   const results: number[] = []
@@ -84,8 +85,9 @@ it('retries from an expired client session take effect exactly once, in whatever
 it('a node accepts a late retry of the first write of an unknown session that has made few writes', async () => {
   const bench = await startBench()
   const client = await bench.client(0)
-  // A node needs its peers' permission to guess which writes of an unknown session are complete. Make the node obtain
-  // that permission now, with a retry from another session, so that the checks below run with guessing allowed.
+  // A node estimates which writes of an unknown session are complete only after asking whether its peers support such
+  // estimates. Make the node ask now, with a retry from another session, so that the checks below run with estimates
+  // enabled.
   await retry(bench, client, 2, MANY_WRITES)
   await bench.cluster.time.advance(100)
   const count = await retry(bench, client, 1, 131_071)

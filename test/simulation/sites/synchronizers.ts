@@ -120,7 +120,8 @@ export class Synchronizers {
       const options =
         world.upheaval === 'none' && world.chance(0.5) ? { regions: [world.pick(this.#others).name] } : {}
       const result = await sync.syncAcrossRegions(what, options).catch((error: unknown) => {
-        // Ignore the error if another site was promoted meanwhile, so that this site may no longer send.
+        // Ignore a "sent by ... only" error if this site has lost the right to send to the other sites, which happens
+        // when another site is promoted to sender during the copy. Rethrow any other error.
         if (this.#site.sendsSinceMs !== undefined || !/is sent by \w+ only/.test(String(error))) throw error
       })
       if (result === undefined) return

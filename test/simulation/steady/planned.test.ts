@@ -1,5 +1,7 @@
 /**
- * Tests planned operations under steady traffic. No test relies on a particular seed generating a particular workload.
+ * Tests that client calls stay within their latency bounds during planned maintenance, such as restarts and backups,
+ * under steady traffic. Tests that need a specific workload define it explicitly, instead of relying on a random seed
+ * to generate it.
  */
 
 import { describe, expect, it } from 'vitest'

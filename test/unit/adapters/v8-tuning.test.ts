@@ -48,7 +48,7 @@ it("a topology change makes a node temporarily restore V8's default optimization
   expect(lowered).toEqual([false, isTuned, false, isTuned, false])
 })
 
-it("V8's optimizer is disabled until a stopping node has finished stopping", () => {
+it("V8's optimizer pauses whenever a node begins to stop, and resumes shortly after the last such event", () => {
   const program = `
     import { mock } from 'node:test'
     import { setFlagsFromString } from 'node:v8'

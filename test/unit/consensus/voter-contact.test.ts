@@ -81,7 +81,7 @@ describe("a node's contact with the consensus voters", () => {
     expect(contact.isDue).toBe(true)
   })
 
-  it('the next query round confirms contact if the requested round gets no answers', () => {
+  it('is confirmed when the voters answer a later poll, even if the requested poll got no answers', () => {
     const contact = new VoterContact()
     const requested = contact.request()
     contact.begin(100)

@@ -71,8 +71,9 @@ describe('write-behind rows that the database refuses', () => {
     const { users, table, run, time, errors } = await openTable('behind', { options })
     table.refusesForNow = ({ key }) => key.startsWith('bad')
     await run(users.mset([...rowsOf('bad', 200), ...rowsOf('good', 50)]))
-    // Slow down one database write, so that the time for retrying refused rows runs out during the first flush. At that
-    // point, the flush has already stopped searching the batch for the rows that the database refuses.
+    // A flush finds refused rows by splitting the batch into halves and writing each half. Delay one write of 125 rows
+    // (half of the batch), so that the retry period for refused rows expires during the first flush, but after that
+    // flush has stopped splitting.
     table.beforeWrite = () =>
       sleep(time, table.writes.length > 2 && table.writes.at(-1)?.length === 125 ? 1500 : 0)
     await time.advance(10_000)

@@ -341,7 +341,7 @@ describe('write-behind', () => {
     expect(store.rows.get('a')).toBe(1)
   })
 
-  it('does not flush writes restored from a snapshot if the database cannot tell whether they are outdated', async () => {
+  it('refuses to flush a pending write restored from a snapshot if the database has no row versions', async () => {
     const snapshots = { intervalMs: 1000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
     const { cache, store, run, cluster, time, failure } = await open({
       region: { name: 'carts' },
