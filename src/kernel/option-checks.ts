@@ -115,6 +115,25 @@ export function isPromise(value: unknown): boolean {
   return typeof Object(value).then === 'function'
 }
 
+/** Throws if one of the named values is a promise, which means that the caller forgot an `await`. */
+export function checkAwaited(values: object): void {
+  for (const [name, value] of Object.entries(values))
+    if (isPromise(value)) throw invalidArgument(`${name} is ${shown(value)}`)
+}
+
+/**
+ * Converts a time limit to milliseconds. An invalid limit causes only a warning, because the call works with its
+ * default. For example, a `close` that is used as a signal handler receives 'SIGTERM' as its limit.
+ */
+export function timeLimitMs(limit: Duration, defaultMs: number): number {
+  try {
+    return typeof limit === 'number' ? limit : Number(String(limit)) || parseDurationMs(limit)
+  } catch {
+    ignoredArguments.warn(`a time limit was ignored, because it is ${shown(limit)}; give milliseconds`)
+    return defaultMs
+  }
+}
+
 function unknownOf(options: unknown, known: readonly string[], what: string): string[] {
   if (options === undefined || options === null) return []
   if (typeof options === 'object' && !isPromise(options))

@@ -38,10 +38,10 @@ import { startEntry } from '../config/start-entry.ts'
 import { ownAddress } from '../control/node-options.ts'
 import { ByteReader } from '../kernel/bytes.ts'
 import type { DurableStore } from '../kernel/durable-store.ts'
-import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import { type Log, silentLog } from '../kernel/log.ts'
 import { MemoryStore } from '../kernel/memory-store.ts'
-import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { checkAwaited, isOptionsObject, timeLimitMs, warnOfUnknown } from '../kernel/option-checks.ts'
 import { alignedMs, every, type Timer } from '../kernel/scheduler.ts'
 import { LAUNCHED_VARIABLE, LAUNCHER_MESSAGES } from '../kernel/start-obstacle.ts'
 import { TransferBudget } from '../kernel/transfer-budget.ts'
@@ -183,9 +183,12 @@ export class CacheNode implements AsyncDisposable {
    */
   static async start(options: CacheNodeOptions): Promise<CacheNode> {
     warnOfUnknown(options, ['config', 'nodeId', 'join', 'log', 'isEmbedded'], 'CacheNode.start')
-    const { nodeId } = options
+    if (!isOptionsObject(options)) throw invalidArgument('CacheNode.start needs { config, nodeId }')
+    if (typeof options.join === 'string') throw invalidArgument('join must be an array of addresses')
+    const { nodeId, join, isEmbedded } = options
+    checkAwaited({ config: options.config, nodeId, join, log: options.log, isEmbedded })
     const nodeCount = Number(process.env[LAUNCHED_VARIABLE]) || 1
-    const surroundings = currentSurroundings(options.isEmbedded ? undefined : nodeCount)
+    const surroundings = currentSurroundings(isEmbedded ? undefined : nodeCount)
     const config =
       typeof options.config === 'string'
         ? await loadClusterConfig(options.config, surroundings)
@@ -195,7 +198,7 @@ export class CacheNode implements AsyncDisposable {
     const { log, logFlushed } = openLog(config, options, observer)
     for (const warning of config.warnings) log.warn(warning)
     if (config.memoryChoice) log[config.memoryChoice.level](config.memoryChoice.message)
-    if (config.nodes.length === 2 && options.join === undefined) log.warn(TWO_NODES_WARNING)
+    if (config.nodes.length === 2 && join === undefined) log.warn(TWO_NODES_WARNING)
     const store = node.dataDir === undefined ? new MemoryStore() : await LevelStore.open(node.dataDir)
     try {
       const parts = await createParts(config, node, options, surroundings, { log, observer, store })
@@ -239,8 +242,9 @@ export class CacheNode implements AsyncDisposable {
    * @throws CacheError NOT_READY with the cause, when it knows no cluster by then
    */
   whenServing(timeoutMs = 30_000): Promise<void> {
+    const limitMs = timeLimitMs(timeoutMs, 30_000)
     return new Promise((resolve, reject) => {
-      const giveUpAtMs = systemClock.monotonicMs() + timeoutMs
+      const giveUpAtMs = systemClock.monotonicMs() + limitMs
       const timer = every(systemScheduler, START_CHECK_MS, () => {
         const { state, peers } = this.#core.status()
         const hasTimedOut = systemClock.monotonicMs() > giveUpAtMs
@@ -262,7 +266,7 @@ export class CacheNode implements AsyncDisposable {
             unlinkedPeers.length > 0
               ? `it has no connection to ${unlinkedPeers.join(', ')}`
               : 'no topology was agreed on'
-          reject(new CacheError('NOT_READY', `${this.nodeId} does not serve after ${timeoutMs} ms: ${why}`))
+          reject(new CacheError('NOT_READY', `${this.nodeId} does not serve after ${limitMs} ms: ${why}`))
         }
       })
     })
@@ -273,7 +277,7 @@ export class CacheNode implements AsyncDisposable {
    * @throws CacheError STORAGE_FAILED, once the node has stopped, if its last snapshot was not saved
    */
   close(timeoutMs: number = CLOSE_TIMEOUT_MS): Promise<void> {
-    this.#closing ??= this.#close(timeoutMs)
+    this.#closing ??= this.#close(timeLimitMs(timeoutMs, CLOSE_TIMEOUT_MS))
     return this.#closing
   }
 

@@ -6,7 +6,7 @@ import { resolveTls, type TlsOptions, type TlsSources } from '../client/options/
 import { type Address, isLoopback, parseAddress } from '../kernel/address.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
-import { checkType, refuseUnknown } from '../kernel/option-checks.ts'
+import { checkAwaited, checkType, refuseUnknown } from '../kernel/option-checks.ts'
 import { type Duration, parseBytes } from '../kernel/units.ts'
 import { DATABASE_COUNT } from './limits.ts'
 
@@ -84,6 +84,7 @@ export function resolveProxy(options: ProxyOptions): ProxySettings {
   if (!options?.embedded === !options?.nodes?.length)
     throw invalidArgument("startProxy needs either { nodes: ['127.0.0.1:7401'] } or { embedded: true }")
   refuseUnknown(options, OPTIONS, 'startProxy')
+  checkAwaited(options)
   const { embedded, lazy = false, insecure = false, listen = LISTEN_DEFAULT, http, onWarning } = options
   checkType(lazy, 'lazy', 'boolean')
   checkType(insecure, 'insecure', 'boolean')
@@ -113,7 +114,7 @@ export function resolveProxy(options: ProxyOptions): ProxySettings {
   return {
     listen: address,
     listenTls,
-    http: http === undefined ? undefined : addressOf(http, 'http'),
+    http: http === undefined ? undefined : addressOf(String(http), 'http'),
     isExposed,
     regions: regionsOf(options.databases),
   }
@@ -121,7 +122,7 @@ export function resolveProxy(options: ProxyOptions): ProxySettings {
 
 export function regionsOf(databases: ProxyOptions['databases'] = {}): Map<number, string> {
   const regions = new Map(Array.from({ length: DATABASE_COUNT }, (_, index) => [index, `redis-${index}`]))
-  if (typeof databases !== 'object' || databases === null)
+  if (typeof databases !== 'object' || databases === null || databases instanceof Map)
     throw invalidArgument("databases must be an object, such as { 0: 'default' }")
   for (const [index, region] of Object.entries(databases)) {
     if (!/^\d{1,4}$/.test(index) || typeof region !== 'string' || !isName(region))

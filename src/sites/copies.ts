@@ -9,11 +9,12 @@
 import type { Cache } from '../client/cache.ts'
 import { CacheClient } from '../client/cache-client.ts'
 import type { Link } from '../client/calls/pending.ts'
+import { checkSignal } from '../client/calls/signals.ts'
 import { KEY_BUFFER_BYTES, writeStoredKey } from '../client/calls/target.ts'
 import type { CallOptions } from '../client/options/client-options.ts'
 import { allAnswers } from '../client/searches/search.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
-import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
+import { checkType, refuseUnknown, shown, warnOfUnknown } from '../kernel/option-checks.ts'
 import type { SiteMember } from '../topology/sites.ts'
 import { Opcode } from '../wire/operations.ts'
 import {
@@ -58,7 +59,9 @@ export class Copies {
     refuseUnknown(options, ['regions', 'signal', 'onProgress'], 'syncAcrossRegions')
     if (typeof what === 'object')
       warnOfUnknown(what, ['keys', 'pattern'], 'the selection of syncAcrossRegions')
-    const { regions, signal, onProgress } = options
+    const { regions, signal, onProgress } = options ?? {}
+    if (typeof signal?.addEventListener !== 'function') checkSignal(signal)
+    if (onProgress !== undefined && onProgress !== null) checkType(onProgress, 'onProgress', 'function')
     const callOptions = signal === undefined ? {} : { signal }
     await this.#client.calls.locate('stats', callOptions)
     const { membership } = this.#client
@@ -165,7 +168,7 @@ function targetsOf({ sites, self }: Membership, names: readonly string[] | undef
   const targets = isKnown ? others.filter(({ name }) => names.includes(name)) : []
   if (targets.length > 0) return targets
   throw invalidArgument(
-    `${self.name} cannot send to ${JSON.stringify(names)}: give a list of its other sites, which are ${others.map(({ name }) => name).join(', ')}`,
+    `${self.name} cannot send to ${Array.isArray(names) ? `[${names.map(shown)}]` : shown(names)}: give a list of its other sites, which are ${others.map(({ name }) => name).join(', ')}`,
   )
 }
 

@@ -7,7 +7,7 @@ import type { Cache } from '../client/cache.ts'
 import { connect } from '../client/connect.ts'
 import type { ConnectOptions } from '../client/options/client-options.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
-import { ignoredArguments } from '../kernel/option-checks.ts'
+import { checkAwaited, ignoredArguments } from '../kernel/option-checks.ts'
 import type { Bus, BusConnection, BusContext, SiteClients } from './bus.ts'
 
 /**
@@ -29,7 +29,8 @@ const IN_FLIGHT_MAX = 128
  * @param shared options of `connect` for all sites, such as `tls` and `auth`
  */
 export function direct(sites: Readonly<Record<string, DirectSite>> = {}, shared: ConnectOptions = {}): Bus {
-  const given = new Map(Object.entries(sites))
+  checkAwaited({ sites, shared, ...sites })
+  const given = new Map<string, DirectSite>(sites instanceof Map ? sites : Object.entries(sites ?? {}))
   for (const [name, site] of given) {
     if (typeof site === 'string' ? nodesOf(site).length === 0 : typeof site !== 'object' || site === null)
       throw invalidArgument(

@@ -10,7 +10,7 @@ import type { CacheClient } from '../client/cache-client.ts'
 import { KeyFetchNeeded } from '../client/codecs/late-value.ts'
 import { newVersion } from '../client/operations/version-origin.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
-import { checkType, integerIn, refuseUnknown } from '../kernel/option-checks.ts'
+import { checkAwaited, checkType, integerIn, refuseUnknown } from '../kernel/option-checks.ts'
 import { isSender } from '../topology/sites.ts'
 import { Opcode } from '../wire/operations.ts'
 import type { SiteMessage } from '../wire/site-changes.ts'
@@ -60,6 +60,7 @@ export async function synchronizer<V = unknown>(
   refuseUnknown(options, ['site', 'bus', 'onError', 'queueBytes'], 'synchronizer')
   const { site, bus = direct(), onError = warn, queueBytes = QUEUE_BYTES } = options ?? {}
   if (typeof bus?.open !== 'function') throw invalidArgument('bus must be direct(…) or kafka(…)')
+  checkAwaited({ site })
   checkType(onError, 'onError', 'function')
   integerIn(queueBytes, 'queueBytes', 1)
   const client = new SiteClient(cache, cache.regionName)

@@ -4,7 +4,8 @@
  */
 
 import type { NodeOptions } from '../control/node-options.ts'
-import { warnOfUnknown } from '../kernel/option-checks.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+import { isPromise, warnOfUnknown } from '../kernel/option-checks.ts'
 import { REGION_SETTINGS } from '../topology/region-settings.ts'
 import type { TestRegion } from './test-regions.ts'
 
@@ -55,6 +56,8 @@ export function checkRegions(
   regions: readonly TestRegion[] | undefined,
   moreNames: readonly string[] = [],
 ): void {
+  if (!Array.isArray(regions ?? []) || regions?.some((region) => !region || isPromise(region)))
+    throw invalidArgument("regions must be an array, such as [{ name: 'users' }]")
   for (const region of regions ?? []) {
     warnOfUnknown(
       region,

@@ -3,6 +3,7 @@
 import { ValueCodec } from '../client/codecs/value-codec.ts'
 import { type DataStore, StoreRefusal } from '../client/stores/data-store.ts'
 import { quoteKey, throwIfAborted } from '../kernel/errors.ts'
+import { checkAwaited } from '../kernel/option-checks.ts'
 
 export interface MemoryDataStore<V> extends Required<DataStore<V>> {
   /** A live view of the rows, by key. */
@@ -44,7 +45,9 @@ export function memoryStore<V = unknown>(initial: Readonly<Record<string, V>> = 
   const store: MemoryDataStore<V> = {
     rows,
     seed(seeded) {
-      for (const [key, value] of Object.entries(seeded)) put(key, value)
+      checkAwaited({ rows: seeded })
+      for (const [key, value] of seeded instanceof Map ? seeded : Object.entries(seeded ?? {}))
+        put(key, value)
     },
     async load(keys, signal) {
       throwIfAborted(signal)

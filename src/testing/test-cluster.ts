@@ -13,7 +13,15 @@ import type { DurableStore } from '../kernel/durable-store.ts'
 import { type CacheError, invalidArgument } from '../kernel/errors.ts'
 import { NODES_MAX } from '../kernel/ids.ts'
 import { type Log, silentLog } from '../kernel/log.ts'
-import { ignoredArguments, integerIn, warnOfUnknown } from '../kernel/option-checks.ts'
+import {
+  checkAwaited,
+  checkType,
+  ignoredArguments,
+  integerIn,
+  isPromise,
+  timeLimitMs,
+  warnOfUnknown,
+} from '../kernel/option-checks.ts'
 import { SeededRandom } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { sleep } from '../kernel/sleep.ts'
@@ -140,9 +148,14 @@ export class TestCluster {
   readonly #hosts = new Map<string, SimulatedHost>()
 
   constructor(options: TestClusterOptions = {}) {
-    const { site, beside } = options
+    options ??= {}
+    const { site, beside, seed } = options
+    checkAwaited({ site, beside, seed })
+    if (beside !== undefined && !(beside instanceof TestCluster))
+      throw invalidArgument('beside must be a test cluster')
     if (beside !== undefined && (site === undefined || site === beside.#options.site))
       throw invalidArgument("a cluster beside another needs a site of its own, such as { site: 'us' }")
+    if (typeof seed === 'bigint' || typeof seed === 'symbol') throw invalidArgument('seed must be a number')
     const { nodes = 3 } = options
     integerIn(nodes, 'nodes', 1, NODES_MAX)
     warnOfUnknown(options, NAMES.cluster, 'a test cluster')
@@ -152,11 +165,11 @@ export class TestCluster {
     this.#options = options
     this.#replicationFactor = options.node?.replicationFactor ?? Math.min(3, nodes)
     this.#regions = resolveTestRegions(options.regions ?? [], this.#replicationFactor)
-    this.#prefix = site === undefined ? '' : `${site}-`
+    this.#prefix = site === undefined ? '' : `${String(site)}-`
     this.time = beside?.time ?? new VirtualTime()
     this.time.longAdvance ??= (durationMs) => advanceSkippingIdleTime(this, this.#hosts, durationMs)
     this.trace = beside?.trace ?? new TraceHash()
-    this.random = new SeededRandom(options.seed ?? beside?.random.uint32() ?? 1)
+    this.random = new SeededRandom(seed ?? beside?.random.uint32() ?? 1)
     this.network =
       beside?.network ??
       new SimulatedNetwork(this.time, new SeededRandom(this.random.uint32()), options.network)
@@ -275,9 +288,10 @@ export class TestCluster {
 
   /** Returns the simulated client machine with this name, and creates it on first use. */
   clientHost(name: string): SimulatedHost {
+    checkAwaited({ name })
     let host = this.#hosts.get(name)
     if (host === undefined) {
-      host = new SimulatedHost(this.#prefix + name, this.time)
+      host = new SimulatedHost(this.#prefix + String(name), this.time)
       this.#hosts.set(name, host)
     }
     return host
@@ -288,9 +302,10 @@ export class TestCluster {
    * because virtual time advances only inside methods such as `run` and `waitFor`.
    */
   connect<V = unknown>(options: ConnectOptions = {}, host = 'app'): Promise<Cache<V>> {
-    if (options.tls) ignoredArguments.warn('a test cluster ignored the option "tls"; its network has no TLS')
+    checkAwaited({ options })
+    if (options?.tls) ignoredArguments.warn('a test cluster ignored the option "tls"; its network has no TLS')
     const machine = this.clientHost(host)
-    const nodes = options.nodes ?? this.nodes.map((node) => node.address)
+    const nodes = options?.nodes ?? this.nodes.map((node) => node.address)
     const ports = {
       clock: machine,
       scheduler: machine,
@@ -313,8 +328,14 @@ export class TestCluster {
 
   /** Advances time until `condition` holds. @throws Error after `limitMs` (default 10 s) of virtual time. */
   async waitFor(condition: () => boolean, limitMs = 10_000): Promise<void> {
+    checkType(condition, 'the condition of waitFor', 'function')
+    limitMs = timeLimitMs(limitMs, 10_000)
     const untilMs = this.time.monotonicMs() + limitMs
-    while (!condition()) {
+    for (;;) {
+      const holds = condition()
+      if (isPromise(holds))
+        throw invalidArgument('the condition of waitFor must not be async: use cluster.run')
+      if (holds) return
       if (this.time.monotonicMs() >= untilMs)
         throw new Error(`the condition did not hold within ${limitMs} ms`)
       await this.time.advance(5)

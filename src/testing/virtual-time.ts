@@ -8,6 +8,8 @@
  */
 
 import type { Clock } from '../kernel/clock.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+import { timeLimitMs } from '../kernel/option-checks.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 import { type Duration, parseDurationMs } from '../kernel/units.ts'
 import { RealIo } from './real-io.ts'
@@ -147,6 +149,9 @@ export class VirtualTime implements Clock, Scheduler {
    * @throws Error when `limitMs` of virtual time pass first, or no task is left that could settle it.
    */
   async until<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
+    if (typeof promise?.finally !== 'function')
+      throw invalidArgument('give the promise of a call, such as cluster.run(cache.get(key))')
+    limitMs = timeLimitMs(limitMs, 60_000)
     let settled = false
     const watched = promise.finally(() => {
       settled = true

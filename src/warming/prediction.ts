@@ -105,7 +105,7 @@ export class Prediction {
         `ttl is ${ttlMs} ms, but keys are loaded ${LEAD_MINUTES} minutes before the hour: give more`,
       )
     this.#plan = planOf(load ? { ...options, ttl, refresh: true } : options, 'predictive', OPTIONS)
-    this.#hours = parseSchedule('0 * * * *', timeZone)
+    this.#hours = parseSchedule('0 * * * *', String(timeZone))
     this.#loads = parseSchedule(`${60 - LEAD_MINUTES} * * * *`, timeZone)
     const field = 'numeric'
     const fields = { year: field, month: field, day: field, hour: field, hourCycle: 'h23' } as const

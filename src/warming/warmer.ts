@@ -11,7 +11,7 @@ import type { ChannelPattern } from '../client/messages/messaging-calls.ts'
 import { parseSchedule, SCHEDULE_ALLOWED } from '../jobs/schedule.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument, quoteKey } from '../kernel/errors.ts'
-import { checkType, refuseUnknown } from '../kernel/option-checks.ts'
+import { checkAwaited, checkType, refuseUnknown } from '../kernel/option-checks.ts'
 import { SeededRandom } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { Copies } from '../sites/copies.ts'
@@ -87,6 +87,7 @@ export class Warmer<V = unknown> implements AsyncDisposable {
     refuseUnknown(options, ['onError', 'stateRegion', 'host'], 'Warmer')
     const { onError = warn, stateRegion = 'default', host } = options ?? {}
     checkType(onError, 'onError', 'function')
+    if (host) checkType(host.after, 'host.after', 'function')
     this.#cache = cache
     this.#services = {
       cache,
@@ -131,7 +132,14 @@ export class Warmer<V = unknown> implements AsyncDisposable {
     to: readonly string[] | Copier,
     options: AcrossRegionsOptions,
   ): Promise<WarmProgress> {
-    const sites = Array.isArray(to) ? to : undefined
+    checkAwaited({ to })
+    // A Set or a single name must not be ignored, because the synchronizer would then send to all sites.
+    const sites =
+      Array.isArray(to) || to instanceof Set
+        ? [...to]
+        : typeof to === 'string' && options?.synchronizer
+          ? [to]
+          : undefined
     const own = sites && options?.synchronizer === undefined ? new Copies(this.#cache, direct()) : undefined
     const { plan, source } = acrossSites(
       this.#cache,
@@ -199,6 +207,7 @@ export class Warmer<V = unknown> implements AsyncDisposable {
   ): TriggeredJob {
     if (typeof emitter?.on !== 'function' || typeof emitter.off !== 'function')
       throw invalidArgument('onEvent needs an emitter with the methods on and off')
+    checkAwaited({ event })
     const stop = new AbortController()
     const trigger = new Trigger(this.#services, 'onEvent', String(event), options, stop.signal)
     const job = this.#startTrigger(trigger, stop, options.signal)

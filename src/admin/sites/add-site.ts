@@ -14,7 +14,7 @@
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import { oneOf, refuseUnknown } from '../../kernel/option-checks.ts'
+import { oneOf } from '../../kernel/option-checks.ts'
 import {
   GAP_POLICIES,
   type GapPolicy,
@@ -29,11 +29,11 @@ import { fitsNumber, planCreation, renumber } from './matching-regions.ts'
 import {
   absent,
   carryOut,
+  checkSiteOptions,
   isSameList,
   newest,
   type RegionPlan,
   regionsOf,
-  SITE_OPTIONS,
   type Site,
   type SiteOptions,
   type SiteOutcome,
@@ -70,7 +70,7 @@ export async function addSite(
   others: readonly Site[],
   options: AddSiteOptions = {},
 ): Promise<SiteOutcome> {
-  refuseUnknown(options, [...SITE_OPTIONS, 'mode', 'source', 'onGap', 'keep'], 'addSite')
+  checkSiteOptions(options, ['mode', 'source', 'onGap', 'keep'], 'addSite')
   if (options.mode !== undefined) oneOf(options.mode, 'mode', SITE_MODES)
   if (options.onGap !== undefined) oneOf(options.onGap, 'onGap', GAP_POLICIES)
   if (!Array.isArray(others) || others.length === 0) throw invalidArgument('give at least one other site')

@@ -1,6 +1,7 @@
 /** Shows and changes one cluster's view of the sites with which its regions are linked. */
 
-import { toCacheError } from '../../kernel/errors.ts'
+import { invalidArgument, toCacheError } from '../../kernel/errors.ts'
+import { checkType, integerIn, isOptionsObject } from '../../kernel/option-checks.ts'
 import { sleep } from '../../kernel/sleep.ts'
 import { type SiteLink, siteEmptyings, siteLinks } from '../../observability/cluster/site-links.ts'
 import type { ListSitesReply, SitesMessage } from '../../wire/admin.ts'
@@ -45,7 +46,10 @@ export class AdminSites {
    * and `promoteSite`, which keep all sites consistent.
    */
   async change(region: string, expectedVersion: number, sites: SitesMessage): Promise<void> {
-    await this.#link.nodes.any().changeSites({ region, expectedVersion, sites })
+    if (!isOptionsObject(sites ?? {})) throw invalidArgument('sites must be an object, as in sites.list()')
+    await this.#link.nodes
+      .any()
+      .changeSites({ region, expectedVersion: idOf(expectedVersion, 'expectedVersion'), sites })
   }
 
   /**
@@ -53,6 +57,7 @@ export class AdminSites {
    * created or given a new id.
    */
   async clear(region: { clear(): Promise<unknown> }): Promise<void> {
+    checkType(region?.clear, 'region.clear', 'function')
     for (let waitedMs = 0; ; waitedMs += RETRY_MS) {
       try {
         return void (await region.clear())
@@ -68,6 +73,11 @@ export class AdminSites {
    * `addSite`.
    */
   async renumber(region: string, regionId: number): Promise<void> {
-    await this.#link.nodes.any().renumberRegion({ region, regionId })
+    await this.#link.nodes.any().renumberRegion({ region, regionId: idOf(regionId, 'regionId') })
   }
+}
+
+/** Accepts an integer or its text. Protobuf encoding would turn other values into 0. */
+function idOf(value: number, name: string): number {
+  return integerIn(typeof value === 'string' ? Number(value) : (value ?? 0), name, 0)
 }

@@ -4,17 +4,16 @@
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import { refuseUnknown } from '../../kernel/option-checks.ts'
 import { isSender } from '../../topology/sites.ts'
 import type { SitesMessage } from '../../wire/admin.ts'
 import {
   absent,
   carryOut,
+  checkSiteOptions,
   isSameList,
   newest,
   type RegionPlan,
   regionsOf,
-  SITE_OPTIONS,
   type Site,
   type SiteOptions,
   type SiteOutcome,
@@ -39,7 +38,7 @@ export async function removeSite(
   sites: readonly Site[],
   options: RemoveSiteOptions = {},
 ): Promise<SiteOutcome> {
-  refuseUnknown(options, [...SITE_OPTIONS, 'keep'], 'removeSite')
+  checkSiteOptions(options, ['keep'], 'removeSite')
   const regions = await regionsWith(name, sites, options)
   return carryOut(
     regions.map((given) => planRemoval(name, given, options.keep === true)),
@@ -59,7 +58,7 @@ export async function promoteSite(
   sites: readonly Site[],
   options: SiteOptions = {},
 ): Promise<SiteOutcome> {
-  refuseUnknown(options, SITE_OPTIONS, 'promoteSite')
+  checkSiteOptions(options, [], 'promoteSite')
   const regions = await regionsWith(name, sites, options)
   const passive = regions.filter((given) => newest(given)?.sites.source !== '')
   if (passive.length === 0)
@@ -90,7 +89,9 @@ async function regionsWith(
   const found = regions.filter((given) => namesOf(given).includes(name))
   if (found.length > 0) return found
   const known = [...new Set(regions.flatMap(namesOf))].join(', ')
-  throw invalidArgument(`there is no site ${name}; ${known ? `there are ${known}` : 'no region is linked'}`)
+  throw invalidArgument(
+    `there is no site ${String(name)}; ${known ? `there are ${known}` : 'no region is linked'}`,
+  )
 }
 
 function planRemoval(name: string, given: readonly SiteRegion[], keep: boolean): RegionPlan {

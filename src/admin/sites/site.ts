@@ -6,7 +6,13 @@
  */
 
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
-import { warnOfUnknown } from '../../kernel/option-checks.ts'
+import {
+  checkFlag,
+  checkType,
+  isOptionsObject,
+  refuseUnknown,
+  warnOfUnknown,
+} from '../../kernel/option-checks.ts'
 import { isJoining, NO_SITES } from '../../topology/sites.ts'
 import type { ListSitesReply, SiteRegionMessage, SitesMessage } from '../../wire/admin.ts'
 import type { Admin } from '../admin.ts'
@@ -52,7 +58,15 @@ export interface SiteOptions {
   readonly dryRun?: boolean | undefined
 }
 
-export const SITE_OPTIONS: readonly string[] = ['regions', 'confirm', 'dryRun']
+/** Checks the options of a procedure. An ignored `dryRun` or `keep` would delete entries, so wrong flags are refused. */
+export function checkSiteOptions(options: unknown, others: readonly string[], what: string): void {
+  refuseUnknown(options, ['regions', 'confirm', 'dryRun', ...others], what)
+  if (!isOptionsObject(options)) throw invalidArgument(`the options of ${what} must be an object`)
+  const { dryRun, keep, confirm } = options
+  checkFlag(dryRun, 'dryRun')
+  checkFlag(keep, 'keep')
+  if (confirm !== undefined && confirm !== null) checkType(confirm, 'confirm', 'function')
+}
 
 /** The planned changes to one region. */
 export interface RegionPlan {
@@ -162,10 +176,17 @@ export function absent({ members }: SitesMessage, given: readonly SiteRegion[]):
 }
 
 export async function survey(sites: readonly Site[]): Promise<SurveyedSite[]> {
-  if (!Array.isArray(sites) || sites.length === 0 || sites.some((site) => !site?.admin || !site.cache))
-    throw invalidArgument('give each site as { name, admin, cache }')
-  for (const site of sites as readonly Site[])
+  if (
+    !Array.isArray(sites) ||
+    sites.length === 0 ||
+    sites.some((site) => !site?.admin?.sites || !site.cache?.region)
+  )
+    throw invalidArgument('give each site as { name, admin, cache }, and await both clients')
+  for (const site of sites as readonly Site[]) {
     warnOfUnknown(site, ['name', 'admin', 'cache', 'address'], 'a site')
+    checkType(site.name, 'the name of a site', 'string')
+    for (const address of [site.address ?? ''].flat()) checkType(address, 'address', 'string')
+  }
   const all = await Promise.all(
     sites.map(async (site: Site) => ({
       ...site,

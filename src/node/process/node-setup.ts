@@ -28,7 +28,10 @@ export function findNode(config: ClusterConfig, nodeId: string): NodeConfig {
   const node = config.nodes.find(({ id }) => id === nodeId)
   if (node === undefined) {
     const nodeIds = config.nodes.map(({ id }) => id).join(', ')
-    throw new CacheError('CONFIGURATION', `the configuration has no node ${nodeId}; it has ${nodeIds}`)
+    throw new CacheError(
+      'CONFIGURATION',
+      `the configuration has no node ${String(nodeId)}; it has ${nodeIds}`,
+    )
   }
   return node
 }

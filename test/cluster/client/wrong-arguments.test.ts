@@ -9,6 +9,7 @@ import { OPTIONS_BY_METHOD } from '../../../src/client/options/methods.ts'
 import { partitioner } from '../../../src/client/partitioner.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { IgnoredArguments } from '../../../src/kernel/option-checks.ts'
+import { WatchedTable } from '../../support/databases/watched-table.ts'
 import {
   callMethod,
   isRecord,
@@ -25,10 +26,12 @@ const [KEY, OTHER, COUNTER, ABSENT] = ['{k}a', '{k}b', '{k}n', '{k}x']
  * A placeholder for an argument that accepts any value. The only wrong input for such an argument is a promise that the
  * caller forgot to await.
  */
-const VALUE = 'new'
+const VALUE = { name: 'new' }
+/** A placeholder like `VALUE` for a part of a generated key. */
+const ID = 'id'
 const TTL = { ttl: '5h' }
 const LIMIT = { limit: 3, window: '5h' }
-const load = (): string => VALUE
+const load = (): object => VALUE
 
 /**
  * The correct arguments for each method. Unless they are listed separately, the methods of batches and atomic groups
@@ -71,8 +74,8 @@ const VALID_ARGUMENTS: Record<string, readonly unknown[]> = {
   clear: [{}],
   reencrypt: [{}],
   removeOldVersions: [{}],
-  generateKey: ['user', VALUE],
-  registerKeyPattern: ['own', load],
+  generateKey: ['user', ID],
+  registerKeyPattern: ['own', () => KEY],
   publish: ['news', VALUE, {}],
   subscribe: ['news', load, {}],
   watch: [KEY, {}],
@@ -170,11 +173,18 @@ const SURPLUS_ARGUMENTS: Record<string, readonly (readonly unknown[])[]> = {
   watch: [[KEY, OTHER]],
 }
 
+const STORES = [
+  { write: undefined, isTable: false },
+  { write: 'through', isTable: false },
+  { write: 'behind', isTable: false },
+  { write: 'through', isTable: true },
+  { write: 'behind', isTable: true },
+] as const
 const SETUPS = [false, true]
   .flatMap((nearCache) =>
-    [false, true].flatMap((hasStore) => ['', 'p:'].map((keyPrefix) => ({ nearCache, hasStore, keyPrefix }))),
+    STORES.flatMap((store) => ['', 'p:'].map((keyPrefix) => ({ nearCache, ...store, keyPrefix }))),
   )
-  .filter((_, index) => isFull || index === 4 || index === 3)
+  .filter((_, index) => isFull || index === 10 || index === 3)
 
 /** Matches the result properties that differ between two identical calls, and are therefore not compared. */
 const VARYING = /^(version|valueVersion|sequence|createdAt|expiresAt|reset.*|remainingMs)$/
@@ -196,7 +206,7 @@ function lastPart(path: string): string {
 function* mistakesOf(path: string, args: readonly unknown[]): Generator<Mistake> {
   const method = lastPart(path)
   for (const mistake of wrongArguments(args)) {
-    const isValue = args[mistake.position] === VALUE
+    const isValue = args[mistake.position] === VALUE || args[mistake.position] === ID
     const isObjectOfEntries = method === 'mset' && isRecord(mistake.wrong)
     if (isValue ? mistake.wrong instanceof Promise : !isObjectOfEntries) yield mistake
   }
@@ -213,12 +223,16 @@ function* mistakesOf(path: string, args: readonly unknown[]): Generator<Mistake>
   yield* wrongOptions(args, options)
 }
 
-async function openSubject({ nearCache, hasStore, keyPrefix }: (typeof SETUPS)[number]) {
+async function openSubject({ nearCache, write, isTable, keyPrefix }: (typeof SETUPS)[number]) {
+  const hasStore = write !== undefined
+  const table = isTable ? new WatchedTable({ name: null }) : undefined
   const { users, copies, store, run, requests, connect } = await openStored({
-    region: hasStore ? { write: 'through' } : {},
+    region: hasStore ? { write } : {},
+    options: table ? { store: table } : {},
     connect: { nearCache, keyPrefix, encryption: { keys: [{ id: 'one', key: Buffer.alloc(32, 1) }] } },
     cluster: { nodes: 1 },
   })
+  const { rows } = table ?? store
   const cache = hasStore ? users : copies
   const lock = await run(cache.lock(OTHER))
   await run(lock.release())
@@ -262,6 +276,7 @@ async function openSubject({ nearCache, hasStore, keyPrefix }: (typeof SETUPS)[n
     return Symbol.asyncDispose in result ? result[Symbol.asyncDispose]() : returned
   }
   const readState = async (): Promise<string | undefined> => {
+    if (write === 'behind') await users.flush()
     const keys = (await copies.keys()).sort()
     // Rate-limit entries are left out of the comparison, because they contain a timestamp and reading them may fail.
     const entries = await Promise.all(
@@ -270,14 +285,16 @@ async function openSubject({ nearCache, hasStore, keyPrefix }: (typeof SETUPS)[n
     return comparable([
       keys,
       entries.map((entry) => (entry?.value instanceof Uint8Array ? undefined : entry)),
-      [...store.rows].sort(),
+      [...rows].sort(),
     ])
   }
   const reset = async (): Promise<void> => {
-    await cache.mdelete([...store.rows.keys()])
+    await cache.mdelete([...rows.keys()])
+    if (write === 'behind') await users.flush()
     await copies.clear()
-    await cache.mset({ [KEY]: 'a', [OTHER]: 'b' }, { ttl: '2h', tags: 'tag' })
+    await cache.mset({ [KEY]: { name: 'a' }, [OTHER]: { name: 'b' } }, { ttl: '2h', tags: 'tag' })
     if (!hasStore) await copies.increment(COUNTER, 1, { ttl: '2h' })
+    if (write === 'behind') await users.flush()
     await cache.get(KEY)
   }
   await run(reset())
@@ -305,7 +322,7 @@ async function openSubject({ nearCache, hasStore, keyPrefix }: (typeof SETUPS)[n
   return { paths, attempt }
 }
 
-describe.each(SETUPS)('with near cache $nearCache, store $hasStore and key prefix $keyPrefix', (setup) => {
+describe.each(SETUPS)('near cache $nearCache, write $write, table $isTable, prefix $keyPrefix', (setup) => {
   it('every method either rejects a mistaken argument or behaves like the intended call', async () => {
     const warn = vi.spyOn(IgnoredArguments.prototype, 'warn').mockImplementation(() => {})
     onTestFinished(() => warn.mockRestore())
@@ -318,7 +335,7 @@ describe.each(SETUPS)('with near cache $nearCache, store $hasStore and key prefi
         continue
       }
       const { error, result } = await attempt(path, args)
-      // The call with correct arguments must succeed, except that a region with write-through refuses some methods
+      // The call with correct arguments must succeed, except that a region with a store refuses some methods
       // altogether.
       if (error !== undefined && !result?.includes('copies of rows'))
         faults.push(`${path}: the row fails: ${result}`)

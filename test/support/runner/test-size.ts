@@ -74,7 +74,7 @@ export const SLOW_FILES: readonly string[] = [
     client/stores/tables client/stores/write-behind repository/guide integrations/next integrations/next-build proxy/embedded
     replication/learners.simulated server/hostile-clients server/hostile-client-frames testing/test-cluster warming/across-sites
     client/direct-reads-of-members client/get-or-set client/invalidation client/messages client/stores/methods
-    client/list-order client/wrong-arguments
+    client/list-order client/wrong-arguments client/setup-arguments client/argument-mistakes
     proxy/hash-reads proxy/rename
     proxy/server replication/log-receiver server/operation-ids server/topology-push server/upload-drop warming/warm`,
   ),

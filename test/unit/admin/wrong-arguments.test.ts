@@ -13,6 +13,7 @@ import { CacheError, invalidArgument } from '../../../src/kernel/errors.ts'
 import { IgnoredArguments } from '../../../src/kernel/option-checks.ts'
 import { handlingOf } from '../../../src/security/admin-calls.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
+import { NO_SITES } from '../../../src/topology/sites.ts'
 import type { AdminApi } from '../../../src/wire/admin.ts'
 import {
   callMethod,
@@ -85,12 +86,17 @@ const ROWS: Record<string, readonly unknown[]> = {
   'jobs.drop': [NAME],
   'alerts.set': [NAME, { metric: 'hitRatio', threshold: '90%', for: '1m', region: NAME }],
   'alerts.remove': [NAME],
+  'sites.change': [NAME, 1, NO_SITES],
+  'sites.clear': [
+    new (class {
+      async clear() {}
+    })(),
+  ],
+  'sites.renumber': [NAME, 1],
 }
 const WITHOUT_ARGUMENTS =
   `getDistribution getHealth getStatus check getNodes pauseRebalance resumeRebalance cancelRebalance
   close regions.list groups.list sites.list sites.status sites.emptied jobs.list alerts.list`.split(/\s+/)
-/** The methods that are not tested here, because they are internal steps of `addSite` and `removeSite`. */
-const INTERNAL_METHODS = ['sites.change', 'sites.clear', 'sites.renumber']
 
 /** The fields from which the fake node builds its reply to every admin call. */
 const REPLY = {
@@ -132,14 +138,12 @@ async function attempt(path: string, args: readonly unknown[]) {
   }
 }
 
-it('every method of the admin client is either tested here or listed as internal', () => {
+it('every method of the admin client has a row or takes no arguments', () => {
   const { admin } = openAdmin()
   const paths = Object.entries(admin).flatMap(([name, part]) =>
     methodsOf(part).map((method) => `${name}.${method}`),
   )
-  expect([...Object.keys(ROWS), ...WITHOUT_ARGUMENTS, ...INTERNAL_METHODS].sort()).toEqual(
-    [...methodsOf(admin), ...paths].sort(),
-  )
+  expect([...Object.keys(ROWS), ...WITHOUT_ARGUMENTS].sort()).toEqual([...methodsOf(admin), ...paths].sort())
 })
 
 it('every admin method either refuses a wrong argument or treats it like the intended argument', async () => {
@@ -151,7 +155,7 @@ it('every admin method either refuses a wrong argument or treats it like the int
     const last = args.at(-1)
     for (const { title, wrong, meanings, args: wrongArgs } of [
       ...wrongArguments(args),
-      ...wrongOptions(args, isRecord(last) ? last : {}),
+      ...wrongOptions(args, isRecord(last) && !Object.is(last, NO_SITES) ? last : {}),
     ]) {
       // Skip the case if the method accepted a number as the wrong argument. This is not a bug, because a number may
       // serve as a name or enable a flag.
