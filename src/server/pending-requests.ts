@@ -36,8 +36,9 @@ export interface PendingRequestsPorts {
 /** A page ends after the record with which it reaches this size. */
 const PAGE_BYTES = 64 * 1024
 /**
- * If a partition has more pending records than this, a page scans about this many entries of the index instead of
- * collecting all records.
+ * Limits the work for one page of a listing of pending records (writes that have not reached the database yet). If a
+ * partition has more pending records than this limit, the request scans about this many entries of the partition's hash
+ * index instead of collecting all pending records.
  */
 const RECORDS_PER_SCAN = 4096
 

@@ -25,7 +25,10 @@ export const ATTACHED_VALUE_TOO_LARGE: unique symbol = Symbol('large')
 /** A sentinel result, compared with `===`: the condition failed, and the current entry must be read separately. */
 export const CURRENT_IS_LARGE: SetResult<unknown> = { ok: false, current: undefined }
 
-/** Reads the current entry after a failed condition; without `services`, skips it. */
+/**
+ * Reads the result of a write whose condition failed, which carries the key's current entry. If `services` is
+ * undefined, the entry's bytes are skipped instead of decoded.
+ */
 export function readFailedCondition(
   r: ByteReader,
   services: CallServices | undefined,

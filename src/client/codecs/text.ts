@@ -9,7 +9,10 @@ import { isAscii, isUtf8, transcode } from 'node:buffer'
 export const LONG_TEXT_BYTES = 2048
 /** Longer texts would need too large a temporary buffer. */
 const TRANSCODED_BYTES_MAX = 512 * 1024
-/** A Node.js without ICU has no `transcode`. */
+/**
+ * Whether to decode with `transcode`, which is faster than `toString` before Node.js 24. The function is missing if
+ * Node.js was built without the Unicode library ICU.
+ */
 const SHOULD_TRANSCODE = transcode !== undefined && Number.parseInt(process.versions.node, 10) < 24
 
 /** Returns the same as `bytes.toString('utf8', start, end)`. */

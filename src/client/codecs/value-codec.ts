@@ -224,7 +224,7 @@ export class ValueCodec implements ByteRange {
       const raw = decompress(this.#reader.reset(bytes, start, end), this.#options.rawBytesMax)
       const rawCodec = codec & ~Codec.lz4
       const value = this.decodePlain(rawCodec, raw, 0, raw.length, true, format)
-      // Values of other formats may refer to their bytes.
+      // Free the decompressed buffer only for these codecs. Values decoded by other codecs may still refer to `raw`.
       if (rawCodec === Codec.msgpack || rawCodec === Codec.text || rawCodec === Codec.json) freeResult(raw)
       return value
     }

@@ -173,7 +173,10 @@ export class Batcher {
     this.#stream = undefined
   }
 
-  /** The stream is lost: fails what was sent and keeps the rest. */
+  /**
+   * Handles the loss of the stream. Fails the sent but unanswered operations with `error`, and keeps the unsent
+   * operations queued for the next stream.
+   */
   stop(error: CacheError): void {
     this.pause()
     this.lastStreamUnansweredSinceMs = this.inFlight.unansweredSinceMs

@@ -64,7 +64,10 @@ export class LinkTable {
     return this.byNodeIndex.some((link, i) => link !== formerLinks[i])
   }
 
-  /** Opens the further links that may lead to a node that is not connected, and closes those that nobody needs. */
+  /**
+   * Looks for nodes that are up but not connected, by opening links to their advertised addresses and to the seed
+   * addresses. Closes every link that is neither assigned to a node nor needed for this search.
+   */
   explore(nodes: readonly NodeRecord[]): void {
     const unconnectedNodes = nodes.filter(
       ({ nodeId, state }, i) => isUp(state) && this.byNodeIndex[i]?.connectedNodeId !== nodeId,

@@ -25,8 +25,9 @@ export class LeaseCall extends PrimaryCall<boolean> implements Call {
   readonly #tags: Uint8Array | undefined
 
   /**
-   * @param tags the encoded tags of a loaded value that is not stored. If one of them was invalidated since the lease
-   * was granted, the call resolves to false.
+   * Creates a call that renews or ends a fill lease, which is a client's exclusive right to load a key.
+   * @param tags the encoded tags of a value that was loaded but is not stored in the cache. If one of these tags was
+   * invalidated since the lease was granted, the call resolves to false.
    */
   constructor(
     region: RegionHandle,

@@ -52,7 +52,10 @@ export interface LoadCall {
   readonly settings: LoadSettings
   /** The circuit breaker, or undefined if `load` checks a breaker itself. */
   readonly breaker: Breaker | undefined
-  /** Whether the region is write-behind, for a client that may not know the cluster yet. */
+  /**
+   * Whether the region is write-behind (writes reach the database later). This flag is used only until the client has
+   * received the cluster's topology, which states the write mode of each region.
+   */
   readonly isBehind?: boolean
   /** Set if this call follows a read that missed the key. It holds the encoded tags of that read. */
   readonly missed?: { readonly tags: Uint8Array | undefined } | undefined
@@ -251,7 +254,8 @@ export class LoadRun {
     const { region, key, settings } = this.#request
     try {
       const mutation = this.#buildWrite(value)
-      // A schema that converts the value, or a custom serializer, can restore the methods.
+      // Warn if serialization strips the methods from class instances in the value. Skip the warning if a schema has
+      // converted the value or the region has a custom serializer, because either can restore the methods.
       if (this.#outcome?.value === value && !values.hasCustomSerializer(region))
         warnOfLostMethods(status, key, value)
       if (await this.#write(mutation)) return undefined

@@ -168,7 +168,10 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     this.#uncontendedReads.take(keySlot)
   }
 
-  /** Reserves the keys of a long call that is being made, until `end` has settled. */
+  /**
+   * Reserves the keys of a new long call (a call that sends its keys in portions, such as a large `mset`), so that
+   * later calls on those keys cannot overtake the long call. The reservation lasts until the promise `end` has settled.
+   */
   reserve<L extends ReservedList>(handle: RegionHandle, list: L, end: Promise<unknown>): KeyReservation<L> {
     const { reservations } = this.of(handle)
     const reservation = new KeyReservation(++this.#lastSequenceNumber, list)

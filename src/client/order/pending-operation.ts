@@ -138,7 +138,11 @@ export class PendingOperation extends PendingWrite {
     return this.call.entriesOf?.(this.slot) ?? []
   }
 
-  /** Writes the prefixes of the attempt that gets this request id. @throws CacheError UNAVAILABLE */
+  /**
+   * Writes the ordering prefixes (FOLLOWS, RECORD and BEFORE) that must precede this operation in the request frame.
+   * @param requestId the request id of this attempt to send the operation
+   * @throws CacheError UNAVAILABLE if a retried read needs its operation id, but the node's protocol version is unknown
+   */
   encode(w: ByteWriter, requestId: number, link: Link, partition: number): void {
     for (const earlier of this.predecessors ?? NO_OPERATIONS) writeFollows(w, requestId, earlier.requestId)
     this.predecessors = undefined

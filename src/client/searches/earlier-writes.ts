@@ -122,11 +122,16 @@ class Invalidation implements LaterInvalidation {
   }
 
   lowestSparedStamp(partition: number): number | undefined {
-    // An invalidation by pattern or prefix has already deleted the key's old value, so stamp 0 spares every entry.
+    // A dropped `set` is sent as a deletion, which spares entries from the returned write stamp on. An invalidation by
+    // pattern or prefix has already deleted the key's old value, so return 0, which spares every entry.
     return 'tags' in this.scope ? this.#invalidationStamps?.of(partition)?.highest : 0
   }
 
-  /** Registers the pending writes, and those that running long calls submit later. Returns the lists of those calls. */
+  /**
+   * Registers the region's pending writes as earlier than this invalidation. Writes that running long calls (calls that
+   * send their keys in portions, such as a large `mset`) submit later are registered too.
+   * @returns the key lists of those long calls
+   */
   begin(byReservation: WeakMap<KeyReservation, ListInvalidations>): LongCallList[] {
     const { writes, reservations } = this.#calls.core.order.of(this.#calls.region)
     for (const write of writes.all) this.addEarlierWrite(write)
@@ -158,8 +163,10 @@ class Invalidation implements LaterInvalidation {
   }
 
   /**
-   * Waits for the affected counters and rate limits, whose entries could not be removed by version afterwards.
-   * @returns undefined if there are none, so that the invalidation is sent synchronously and stays ahead of later calls
+   * Waits for earlier writes to the counters and rate limits that this invalidation matches. Such writes return no
+   * version, so their entries could not be removed by version after the invalidation.
+   * @returns undefined if there are no such writes, so that the invalidation is sent synchronously and stays ahead of
+   * later calls
    */
   awaitVersionless(
     lists: readonly LongCallList[],
@@ -356,8 +363,8 @@ class ListInvalidations {
   }
 
   /**
-   * Applies the invalidations to a write that the long call has just submitted, since that call came before all of
-   * them.
+   * Applies the recorded invalidations to a write just submitted by the long call (a call that sends its keys in
+   * portions). The write counts as earlier than all these invalidations, because the long call was made first.
    */
   applyTo(write: PendingWrite): void {
     write.lateEntries = this.#lateEntries

@@ -18,7 +18,10 @@ import { encodePattern } from './scan.ts'
 import { invalidateTags } from './tag-invalidation.ts'
 import { keysToDelete } from './thorough-scan.ts'
 
-/** Receives the arguments that follow the strategy's name. */
+/**
+ * A function that the application registers under a name with `registerInvalidationStrategy`. `invalidate(name,
+ * ...args)` calls the function with `args`.
+ */
 export type InvalidationStrategy = (...args: readonly never[]) => unknown
 
 /** Deletes the entry of `key`, and all entries whose keys begin with `key:`. */

@@ -62,7 +62,10 @@ export class RecordClaims {
   readonly #holdsBack: boolean
   /** The record that is held back for each node id. */
   readonly #claims = new Map<string, Claim>()
-  /** For each node id, the incarnation of the process whose record was refuted. */
+  /**
+   * For each node id, the incarnation (the id of one run of the node's process) that sent a topology record which the
+   * voters' answers proved false. Further records from that incarnation are ignored.
+   */
   readonly #refutedIncarnations = new Map<string, string>()
   /** The last epoch that each voter reported, by node. */
   readonly #reportedEpochs = new Map<string, number>()

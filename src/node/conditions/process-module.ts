@@ -18,8 +18,8 @@ const FAILED_DISK_PROBE_TICKS = 5
 /** A temporary (`passing`) obstacle is logged only after this many ticks, so that a normal start logs nothing. */
 const TEMPORARY_OBSTACLE_TICKS = 5
 /**
- * A permanent obstacle is logged after this many ticks, because a node with an outdated topology may be wrong about the
- * voters for a moment.
+ * The number of ticks before a permanent obstacle (a reason for not serving that will not go away by itself) is logged.
+ * The delay avoids false reports: a node with an outdated topology may briefly be wrong about the voters.
  */
 const PERMANENT_OBSTACLE_TICKS = 2
 const LOG_REPEAT_TICKS = 30

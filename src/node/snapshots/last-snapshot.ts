@@ -20,7 +20,10 @@ export interface LastSnapshotPorts {
   progress(): number
   /** Whether the remaining nodes can serve all of this node's partitions. */
   canOthersServe(): boolean
-  /** Lets other nodes take over, and may be called repeatedly. It is undefined while this node still serves clients. */
+  /**
+   * Lets other nodes take over this node's partitions, and may be called repeatedly. `leave` is undefined while this
+   * node still serves clients.
+   */
   readonly leave: (() => void) | undefined
 }
 

@@ -45,10 +45,12 @@ export class RangeCutter {
   }
 
   /**
-   * Takes the entries from `fromHash` up to `lastHash`, or until a frame is full.
-   * @param learnerVersions what the learner listed
-   * @param isStaged whether the learner has the large values up to `lastHash`: then all entries go into one frame
-   * @returns where the range ends, and the large values in it that must be sent
+   * Selects the entries of the next frame for a learner (a replica that is receiving a copy of the partition). The
+   * range of key hashes runs from `fromHash` to `lastHash`, or ends earlier if the frame is full.
+   * @param learnerVersions the key hashes and versions of the entries that the learner has reported holding
+   * @param isStaged whether the learner already has the large values up to `lastHash`. If so, all entries go into one
+   * frame.
+   * @returns the last hash of the range, and the large values in the range that must be sent
    */
   cut(
     partition: number,

@@ -6,12 +6,12 @@
  * Settled and Recovered are topology changes. Recovered restarts a partition that has lost its whole in-sync set.
  *
  * Invariants:
- * - A replica becomes `primary` only here, when its takeover allows it. The only exception is a partition's first
- *   epoch.
- * - Settled is proposed once a quorum has acknowledged, under the served epoch, all that the log held when it began
- *   (R37).
- * - A member counts until this node has learned of the commit that removes it (R19). Silence removes a member of a set
- *   of two only if the link to it stays cut (R156).
+ * - A replica becomes `primary` only in this file, when `Takeover.step` allows the replica to serve. The only exception
+ *   is a partition's first epoch.
+ * - The primary proposes Settled once a quorum has acknowledged, under the epoch being served, every record that the
+ *   log held when the primary began to serve that epoch (R37).
+ * - A member of the in-sync set counts for quorums until this node has learned that the member's removal is committed
+ *   (R19). A silent member is removed from a set of two only if the link to that member stays cut (R156).
  */
 
 import { ByteReader } from '../../kernel/bytes.ts'
@@ -322,7 +322,8 @@ export class Failover {
   #serve(replica: Replica, record: PartitionRecord, takeover: Takeover): void {
     this.#runningTakeovers.delete(replica)
     this.#waitForNearCacheLeases(replica, record, takeover)
-    // No earlier primary serves any more. The next one would mistake a lease granted to them for that of a near cache.
+    // Forget the lease that this replica granted to earlier primaries, none of which serves any more. If this node
+    // reported that lease in the next takeover, the next primary would mistake it for the lease of a near cache.
     replica.leaseUntilMs = NEVER
     this.takeovers++
     if (this.#parts.savedLogs.isOutdated(replica)) this.#aheadOfSnapshot.add(replica.partition)

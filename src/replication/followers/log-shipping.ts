@@ -32,7 +32,10 @@ export class LogShipping {
   #peers: (LogSender | undefined)[] = []
   /** The peers that are flushed once all sockets were read. */
   #peersToFlush = new Set<LogSender>()
-  /** Peers that must acknowledge a frame sent from now on. */
+  /**
+   * The peers to probe at the next flush. Each must acknowledge a frame sent after the probe was requested, because the
+   * acknowledgement of an older frame does not show that the peer still follows this primary.
+   */
   #peersToProbe = new Set<LogSender>()
   /** The bytes of medium values logged since the last flush. These are large values that travel on the log's stream. */
   #mediumBytes = 0

@@ -50,7 +50,7 @@ interface DelayedResponse {
 
 /** A follower may have this number of full steps unacknowledged. Together they visit `clearedPerTurn` entries. */
 const UNACKNOWLEDGED_STEPS_MAX = 4
-/** The pause while no partition can take a step. */
+/** The delay before the next try when no partition could take a step, that is, remove a range of cleared entries. */
 const RETRY_MS = 5
 
 export class ClearSteps {

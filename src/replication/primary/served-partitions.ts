@@ -3,8 +3,8 @@
  * that this node served as primary in that epoch. Searches that name the same partitions share one instance.
  *
  * A search must check that each partition can take a write, and that a quorum has confirmed its primary. The result is
- * the same for all partitions with the same *standing* (`Replica.standing`), a summary of the replica's state and its
- * in-sync set. Hundreds of partitions have only a few standings, so a search checks one *sample* partition of each.
+ * the same for all partitions with the same *standing* (`Replica.groupingKey`), a summary of the replica's state and
+ * its in-sync set. Hundreds of partitions have only a few standings, so a search checks one *sample* partition of each.
  */
 
 import { type AskedPartition, CoveredList } from '../../wire/searches.ts'
@@ -34,7 +34,10 @@ export class ServedPartitions {
     for (const served of all) this.#byNumber.set(served.partition, served)
   }
 
-  /** One partition of each standing, plus one partition that is no longer served, if there is any. */
+  /**
+   * Returns one partition for each distinct `Replica.groupingKey`, plus one partition that is no longer served, if
+   * there is any. Partitions with equal keys pass or fail a search's checks together, so checking one is enough.
+   */
   get samples(): readonly ServedPartition[] {
     if (this.#sampledAtChangeCount !== this.#replicas.stateVersion) {
       this.#sampledAtChangeCount = this.#replicas.stateVersion

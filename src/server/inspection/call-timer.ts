@@ -34,7 +34,10 @@ const SLOTS_MIN = 8
 const SLOTS_MAX = 4096
 /** `perSecond` averages over one to two periods of this length. */
 const RATE_PERIOD_MS = 5000
-/** Transferring a large value stalls the node briefly. A stall of this length is not blamed on the value's size. */
+/**
+ * The shortest event-loop stall that is reported as the cause of a slow call with a large value. For shorter stalls the
+ * reported cause is the value's size, because transferring a large value itself stalls the node briefly.
+ */
 const LONG_STALL_MS = 250
 
 /** Errors that send a client to another node, as in each failover and rebalance. They are not failed calls. */

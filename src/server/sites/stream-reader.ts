@@ -96,7 +96,8 @@ export class StreamReader {
       : lastSequence
     const budgetFloor = Math.max(0, budget.bytes - PART_BYTES)
     let record = this.#firstRecordAfter(replica, readPosition, lastRecord)
-    // Any later records that have left the backlog held no changes to send, so skip to the end of the log.
+    // Skip to the end of the log if the log is fully committed and the backlog (the records still in memory) has
+    // nothing after `readPosition`. Any later records that have left the backlog held no changes to send.
     if (record === NO_RECORD && commitSequence >= lastSequence)
       readPosition = later(readPosition, { epoch: lastEpoch, sequence: lastSequence })
     const isOwn: NoteFilter = (site, kind, { regionId }) =>

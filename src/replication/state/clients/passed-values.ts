@@ -8,9 +8,9 @@
  * key has been invalidated since. Without this, each load of a key that is invalidated often would serve only the
  * process that made it.
  *
- * A caller asks again whenever a lease ends, and its request may arrive just after the value. The value is therefore
- * kept for a moment. Nothing is kept if all callers began to wait during the lease of the load that produced
- * the value.
+ * A waiting caller repeats its FETCH request whenever a lease on the key ends. That request may reach the primary just
+ * after the loaded value, so the primary keeps the value for a moment. The value is not kept if all callers began to
+ * wait during the lease under which the value was loaded, because the value may then be too old for all of them.
  *
  * Bounds: `KEYS_MAX` keys, `BYTES_MAX` bytes of values or an eighth of the node's memory, and `MEDIUM_VALUE_BYTES_MAX`
  * per value. Beyond them, the callers load the key one after another.

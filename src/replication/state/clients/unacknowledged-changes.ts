@@ -122,8 +122,9 @@ export class UnacknowledgedChanges {
   }
 
   /**
-   * The `since` argument of `isAcknowledged` for a change that begins now. It is 0, so that the change also waits for
-   * earlier notices about its key, except in tests that break R78.
+   * Returns the highest id of the notices (invalidations sent to near caches) that a change beginning now may ignore,
+   * for the `since` argument of `isAcknowledged`. The id is 0, except in tests that break R78: a change must also wait
+   * for earlier notices about its key, because a client may still hold the old value.
    */
   get ignoredNoticeId(): number {
     return this.#keepsOrder ? 0 : this.#lastNoticeId

@@ -36,7 +36,10 @@ export class LearnerState {
    * bucket as different.
    */
   distrustsDigests = false
-  /** Whether the learner still stores outcomes of operation ids from before this attempt (earlier-ids.ts). */
+  /**
+   * Whether the learner still stores write outcomes (kept by operation id to answer retries) from before the current
+   * attempt to copy the partition. `discardOldOutcomes` in earlier-ids.ts removes these outcomes.
+   */
   hasOldOutcomes = false
   /** The hash buckets whose digests differed when the attempt began, as a bit mask in two words. */
   #differingLow = 0

@@ -88,7 +88,10 @@ export class Takeover {
     if (this.#options.members.includes(node)) this.answers.set(node, answer)
   }
 
-  /** Records that the node cannot send the missing records. If it holds the longest log, it is made primary instead. */
+  /**
+   * Records that `node` cannot send the log records that this replica lacks. If `node` holds the longest log, the
+   * takeover hands the partition over, so that `node` becomes primary instead of this replica.
+   */
   onTailUnavailable(node: NodeIndex): void {
     if (this.#state.kind === 'fetching' && this.#state.holder === node)
       this.#state = { kind: 'handing-over', to: node }
