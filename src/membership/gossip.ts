@@ -291,8 +291,12 @@ export class Gossip implements GossipLinkHandler {
   #reconcileLinks(changed?: MemberView, before?: Verdict): void {
     if (this.#state !== 'running') return
     const wanted = new Map(this.#peers.map(({ nodeId, address }) => [nodeId, address]))
-    for (const member of this.#core.members())
-      if (!member.proven && member.verdict !== 'left') wanted.set(member.nodeId, member.address)
+    for (const { nodeId, address, verdict, proven } of this.#core.members()) {
+      // Stop dialling a dead node that the topology does not list, because its death may never be proven. If the node
+      // is alive after all, it connects to this node and refutes the verdict.
+      const isRemoved = verdict === 'dead' && !wanted.has(nodeId)
+      if (!proven && verdict !== 'left' && !isRemoved) wanted.set(nodeId, address)
+    }
     wanted.delete(this.#identity.nodeId)
     for (const [nodeId, link] of this.#links) {
       if (wanted.has(nodeId)) continue

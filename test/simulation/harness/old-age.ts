@@ -35,11 +35,14 @@ export function ageClient(cache: Cache, writes: number): void {
   }
 }
 
+/** How a node ends. After a power loss, no connection is refused, so gossip can never prove the node's death. */
+export type NodeEnd = 'crash' | 'stop' | 'power loss'
+
 /**
- * Lets an extra node join and then crash or stop, and removes it from the cluster. The node is not in `cluster.nodes`,
- * so no fault restarts it.
+ * Lets an extra node join and then end, and removes it from the cluster. The node is not in `cluster.nodes`, so no
+ * fault restarts it.
  */
-export async function addRemovedNode(cluster: TestCluster, end: 'crash' | 'stop'): Promise<void> {
+export async function addRemovedNode(cluster: TestCluster, end: NodeEnd): Promise<void> {
   const nodeId = 'node-99'
   const host = new SimulatedHost(nodeId, cluster.time)
   const newDisk = () => new SimulatedDisk(host, new SeededRandom(cluster.random.uint32()))
@@ -57,8 +60,10 @@ export async function addRemovedNode(cluster: TestCluster, end: 'crash' | 'stop'
   cluster.startNode(node)
   await cluster.waitFor(() => node.core?.state === 'serving' && cluster.isServing(), WAIT_MS_MAX)
   if (end === 'stop') await cluster.run(cluster.stopNode(node))
-  else cluster.killNode(node)
+  else cluster.killNode(node, { what: end === 'crash' ? 'process' : 'power' })
   await cluster.waitFor(() => record()?.state === 'failed', WAIT_MS_MAX)
+  // End the half-open streams, as keepalive pings do on real connections. The simulated network has no such pings.
+  if (end === 'power loss') for (const other of cluster.nodes) cluster.network.reset(other.nodeId, nodeId)
   const failed = record()
   if (control === undefined || failed === undefined) throw new Error(`${nodeId} is not a member`)
   const process = { nodeId: failed.nodeId, incarnation: failed.incarnation }

@@ -8,7 +8,7 @@ import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
 import type { MembershipOptions } from '../../../src/membership/options.ts'
 import type { TestClusterOptions } from '../../../src/testing/test-cluster.ts'
 import { PAGES } from './memory-pressure.ts'
-import { MANY_WRITES } from './old-age.ts'
+import { MANY_WRITES, type NodeEnd } from './old-age.ts'
 import { drawSpeeds, FAST, type Speeds } from './slowness.ts'
 import { COLD_REGIONS } from './whole-data.ts'
 
@@ -107,11 +107,8 @@ export interface Scenario {
   readonly healsPartly: boolean
   /** Simulates long-lived clients: each main client starts as if it had already sent this many writes to each node. */
   readonly earlierWrites: number
-  /**
-   * If set, one node is removed from the cluster before the run begins. The value says whether that node first crashes
-   * or stops gracefully.
-   */
-  readonly removedNode: 'crash' | 'stop' | undefined
+  /** If set, one node ends in this way and is removed from the cluster before the run begins. */
+  readonly removedNode: NodeEnd | undefined
   /** Whether the clients are idle before the faults, until the nodes have forgotten their sessions. */
   readonly beginsIdle: boolean
 }
@@ -167,7 +164,7 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
   const more = { speeds, healsPartly: seed % 4 === 3, memoryLimitsBytes }
   const past = {
     earlierWrites: chance(0.5) ? MANY_WRITES : 0,
-    removedNode: (['crash', 'stop', undefined, undefined] as const)[between(0, 3)],
+    removedNode: (['crash', 'stop', 'power loss', undefined] as const)[between(0, 3)],
     beginsIdle: seed % 8 === 6,
   }
   return { ...drawn, ...past, readers, coherent, messengers, primitives, lockers, watchers, ...more }

@@ -155,3 +155,11 @@ it("nodes forget a removed node and a closed client's session, even while anothe
   for (const { core } of cluster.nodes.slice(0, sized(2, 3)))
     expect(core?.dataPlane && departed(core.dataPlane, core)).toEqual([])
 })
+
+it('nodes stop dialling a removed node whose machine has lost power', async () => {
+  const { cluster } = await startBench()
+  await addRemovedNode(cluster, 'power loss')
+  await cluster.time.advance(30_000)
+  for (const { core } of cluster.nodes.slice(0, sized(1, 3)))
+    expect(core?.dataPlane && departed(core.dataPlane, core)).toEqual([])
+})
