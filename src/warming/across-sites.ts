@@ -41,6 +41,19 @@ const HOT_KEYS_MAX = 1000
  * of the synchronizer's queue.
  */
 const PACE = { batchSize: 256, concurrency: 2 }
+const NEEDS_SITES =
+  "warmAcrossRegions needs the names of sites, such as ['us'], or for all sites the synchronizer of the region"
+
+/**
+ * Returns the sites that the first argument of `warmAcrossRegions` names, or undefined for all sites.
+ * @throws CacheError INVALID_ARGUMENT for any other argument, because ignoring it would send entries to all sites
+ */
+export function siteNamesOf(to: Iterable<string> | Copier): string[] | undefined {
+  if (!to || 'syncAcrossRegions' in Object(to)) return undefined
+  if (typeof to === 'string') return [to]
+  if (typeof to === 'object' && Symbol.iterator in to) return [...to]
+  throw invalidArgument(NEEDS_SITES)
+}
 
 /**
  * Validates the options of `warmAcrossRegions`, and returns the plan and the source of keys for the run.
@@ -52,10 +65,7 @@ export function acrossSites(
   regions: readonly string[] | undefined,
   options: AcrossRegionsOptions,
 ): { readonly plan: Plan<string>; readonly source: WarmSource<string> } {
-  if (typeof copier?.syncAcrossRegions !== 'function')
-    throw invalidArgument(
-      "warmAcrossRegions needs the names of sites, such as ['us'], or for all sites the synchronizer of the region",
-    )
+  if (typeof copier?.syncAcrossRegions !== 'function') throw invalidArgument(NEEDS_SITES)
   const { keys = [], hotKeys, synchronizer: _, ...ofRun } = options ?? {}
   refuseUnknown(
     options ?? {},

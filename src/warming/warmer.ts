@@ -16,7 +16,7 @@ import { SeededRandom } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { Copies } from '../sites/copies.ts'
 import { direct } from '../sites/direct.ts'
-import { type AcrossRegionsOptions, acrossSites, type Copier } from './across-sites.ts'
+import { type AcrossRegionsOptions, acrossSites, type Copier, siteNamesOf } from './across-sites.ts'
 import { runOccurrences } from './occurrences.ts'
 import { checkItems, planOf, type WarmOptions, type WarmProgress, type WarmSource } from './options.ts'
 import { Prediction, type PredictiveOptions, type Predictor } from './prediction.ts'
@@ -133,13 +133,7 @@ export class Warmer<V = unknown> implements AsyncDisposable {
     options: AcrossRegionsOptions,
   ): Promise<WarmProgress> {
     checkAwaited({ to })
-    // A Set or a single name must not be ignored, because the synchronizer would then send to all sites.
-    const sites =
-      Array.isArray(to) || to instanceof Set
-        ? [...to]
-        : typeof to === 'string' && options?.synchronizer
-          ? [to]
-          : undefined
+    const sites = siteNamesOf(to)
     const own = sites && options?.synchronizer === undefined ? new Copies(this.#cache, direct()) : undefined
     const { plan, source } = acrossSites(
       this.#cache,

@@ -138,6 +138,7 @@ const REFUSED: Case[] = [
   ['warmer', 'warm', 'are a promise: await it', ['a'], PROMISE],
   ['warmer', 'schedule', 'timeZone must be a string', 'job', { cron: '@daily', timeZone: Symbol('a'), source: [] }],
   ['warmer', 'warmAcrossRegions', 'to is a promise', PROMISE, { keys: '*' }],
+  ['warmer', 'warmAcrossRegions', 'needs the names of sites', () => ['us'], { keys: '*', synchronizer: { syncAcrossRegions: load } }],
   ['warmer', 'onEvent', 'event is a promise', new EventEmitter(), PROMISE, { source: load }],
   ['cluster', 'killNode', 'such as cluster.nodes[0]', 'node-1'],
   ['cluster', 'run', 'give the promise of a call', load],
@@ -208,7 +209,7 @@ it('a memory store takes its rows from a Map', () => {
   expect([...Object(callMethod(testing, 'memoryStore', [rows])).rows]).toEqual([...rows])
 })
 
-it.each(['us', new Set(['us'])])(
+it.each(['us', new Set(['us']), ['us'].values()])(
   'warmAcrossRegions sends only to the site that is named by %o',
   async (to) => {
     const { eu, run } = await linkedSites(['eu', 'us'])

@@ -204,8 +204,8 @@ it('a warmer refuses wrong arguments', async () => {
   }
   expectComplete(methodsOf(warmer), rows, ['close'])
   const finish = (call: Promise<unknown>) => run(dispose(call))
-  // A warmer rethrows whatever its iterator of keys throws.
-  await checkRows(warmer, rows, { finish, except: /^warm: argument 1 is an iterator that throws/ })
+  // A warmer rethrows whatever its iterator of keys or sites throws.
+  await checkRows(warmer, rows, { finish, except: /^warm\w*: argument 1 is an iterator that throws/ })
   const newWarmer = (...args: unknown[]): unknown => Reflect.construct(Warmer, args)
   await checkRows({ newWarmer }, { newWarmer: [eu.cache, { onError: ignore, stateRegion: 'default', host }] })
 })

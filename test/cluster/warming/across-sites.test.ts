@@ -162,7 +162,7 @@ describe('warming across sites', () => {
     await expect(warm({ keys: [''] })).rejects.toThrow('glob patterns')
     await expect(warm({ hotKeys: true } as never)).rejects.toThrow('an admin client')
     await expect(warm({ keys: '*', strategy: 'parallel' } as never)).rejects.toThrow('strategy')
-    const named = new Warmer(here).warmAcrossRegions('us' as never, { keys: '*' })
+    const named = new Warmer(here).warmAcrossRegions({ site: 'us' } as never, { keys: '*' })
     await expect(named).rejects.toThrow('needs the names of sites')
     await expect(run(warm({ keys: '*' }))).rejects.toThrow('ringcache site add')
   })
