@@ -11,6 +11,7 @@ import type { Scheduler } from '../../kernel/scheduler.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
 import type { KeyReservation, ReservedList } from '../order/key-reservation.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
+import { type EntrySelection, ListIndex } from './list-index.ts'
 import { overloadedError } from './pending.ts'
 import { PORTION_MAX } from './portions.ts'
 import type { RegionCalls } from './region-calls.ts'
@@ -56,7 +57,7 @@ export class Members<T, R> implements ReservedList {
   #callEnd: Promise<unknown> | undefined
   /** The results of `sendEarly` by the member's position, until `take` reaches that member. */
   readonly #earlyResults = new Map<number, R>()
-  #undroppableEntries: (StoredEntry & { readonly position: number })[] | undefined
+  #undroppableEntries: ListIndex<StoredEntry & { readonly position: number }> | undefined
 
   constructor(calls: RegionCalls, list: Iterable<T> | AsyncIterable<T>, handling: MemberHandling<T, R>) {
     this.#calls = calls
@@ -137,18 +138,24 @@ export class Members<T, R> implements ReservedList {
    * Submits the undroppable members that an invalidation applies to, because it has to wait for their writes.
    * @returns undefined if they were few enough to be sent early, and otherwise a promise for the end of the whole call
    */
-  submitUndroppable(isAffected: (entry: StoredEntry) => boolean): Promise<unknown> | undefined {
+  submitUndroppable(
+    selection: EntrySelection,
+    isAffected: (entry: StoredEntry) => boolean,
+  ): Promise<unknown> | undefined {
     if (!this.#maySend()) return undefined
     const { core, region } = this.#calls
-    this.#undroppableEntries ??= this.#knownMembers.flatMap((member, position) => {
-      const [key, tags] = [this.keyAt(position), this.#handling.undroppableTags?.(member)]
-      if (tags === undefined || typeof key !== 'string') return []
-      const isVersionless = this.#handling.isVersionless?.(member) === true
-      return { region, key, tags: [tags].flat() as string[], position, isVersionless }
-    })
-    const unsent = this.#undroppableEntries.filter(
-      (entry) => entry.position >= this.takenCount && isAffected(entry),
+    this.#undroppableEntries ??= new ListIndex(
+      this.prefix,
+      this.#knownMembers.flatMap((member, position) => {
+        const [key, tags] = [this.keyAt(position), this.#handling.undroppableTags?.(member)]
+        if (tags === undefined || typeof key !== 'string') return []
+        const isVersionless = this.#handling.isVersionless?.(member) === true
+        return { region, key, tags: [tags].flat() as string[], position, isVersionless }
+      }),
     )
+    const unsent = this.#undroppableEntries
+      .candidates(selection)
+      .filter((entry) => entry.position >= this.takenCount && isAffected(entry))
     if (unsent.length > Math.min(PORTION_MAX, (core.pending.max - core.pending.count) / 2))
       return this.#callEnd
     for (const { key } of unsent) this.#reservation?.send(this.prefix + key)

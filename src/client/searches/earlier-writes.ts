@@ -175,7 +175,7 @@ class Invalidation implements LaterInvalidation {
     // Counters and rate limits carry no tags.
     if ('tags' in this.scope) return undefined
     const isAwaited = (entry: StoredEntry): boolean => entry.isVersionless === true && this.#appliesTo(entry)
-    const completions = lists.flatMap((list) => list.submitUndroppable(isAwaited) ?? [])
+    const completions = lists.flatMap((list) => list.submitUndroppable(this.scope, isAwaited) ?? [])
     for (const { write, entries } of this.#affectedWrites ?? [])
       if (entries.some(isAwaited)) completions.push(write.until('hasEnded'))
     if (completions.length === 0) return undefined
@@ -191,7 +191,7 @@ class Invalidation implements LaterInvalidation {
 
   async removeOvertaken(lists: readonly LongCallList[], options: CallOptions | undefined): Promise<number> {
     const completions = lists.flatMap(
-      (list) => list.submitUndroppable((entry) => this.#appliesTo(entry)) ?? [],
+      (list) => list.submitUndroppable(this.scope, (entry) => this.#appliesTo(entry)) ?? [],
     )
     if (lists.length > 0) await this.#awaitOrAbort(Promise.all(completions), options)
     const affected = this.#affectedWrites ?? []

@@ -343,25 +343,30 @@ describe('with access rules', () => {
   })
 })
 
-it('the client does not match each entry of a long mset against every invalidated pattern', async () => {
-  const cluster = await createTestCluster({ nodes: 1, node: { partitionCount: 1 } })
-  const cache = await cluster.connect({ timeout: '30s' })
-  const importing = cache.mset(Array.from({ length: 2000 }, (_, i) => [`product:${i}`, i] as const))
-  const invalidating = Array.from({ length: 50 }, (_, i) => cache.invalidate('pattern', `user:${i}:*`))
-  const { matches } = Glob.prototype
-  let clientMatchCount = 0
-  // Count only the client's calls of `matches`, which pass a key that starts at offset 0 of its buffer. A spy would
-  // count the node's calls too.
-  Glob.prototype.matches = function (key, start, end) {
-    if (start === 0) clientMatchCount++
-    return matches.call(this, key, start, end)
-  }
-  await cluster
-    .run(Promise.all([importing, ...invalidating]))
-    .finally(() => (Glob.prototype.matches = matches))
-  expect(await cluster.run(cache.get('product:1999'))).toBe(1999)
-  // Each invalidation should match its pattern only against the `mset` entries that are in flight when the invalidation
-  // begins.
-  expect(clientMatchCount).toBeLessThanOrEqual(invalidating.length * PORTION_MAX)
-  cluster.close()
-})
+it.each([{}, { when: 'absent' } as const])(
+  'the client does not match each entry of a long mset against every invalidated pattern (%o)',
+  async (options) => {
+    const cluster = await createTestCluster({ nodes: 1, node: { partitionCount: 1 } })
+    const cache = await cluster.connect({ timeout: '30s' })
+    const importing = cache.mset(
+      Array.from({ length: 8000 }, (_, i) => [`product:${i}`, i, options] as const),
+    )
+    const invalidating = Array.from({ length: 10 }, (_, i) => cache.invalidate('pattern', `user:${i}:*`))
+    const { matches } = Glob.prototype
+    let clientMatchCount = 0
+    // Count only the client's calls of `matches`, which pass a key that starts at offset 0 of its buffer. A spy would
+    // count the node's calls too.
+    Glob.prototype.matches = function (key, start, end) {
+      if (start === 0) clientMatchCount++
+      return matches.call(this, key, start, end)
+    }
+    await cluster
+      .run(Promise.all([importing, ...invalidating]))
+      .finally(() => (Glob.prototype.matches = matches))
+    expect(await cluster.run(cache.get('product:7999'))).toBe(7999)
+    // Each invalidation should match its pattern only against the `mset` entries that are in flight when the invalidation
+    // begins.
+    expect(clientMatchCount).toBeLessThanOrEqual(invalidating.length * PORTION_MAX)
+    cluster.close()
+  },
+)
