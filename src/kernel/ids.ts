@@ -3,6 +3,8 @@
  * numbers.
  */
 
+import { invalidArgument } from './errors.ts'
+
 declare const brand: unique symbol
 type Brand<T, Name extends string> = T & { readonly [brand]: Name }
 
@@ -27,7 +29,15 @@ export interface Version {
 
 /** Negative, zero or positive when `a` is older than, equal to or newer than `b`. */
 export function compareVersions(a: Version, b: Version): number {
-  return a.partitionEpoch - b.partitionEpoch || a.sequence - b.sequence
+  if (!isVersion(a) || !isVersion(b))
+    throw invalidArgument('compareVersions needs two versions, such as the version of an awaited getEntry')
+  return Number(a.partitionEpoch) - Number(b.partitionEpoch) || Number(a.sequence) - Number(b.sequence)
+}
+
+/** Also accepts numbers in the form of text, which is how a database may return a saved version. */
+function isVersion(version: Version | undefined): boolean {
+  const isNumeric = (part: unknown): boolean => typeof part !== 'symbol' && !Number.isNaN(Number(part))
+  return isNumeric(version?.partitionEpoch) && isNumeric(version?.sequence)
 }
 
 /** The maximum number of nodes in cluster.yaml and in a test cluster. */

@@ -9,6 +9,7 @@ import { Admin } from '../../../src/admin/admin.ts'
 import { EveryNode } from '../../../src/admin/every-node.ts'
 import * as procedures from '../../../src/admin/index.ts'
 import { partitioner } from '../../../src/client/partitioner.ts'
+import { compareVersions } from '../../../src/kernel/ids.ts'
 import { IgnoredArguments } from '../../../src/kernel/option-checks.ts'
 import { CacheNode } from '../../../src/node/index.ts'
 import * as proxy from '../../../src/proxy/options.ts'
@@ -52,6 +53,7 @@ async function openTargets() {
     warmer: new Warmer(cache, { host: cluster.clientHost('app') }),
     sync: await run(sites.synchronizer(cache)),
     own: {
+      compareVersions,
       newWarmer: (options: object) => new Warmer(cache, options),
       synchronizer: (options: object) => sites.synchronizer(cache, options),
     },
@@ -139,6 +141,7 @@ const REFUSED: Case[] = [
   ['warmer', 'schedule', 'timeZone must be a string', 'job', { cron: '@daily', timeZone: Symbol('a'), source: [] }],
   ['warmer', 'warmAcrossRegions', 'to is a promise', PROMISE, { keys: '*' }],
   ['warmer', 'warmAcrossRegions', 'needs the names of sites', () => ['us'], { keys: '*', synchronizer: { syncAcrossRegions: load } }],
+  ['own', 'compareVersions', 'needs two versions', PROMISE, PROMISE],
   ['warmer', 'onEvent', 'event is a promise', new EventEmitter(), PROMISE, { source: load }],
   ['cluster', 'killNode', 'such as cluster.nodes[0]', 'node-1'],
   ['cluster', 'run', 'give the promise of a call', load],

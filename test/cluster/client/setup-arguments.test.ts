@@ -12,6 +12,7 @@ import { EveryNode } from '../../../src/admin/every-node.ts'
 import * as adminExports from '../../../src/admin/index.ts'
 import { AdminSites } from '../../../src/admin/sites/admin-sites.ts'
 import { resolveSettings } from '../../../src/client/options/client-options.ts'
+import { clientMetrics, compareVersions, prometheusText } from '../../../src/index.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { silentLog } from '../../../src/kernel/log.ts'
 import { IgnoredArguments } from '../../../src/kernel/option-checks.ts'
@@ -135,6 +136,15 @@ async function openCluster() {
     finish: (call: Promise<unknown>) => cluster.run(dispose(call)),
   }
 }
+
+it('compareVersions and the functions for client metrics refuse wrong arguments', async () => {
+  const { cache } = await openCluster()
+  const version = { partitionEpoch: 1, sequence: 2 }
+  await checkRows(
+    { compareVersions, clientMetrics, prometheusText },
+    { compareVersions: [version, version], clientMetrics: [cache], prometheusText: [cache] },
+  )
+})
 
 it('connect and startProxy refuse wrong options', async () => {
   // These functions are the steps that validate the options before a socket is opened.
