@@ -1,5 +1,5 @@
 /**
- * Simulates an application that loads entries with `getOrSet` from a database shared by all applications. The
+ * Simulates an application that loads entries with `getOrSet` and `getOrSetMany` from a shared database. The
  * application also deletes, sets and clears the entries, and invalidates their tags.
  *
  * Every value that the application reads must be at least as new as the last change that was acknowledged before the
@@ -8,7 +8,7 @@
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
-import type { GetOrSetOptions, Loader } from '../../../src/client/loading/load-options.ts'
+import type { GetOrSetOptions, LoaderContext } from '../../../src/client/loading/load-options.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
@@ -236,8 +236,11 @@ export class LoadingApplication {
       ...(uniform(random) < 0.3 ? { refreshAhead: 0.5 } : {}),
       ...(uniform(random) < 0.3 ? { softTimeout: 50 } : {}),
     }
+    const load = this.#loader(key)
+    const loadMany = async (): Promise<unknown> =>
+      (await cache.getOrSetMany([key], async () => [await load()], options))[0]
     const call = (): Promise<unknown> =>
-      cache.getOrSet(key, this.#loader(key), options).then(
+      (uniform(random) < 0.2 ? loadMany() : cache.getOrSet(key, load, options)).then(
         (result) =>
           typeof result === 'object' && result !== null && 'value' in result ? result.value : result,
         (error) => (error instanceof DatabaseError ? error.cause : Promise.reject(error)),
@@ -246,12 +249,13 @@ export class LoadingApplication {
     await this.#checked([key], 'getOrSet', options.grace !== undefined, false, call, limitMs)
   }
 
-  #loader(key: string): Loader<unknown> {
+  /** Returns a loader for one key. It gets no context if it runs for `getOrSetMany`. */
+  #loader(key: string): (context?: LoaderContext) => Promise<unknown> {
     const { random, witness, host } = this.#ports
     return async (context) => {
       this.loads++
       // Set the tags inside the loader, because real applications often know an entry's tags only after loading it.
-      context.set({ tags: TAGS.get(key) ?? [] })
+      context?.set({ tags: TAGS.get(key) ?? [] })
       const [before, after, luck] = [uniform(random) ** 2, uniform(random) ** 2, uniform(random)]
       await sleep(this.#ports.host, (before * LOAD_MAX_MS) / 2)
       const value = luck < 0.08 ? undefined : witness.loaded(key)
@@ -263,7 +267,7 @@ export class LoadingApplication {
       if (value === undefined) return undefined
       if (luck < 0.14) throw new DatabaseError('the database is down', { cause: value })
       if (luck < 0.2) return { value, unstorable: () => {} }
-      context.skip()
+      context?.skip()
       return value
     }
   }

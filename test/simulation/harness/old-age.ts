@@ -55,21 +55,27 @@ export async function addRemovedNode(cluster: TestCluster, end: NodeEnd): Promis
     snapshotDisk,
     core: undefined,
   }
-  const control = cluster.nodes[0]?.core?.control
-  const record = () => control?.topology?.nodes.find((one) => one.nodeId === nodeId)
   cluster.startNode(node)
   await cluster.waitFor(() => node.core?.state === 'serving' && cluster.isServing(), WAIT_MS_MAX)
   if (end === 'stop') await cluster.run(cluster.stopNode(node))
   else cluster.killNode(node, { what: end === 'crash' ? 'process' : 'power' })
-  await cluster.waitFor(() => record()?.state === 'failed', WAIT_MS_MAX)
+  await removeNode(cluster, nodeId)
   // End the half-open streams, as keepalive pings do on real connections. The simulated network has no such pings.
   if (end === 'power loss') for (const other of cluster.nodes) cluster.network.reset(other.nodeId, nodeId)
+  await cluster.waitFor(() => cluster.isServing(), WAIT_MS_MAX)
+}
+
+/** Waits until a node has failed, and removes it from the cluster. */
+export async function removeNode(cluster: TestCluster, nodeId: string): Promise<void> {
+  const control = cluster.nodes[0]?.core?.control
+  const record = () => control?.topology?.nodes.find((one) => one.nodeId === nodeId)
+  await cluster.waitFor(() => record()?.state === 'failed', WAIT_MS_MAX)
   const failed = record()
   if (control === undefined || failed === undefined) throw new Error(`${nodeId} is not a member`)
   const process = { nodeId: failed.nodeId, incarnation: failed.incarnation }
   await cluster.run(control.submit({ kind: 'NodeRemoved', process }))
   const hasVote = (): boolean => control.topology?.voters.some((voter) => voter.nodeId === nodeId) === true
-  await cluster.waitFor(() => record()?.state === 'gone' && !hasVote() && cluster.isServing(), WAIT_MS_MAX)
+  await cluster.waitFor(() => record()?.state === 'gone' && !hasVote(), WAIT_MS_MAX)
 }
 
 /**

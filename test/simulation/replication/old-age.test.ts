@@ -19,7 +19,14 @@ import type { RawClient } from '../../support/protocol/raw-client.ts'
 import { sized } from '../../support/runner/test-size.ts'
 import { departed } from '../harness/departed.ts'
 import { unhealed } from '../harness/healing.ts'
-import { addRemovedNode, ageClient, LONG_IDLE_MS, MANY_WRITES, writeInFailover } from '../harness/old-age.ts'
+import {
+  addRemovedNode,
+  ageClient,
+  LONG_IDLE_MS,
+  MANY_WRITES,
+  removeNode,
+  writeInFailover,
+} from '../harness/old-age.ts'
 
 async function startBench(): Promise<ClusterBench> {
   const bench = await ClusterBench.start({ network: { slowShare: 0 } })
@@ -162,4 +169,21 @@ it('nodes stop dialling a removed node whose machine has lost power', async () =
   await cluster.time.advance(30_000)
   for (const { core } of cluster.nodes.slice(0, sized(1, 3)))
     expect(core?.dataPlane && departed(core.dataPlane, core)).toEqual([])
+})
+
+it('nodes forget a removed node that has voted and has received copies of large values', async () => {
+  const bench = await startBench()
+  const { cluster } = bench
+  const cache = await cluster.connect({ compression: false })
+  await cluster.run(cache.set(bench.keyOf(0), Buffer.alloc(100_000)))
+  const removed = bench.node(2)
+  cluster.killNode(removed)
+  cluster.startNode(removed)
+  await cluster.time.advance(10_000)
+  await cluster.run(cluster.stopNode(removed))
+  cluster.startNode(cluster.addNode())
+  await removeNode(cluster, removed.nodeId)
+  const { core } = bench.node(0)
+  await cluster.time.advance(LONG_IDLE_MS)
+  expect(core?.dataPlane && departed(core.dataPlane, core)).toEqual([])
 })
