@@ -1,7 +1,7 @@
 /**
  * Finds the entries of a long list that an invalidation may apply to, so that many invalidations do not each scan the
  * whole list. Keys are indexed by a trie whose nodes are split on first use. A pattern that begins with a wildcard
- * has all entries as its candidates.
+ * has all entries as its candidates. So do tags, because indexing them would cost more than ten scans.
  */
 
 /** Selects entries by their tags, by a pattern for their stored keys, or by the prefix of their keys. */
@@ -12,9 +12,6 @@ export type EntrySelection =
 
 interface IndexedEntry {
   readonly key: string
-  readonly tags: readonly string[]
-  /** The entry's position in its list. */
-  readonly position: number
 }
 
 /** The entries whose keys share a prefix. `children` groups them by the next character. */
@@ -32,7 +29,6 @@ const LITERAL_START = /^[^*?[\\\x80-\xff]{0,64}/
 export class ListIndex<E extends IndexedEntry> {
   readonly #keyPrefix: string
   readonly #root: TrieNode<E>
-  #byTag: Map<string, TrieNode<E>> | undefined
 
   /** @param keyPrefix the client's key prefix, which selections include and the keys of the entries do not */
   constructor(keyPrefix: string, entries: E[]) {
@@ -47,9 +43,7 @@ export class ListIndex<E extends IndexedEntry> {
       return this.#startingWith(
         LITERAL_START.exec(Buffer.from(selection.pattern).toString('latin1'))?.[0] ?? '',
       )
-    this.#byTag ??= groupEntries(this.#root, ({ tags }) => tags)
-    const tagged = [...selection.tags].flatMap((tag) => this.#byTag?.get(tag)?.entries ?? [])
-    return [...new Set(tagged)].sort((a, b) => a.position - b.position)
+    return this.#root.entries
   }
 
   #startingWith(prefix: string): readonly E[] {
@@ -69,19 +63,11 @@ function splitNode<E extends IndexedEntry>(node: TrieNode<E>, at: number): Map<s
   const { entries } = node
   const first = entries[0]?.key.charAt(at) ?? ''
   if (entries.every(({ key }) => key.charAt(at) === first)) return new Map([[first, { entries }]])
-  return groupEntries(node, ({ key }) => [key.charAt(at)])
-}
-
-function groupEntries<E>(
-  { entries }: TrieNode<E>,
-  namesOf: (entry: E) => readonly string[],
-): Map<string, TrieNode<E>> {
-  const groups = new Map<string, TrieNode<E>>()
-  for (const entry of entries)
-    for (const name of namesOf(entry)) {
-      const group = groups.get(name)
-      if (group === undefined) groups.set(name, { entries: [entry] })
-      else group.entries.push(entry)
-    }
-  return groups
+  const children = new Map<string, TrieNode<E>>()
+  for (const entry of entries) {
+    const child = children.get(entry.key.charAt(at))
+    if (child === undefined) children.set(entry.key.charAt(at), { entries: [entry] })
+    else child.entries.push(entry)
+  }
+  return children
 }
