@@ -57,7 +57,8 @@ export async function connectAdmin(options: AdminOptions): Promise<Admin> {
   const ports = { clock: systemClock, scheduler: systemScheduler }
   const tokens = new AdminTokens(settings.token, { ...ports, random: systemRandom })
   const nodes = new EveryNode(
-    (address) => tokens.renewing(new AdminChannel(address, definition, tls, () => tokens.current())),
+    (address, relay) =>
+      tokens.renewing(new AdminChannel(address, definition, tls, () => tokens.current(), relay)),
     settings.nodes,
     settings.timeoutMs,
   )

@@ -2,14 +2,17 @@
  * Queries all nodes of a cluster in parallel, to collect data that is local to each node. One reachable node supplies
  * the list of nodes. Unresponsive nodes are reported alongside the answers of the other nodes.
  *
- * If a node does not answer at its advertised address, the client falls back to any user-supplied address that leads to
- * the same node.
+ * If a node does not answer at its advertised address, the client looks for another way to it (node-routes.ts).
  */
 
 import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
 import type { AdminApi, NodeViewMessage } from '../wire/admin.ts'
+import type { AdminRelay } from '../wire/tunnel.ts'
 import { type AdminChannelPort, adminClient } from './admin-client.ts'
 import { checkTexts } from './arguments.ts'
+import { ADVERTISED_MS, keyOfRoute, type NodeRoute, NodeRoutes } from './node-routes.ts'
+
+export type OpenChannel = (address: string, relay?: AdminRelay) => AdminChannelPort
 
 export interface AskedNode {
   /** The node's id, or an empty string if it is unknown which node has this address. */
@@ -30,27 +33,33 @@ type Request<Method extends keyof AdminApi> = Parameters<AdminApi[Method]>[0]
 type Reply<Method extends keyof AdminApi> = Awaited<ReturnType<AdminApi[Method]>>
 
 const NO_ANSWER_CODES: readonly ErrorCode[] = ['UNAVAILABLE', 'TIMEOUT', 'NOT_READY']
-/**
- * The time in milliseconds within which a node must answer at its advertised address. After that, the user-supplied
- * addresses are tried.
- */
-const ADVERTISED_MS = 1000
+/** The most relays that are tried for a node at a time. */
+const RELAYS_MAX = 2
 
 export class EveryNode {
-  readonly #open: (address: string) => AdminChannelPort
+  readonly #open: OpenChannel
   readonly #addresses: readonly string[]
   readonly #timeoutMs: number
-  /** The open channels, keyed by address. */
+  /** The open channels, by `keyOfRoute`. */
   readonly #channels = new Map<string, AdminChannelPort>()
-  /** Addresses at which the last call got no answer. They are tried last. */
+  /** The routes on which the last call got no answer. They are tried last. */
   readonly #silent = new Set<string>()
-  /** Maps a node's advertised address to the address at which the node was actually reached. */
-  readonly #routes = new Map<string, string>()
+  readonly #routes = new NodeRoutes({
+    status: async (route, timeoutMs) => (await this.#call(route, 'status', {}, timeoutMs)) as Reply<'status'>,
+    mappedAddresses: () =>
+      this.#addresses.filter((given) => this.#members.every(({ address }) => address !== given)),
+    relayAddresses: (node) =>
+      this.#members.some(({ nodeId, state }) => nodeId === node.nodeId && state !== 'failed')
+        ? this.#allAddresses()
+            .filter((address) => !this.#silent.has(address))
+            .slice(0, RELAYS_MAX)
+        : [],
+  })
   #members: readonly NodeViewMessage[] = []
   #isClosed = false
 
   /** @param addresses the addresses of some of the cluster's nodes. One reachable node is enough. */
-  constructor(open: (address: string) => AdminChannelPort, addresses: readonly string[], timeoutMs: number) {
+  constructor(open: OpenChannel, addresses: readonly string[], timeoutMs: number) {
     this.#open = open
     this.#addresses = addresses
     this.#timeoutMs = timeoutMs
@@ -66,9 +75,7 @@ export class EveryNode {
    * keeps using the node that answered.
    */
   any(timeoutMs: number = this.#timeoutMs): AdminApi {
-    const addresses = [...new Set([...this.#addresses, ...this.#members.map(({ address }) => address)])]
-    addresses.sort((a, b) => Number(this.#silent.has(a)) - Number(this.#silent.has(b)))
-    const channels = addresses.map((address) => ({ call: this.#call.bind(this, address) }))
+    const channels = this.#allAddresses().map((address) => ({ call: this.#call.bind(this, { address }) }))
     return adminClient(channels, timeoutMs)
   }
 
@@ -76,12 +83,13 @@ export class EveryNode {
   async list(timeoutMs?: number): Promise<readonly NodeViewMessage[]> {
     const { nodes } = await this.any(timeoutMs).listNodes({})
     this.#members = nodes
-    for (const [address, channel] of this.#channels) {
+    this.#routes.keep(nodes)
+    for (const [key, channel] of this.#channels) {
+      const { address } = channel
       if (this.#addresses.includes(address) || nodes.some((node) => node.address === address)) continue
       channel.close()
-      this.#channels.delete(address)
-      this.#silent.delete(address)
-      this.#routes.delete(address)
+      this.#channels.delete(key)
+      this.#silent.delete(key)
     }
     return nodes
   }
@@ -136,8 +144,7 @@ export class EveryNode {
         const request = requestFor(node)
         if (request === undefined) return
         try {
-          const address = await this.#routeTo(node, timeoutMs)
-          answers.push((await this.#call(address, method, request, timeoutMs)) as Reply<Method>)
+          answers.push((await this.#callNode(node, method, request, timeoutMs)) as Reply<Method>)
         } catch (error) {
           const failure = toCacheError(error)
           if (!NO_ANSWER_CODES.includes(failure.code)) refusal ??= failure
@@ -159,52 +166,63 @@ export class EveryNode {
     return this.#members.map(({ nodeId, address }) => ({ nodeId, address }))
   }
 
-  async #routeTo(node: AskedNode, timeoutMs: number): Promise<string> {
-    const others = this.#addresses.filter((given) =>
-      this.#nodesToAsk().every(({ address }) => address !== given),
-    )
-    if (others.length === 0) return node.address
-    const known = this.#routes.get(node.address)
-    if (known === undefined) return this.#locate(node, others, timeoutMs)
-    // If the known address did not answer last time, look for another address in the background, for the next call.
-    // Awaiting the search would make this call wait for two timeouts if the node is down.
-    if (this.#silent.has(known)) void this.#locate(node, others, timeoutMs)
-    return known
+  /** Returns the user-supplied addresses and then the advertised ones. Those that did not answer come last. */
+  #allAddresses(): string[] {
+    const addresses = [...new Set([...this.#addresses, ...this.#members.map(({ address }) => address)])]
+    return addresses.sort((a, b) => Number(this.#silent.has(a)) - Number(this.#silent.has(b)))
   }
 
-  /**
-   * Finds an address at which the node answers. The advertised address is tried first, because a user-supplied address
-   * may belong to a load balancer. The promise never rejects.
-   */
-  async #locate(
-    { nodeId, address }: AskedNode,
-    others: readonly string[],
+  async #callNode(
+    node: AskedNode,
+    method: keyof AdminApi,
+    request: object,
     timeoutMs: number,
-  ): Promise<string> {
-    const tryAt = async (one: string, limitMs: number): Promise<string> => {
-      const reply = (await this.#call(one, 'status', {}, limitMs)) as Reply<'status'>
-      if (reply.nodeId !== nodeId) throw new CacheError('UNAVAILABLE', `${one} leads to ${reply.nodeId}`)
-      return one
+  ): Promise<object> {
+    const callOn = async (route: NodeRoute, limitMs: number = timeoutMs): Promise<object> => {
+      const reply = await this.#call(route, method, request, limitMs)
+      if (node.nodeId === '' || !('nodeId' in reply) || reply.nodeId === node.nodeId) return reply
+      throw new CacheError('UNAVAILABLE', `${route.address} leads to ${String(reply.nodeId)}`)
     }
-    const found = await tryAt(address, Math.min(timeoutMs, ADVERTISED_MS))
-      .catch(() => Promise.any(others.map((one) => tryAt(one, timeoutMs))))
-      .catch(() => this.#routes.get(address) ?? address)
-    this.#routes.set(address, found)
-    return found
+    if (node.nodeId === '') return callOn(node)
+    const known = this.#routes.known(node)
+    if (known === undefined) {
+      const found = await this.#routes.search(node, timeoutMs)
+      if (found !== undefined) return callOn(found)
+      this.#routes.remember(node, { address: node.address })
+      return callOn(node, Math.max(timeoutMs - ADVERTISED_MS, Math.min(timeoutMs, ADVERTISED_MS)))
+    }
+    // This search is for the next call. Awaiting it would make this call wait for two timeouts if the node is down.
+    if (known.relay !== undefined || this.#silent.has(keyOfRoute(known)))
+      void this.#routes.search(node, timeoutMs)
+    return callOn(known).catch(async (error: unknown) => {
+      const found = toCacheError(error).code === 'UNAVAILABLE' && (await this.#routes.search(node, timeoutMs))
+      if (!found) throw error
+      return callOn(found)
+    })
   }
 
-  async #call(address: string, method: keyof AdminApi, request: object, timeoutMs: number): Promise<object> {
+  async #call(route: NodeRoute, method: keyof AdminApi, request: object, timeoutMs: number): Promise<object> {
     if (this.#isClosed) throw closedError()
     checkTexts(request)
-    const channel = this.#channels.get(address) ?? this.#open(address)
-    this.#channels.set(address, channel)
+    const key = keyOfRoute(route)
+    const channel = this.#channels.get(key) ?? this.#open(route.address, route.relay)
+    this.#channels.set(key, channel)
     try {
       const reply = await channel.call(method, request, timeoutMs)
-      this.#silent.delete(address)
+      this.#silent.delete(key)
       return reply
     } catch (error) {
       if (this.#isClosed) throw closedError()
-      if (NO_ANSWER_CODES.includes(toCacheError(error).code)) this.#silent.add(address)
+      if (NO_ANSWER_CODES.includes(toCacheError(error).code)) this.#silent.add(key)
+      // A relayed channel is not kept, because grpc-js would go on asking for tunnels to a node that may be down.
+      if (
+        route.relay !== undefined &&
+        toCacheError(error).code === 'UNAVAILABLE' &&
+        this.#channels.get(key) === channel
+      ) {
+        this.#channels.delete(key)
+        channel.close()
+      }
       throw error
     }
   }

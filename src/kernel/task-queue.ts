@@ -16,6 +16,10 @@ export class TaskQueue {
     this.#width = width
   }
 
+  get length(): number {
+    return this.#waiting.length
+  }
+
   /** Queues `work` to run in a later event-loop turn, after the tasks that are already queued. */
   enqueue(work: () => void): void {
     if (this.#waiting.push(work) === 1) this.#scheduler.nextTurn(this.#next)

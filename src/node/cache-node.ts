@@ -124,6 +124,8 @@ interface NodeParts
   readonly core: NodeCore
   readonly dialer: GrpcDialer
   readonly audit: NodeAudit
+  /** Holds the server once the port is open. Tunnels arrive only through that port. */
+  readonly port: { server?: GrpcServer }
 }
 
 interface RunningParts extends NodeParts {
@@ -206,6 +208,7 @@ export class CacheNode implements AsyncDisposable {
       const listen = node.listen?.text
       const server = await startAndListen(parts, listen ?? node.address, health)
       const { core, audit } = parts
+      parts.port.server = server
       core.start()
       const addresses = { address: node.address, ...(listen && { listen }) }
       log.info('listening', { ...addresses, incarnation: core.incarnation, pid: process.pid })
@@ -359,10 +362,16 @@ async function createParts(
   const compression = await compressionOf(config, log)
   const tls = await tlsOf(config, node, join)
   const dialer = new GrpcDialer(tls?.connector)
+  const port: NodeParts['port'] = {}
   const core = new NodeCore(nodeOptions(config, node, join, isEmbedded), {
     ...ports,
     ...snapshotMedium(config, node, log, compression),
     dialer,
+    acceptTunnel: (tunnel, caller) => {
+      if (port.server === undefined) throw new CacheError('NOT_READY', `${node.id} is still starting`)
+      return port.server.acceptTunnel(tunnel, caller)
+    },
+    isPortBusy: () => port.server?.isBusy !== false,
     audit,
     access: new PeerAccess(config.peers),
     authenticator,
@@ -379,6 +388,7 @@ async function createParts(
     core,
     dialer,
     audit,
+    port,
     tls,
     compression,
     isLossless,

@@ -75,7 +75,7 @@ export class ClientSessions {
     }
   }
 
-  #admit(session: ClientSession, hello: Hello): void {
+  #admit(session: ClientSession, hello: Hello | undefined): void {
     const { nodeId, sessionsMax } = this.ports.options
     if (this.#isClosed) throw new CacheError('UNAVAILABLE', `${nodeId} is stopping: use another node`)
     if (!this.#streamsPerHost.allows(session.host, 0))
@@ -83,6 +83,7 @@ export class ClientSessions {
         'OVERLOADED',
         `${sessionsMax} client streams are open: close some, or raise limits.streams`,
       )
+    if (hello === undefined) return
     const streamKey = `${hello.session}/${hello.lane}`
     const existingStream = this.#newestStreams.get(streamKey)
     if (existingStream !== undefined && existingStream !== session) {

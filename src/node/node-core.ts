@@ -38,7 +38,7 @@ import { SendScheduler } from '../server/time-slice.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
 import type { ClientMessage } from '../wire/admin.ts'
 import type { LocalNode } from '../wire/local-node.ts'
-import type { Accept, Dialer } from '../wire/transport.ts'
+import type { Accept, AcceptTunnel, Dialer } from '../wire/transport.ts'
 import { memoryReportsModule } from './admin/memory-reports.ts'
 import { ReplicaChecks } from './admin/replica-checks.ts'
 import { callMetricsModule } from './call-metrics.ts'
@@ -58,6 +58,7 @@ import { PeerLinks } from './peers/peer-links.ts'
 import { PeerSessions } from './peers/peer-sessions.ts'
 import { copiesModule } from './recovery/copies.ts'
 import { ForcedRecovery } from './recovery/forced-recovery.ts'
+import { Relay } from './relay/relay.ts'
 import { ClusterAuthenticator, IDENTIFY_TOPIC, identifyForOthers } from './security/cluster-authenticator.ts'
 import { falseClaimReporter } from './security/false-claims.ts'
 import { securityFounderModule } from './security/security-founder.ts'
@@ -69,6 +70,10 @@ export interface NodePorts {
   readonly random: Random
   readonly log: Log
   readonly dialer: Dialer
+  /** Serves the connections that other nodes relay to this one. Without it, this node is no target of relays. */
+  readonly acceptTunnel?: AcceptTunnel
+  /** Whether new connections to the node's port have to wait, or would be refused. */
+  isPortBusy?(): boolean
   /** Storage that outlives the process. Without it, a restarted node looks to the cluster as if its disk were empty. */
   readonly store?: DurableStore
   /** Where snapshots are stored. Snapshots are made only if this is set and the options enable them. */
@@ -171,8 +176,13 @@ export class NodeCore implements NodeContext {
 
     this.callers = this.#createCallers()
     this.calls = new CallMonitor(ports, Number.parseInt(this.incarnation.slice(0, 8), 16))
+    const relay = new Relay(this, {
+      ...streamPorts,
+      isBusy: () => this.#clients.count >= options.sessionsMax || ports.isPortBusy?.() === true,
+    })
     this.#clients = new ClientSessions({
       ...this.ports,
+      relay,
       options,
       incarnation: this.incarnation,
       callers: this.callers,
@@ -195,6 +205,7 @@ export class NodeCore implements NodeContext {
       this.replicaChecks,
       this.lastComparison,
       this.conditions,
+      relay,
       ...CORE_MODULES.map((create) => create(this)),
     )
   }

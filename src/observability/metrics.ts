@@ -131,6 +131,18 @@ const catalogue = {
     help: 'Attempts of operations that were answered with an error. Clients retry some codes, such as NOT_PRIMARY.',
     labels: { code: [] },
   },
+  ringcache_relayed_clients: {
+    type: 'gauge',
+    unit: 'clients',
+    help: 'Clients that reach this node through a relay, because they cannot reach its address.',
+    labels: {},
+  },
+  ringcache_relay_tunnels: {
+    type: 'gauge',
+    unit: 'streams',
+    help: 'Connections that this node relays to other nodes.',
+    labels: {},
+  },
   ringcache_client_streams: {
     type: 'gauge',
     unit: 'streams',

@@ -1,6 +1,7 @@
 /**
  * Manages one client's stream at a node: performs the handshake, sends topology updates, and closes the stream. The
- * client's requests are passed to request-runner.ts.
+ * client's requests are passed to request-runner.ts. A stream that begins with RELAY instead of HELLO is authenticated in
+ * the same way, and then carries a tunnel (session-relay.ts).
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -30,23 +31,27 @@ import {
   negotiate,
 } from '../wire/handshake.ts'
 import type { FrameHandler, FrameStream, Remote } from '../wire/transport.ts'
+import type { Target } from '../wire/tunnel.ts'
 import { CallerAccess } from './caller-access.ts'
 import type { DataPlane } from './data-plane.ts'
+import type { RelayPort } from './relay-port.ts'
 import { type PendingWork, RequestRunner, type RunnerPorts } from './request-runner.ts'
 import { SessionCaller } from './session-caller.ts'
+import { SessionRelay } from './session-relay.ts'
 import { TopologyPush } from './topology-push.ts'
 
 export interface SessionPorts extends RunnerPorts {
   readonly incarnation: string
   readonly audit: Audit
   readonly callers: Callers
+  readonly relay: RelayPort
   /** Whether the node has lately reached a majority of the voters. */
   hasMajority(): boolean
   /**
-   * Registers a session after its HELLO, and closes older streams that it replaces.
+   * Registers an authenticated session, and closes older streams that it replaces. A tunnel has no `hello`.
    * @throws CacheError when the session is refused
    */
-  admitted(session: ClientSession, hello: Hello): void
+  admitted(session: ClientSession, hello: Hello | undefined): void
   ended(session: ClientSession): void
 }
 
@@ -54,7 +59,7 @@ export interface SessionPorts extends RunnerPorts {
 const HELLO_TIMEOUT_MS = 5000
 
 /** In the state `authenticating`, HELLO has arrived and the handshake waits for the check of the credentials. */
-type State = 'greeting' | 'authenticating' | 'open' | 'closed'
+type State = 'greeting' | 'authenticating' | 'open' | 'relaying' | 'closed'
 
 export class ClientSession implements FrameHandler {
   readonly #ports: SessionPorts
@@ -63,6 +68,7 @@ export class ClientSession implements FrameHandler {
   /** The client's host. Limited resources of the node are shared out by host (kernel/shares.ts). */
   readonly host: string
   readonly #caller: SessionCaller
+  readonly #relay: SessionRelay
   #state: State = 'greeting'
   hello: Hello | undefined
   #handshakeTimer: Timer | undefined
@@ -80,8 +86,9 @@ export class ClientSession implements FrameHandler {
     this.#ports = ports
     this.#remote = remote
     this.host = callerOf(remote.address)
+    this.#relay = new SessionRelay(stream, remote, ports.relay)
     this.#caller = new SessionCaller(ports.callers, remote, {
-      onAuthenticated: () => this.#welcome(),
+      onAuthenticated: () => (this.#relay.target ? this.#openTunnel(this.#relay.target) : this.#welcome()),
       onRefused: (error) => this.#refuse(error),
       onRenewalFailed: (error) => this.#logRefusal(error),
     })
@@ -97,13 +104,15 @@ export class ClientSession implements FrameHandler {
     })
     this.#openedMs = ports.clock.monotonicMs()
     this.#topologyPush = new TopologyPush(stream, ports)
-    this.#handshakeTimer = ports.scheduler.after(HELLO_TIMEOUT_MS, () =>
+    this.#handshakeTimer = ports.scheduler.after(HELLO_TIMEOUT_MS, () => {
+      const what =
+        this.#state === 'relaying' ? 'tunnel could not be opened' : 'credentials could not be checked'
       this.#refuse(
         this.#state === 'greeting'
           ? new CacheError('PROTOCOL_ERROR', `no HELLO within ${HELLO_TIMEOUT_MS} ms`)
-          : new CacheError('UNAVAILABLE', 'the credentials could not be checked in time: try again'),
-      ),
-    )
+          : new CacheError('UNAVAILABLE', `the ${what} in time: try again`),
+      )
+    })
   }
 
   /** The caller's identity, which is known once the handshake is over. */
@@ -125,6 +134,7 @@ export class ClientSession implements FrameHandler {
       connectedMs: Math.round(nowMs - this.#openedMs),
       protocolVersion: negotiate(hello.versionMin, hello.versionMax),
       path: this.#remote.path ?? (this.#remote.isLocal === true ? 'local' : ''),
+      relay: this.#remote.relay ?? '',
     }
   }
 
@@ -133,6 +143,7 @@ export class ClientSession implements FrameHandler {
     try {
       if (this.#state === 'open') this.#receive(body)
       else if (this.#state === 'greeting') this.#receiveHello(body)
+      else if (this.#state === 'relaying') this.#relay.tunnel?.frame(body)
       else this.#caller.bufferEarlyFrame(body)
     } catch (error) {
       this.#refuse(toCacheError(error))
@@ -141,6 +152,7 @@ export class ClientSession implements FrameHandler {
 
   drained(): void {
     if (this.#state === 'open') this.#runner?.onDrain()
+    else if (this.#state === 'relaying') this.#relay.tunnel?.drained()
   }
 
   closed(): void {
@@ -178,6 +190,7 @@ export class ClientSession implements FrameHandler {
     this.#sendRefusingState()
     this.#runner?.sweep()
     if (this.#state === 'open') this.#caller.check()
+    else if (this.#state === 'relaying') this.#caller.checkRevocation()
   }
 
   /** Whether no operation is waiting for its result. */
@@ -203,14 +216,38 @@ export class ClientSession implements FrameHandler {
   }
 
   #receiveHello(body: Uint8Array): void {
+    if (body[0] === FrameType.locate) {
+      this.#relay.answer(body, false)
+      return
+    }
+    const token = body[0] === FrameType.relay ? this.#relay.request(body) : this.#readHello(body)
+    this.#state = 'authenticating'
+    this.#caller.identify(token)
+  }
+
+  /** @returns the caller's token */
+  #readHello(body: Uint8Array): string {
     const r = new ByteReader(body)
     if (r.uint8() !== FrameType.hello) {
       throw new CacheError('PROTOCOL_ERROR', 'the first frame is not HELLO: is this a ringcache client?')
     }
     const { token, ...hello } = decodeHello(r)
     this.hello = { ...hello, token: '' }
-    this.#state = 'authenticating'
-    this.#caller.identify(token)
+    return token
+  }
+
+  #openTunnel(target: Target): void {
+    this.#ports.admitted(this, undefined)
+    this.#state = 'relaying'
+    this.#relay.open(target, {
+      opened: () => this.#handshakeTimer?.cancel(),
+      end: (error) => {
+        // The target's failure is not logged as a refusal, because clients ask for tunnels whenever a node goes away.
+        if (error?.code === 'OVERLOADED') this.#logRefusal(error)
+        if (error !== undefined) this.#stream.send(encodeError(error.code, error.message))
+        this.close()
+      },
+    })
   }
 
   /** Completes the handshake once the caller is authenticated. */
@@ -282,6 +319,7 @@ export class ClientSession implements FrameHandler {
     if (this.#isRefusing === true) this.#sendRefusingState()
     this.#runner?.near.feed?.onFrame()
     if (body[0] === FrameType.token) this.#caller.renew(decodeToken(new ByteReader(body, 1)))
+    else if (body[0] === FrameType.locate) this.#relay.answer(body, true)
     else this.#runner?.receive(body)
   }
 
@@ -291,7 +329,7 @@ export class ClientSession implements FrameHandler {
     else
       this.#ports.log.warn('a client stream was refused', { code, reason: message, remoteAddress: address })
     if (code !== 'UNAUTHENTICATED' && code !== 'PERMISSION_DENIED') return
-    const isOpen = this.#state === 'open'
+    const isOpen = this.#state === 'open' || this.#state === 'relaying'
     this.#ports.audit.record({
       action: isOpen ? 'client.expired' : 'client.connected',
       outcome: 'refused',
@@ -318,6 +356,7 @@ export class ClientSession implements FrameHandler {
     this.#handshakeTimer?.cancel()
     this.#topologyPush.close()
     this.#runner?.close()
+    this.#relay.tunnel?.close()
     this.#ports.ended(this)
   }
 }

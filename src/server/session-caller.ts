@@ -90,6 +90,16 @@ export class SessionCaller {
     if (refusal !== undefined) this.#events.onRefused(refusal)
   }
 
+  /**
+   * Ends the stream if the credentials were revoked. A tunnel outlives the token that opened it, because the client
+   * renews its token with the target, which the relay does not see.
+   */
+  checkRevocation(): void {
+    const { expiresAtMs: _, ...lastingIdentity } = this.identity
+    const refusal = this.#callers.refusal(lastingIdentity)
+    if (refusal !== undefined) this.#events.onRefused(refusal)
+  }
+
   close(): void {
     this.#isClosed = true
     this.#earlyFrames = []

@@ -15,6 +15,7 @@ import { integerBetween, type Random, uniform } from '../kernel/random.ts'
 import { isLent, joinFrame, openFrame } from '../wire/frames.ts'
 import type { Accept, Dialer, DialOptions, FrameHandler, FrameStream, Lane } from '../wire/transport.ts'
 import type { SimulatedHost } from './simulated-host.ts'
+import { openInTunnel } from './simulated-tunnel.ts'
 import type { VirtualTime } from './virtual-time.ts'
 
 export interface NetworkOptions {
@@ -68,6 +69,11 @@ export class SimulatedNetwork {
   openingMs = 0
   /** Called with the sender, receiver and body of every delivered frame, for tracing. */
   onDelivery: ((from: string, to: string, body: Uint8Array) => void) | undefined
+  /**
+   * Redirects new connections, as a stale DNS cache or a load balancer does. Returns the address that the host `from`
+   * reaches when it dials `address`, or undefined if the attempt gets no answer.
+   */
+  resolve: ((from: string, address: string) => string | undefined) | undefined
 
   constructor(time: VirtualTime, random: Random, options: NetworkOptions = {}) {
     this.#time = time
@@ -92,10 +98,15 @@ export class SimulatedNetwork {
 
   /** Returns the `Dialer` with which processes on `host` open streams. */
   dialer(host: SimulatedHost): Dialer {
-    return {
-      open: (address, options, handler) => this.#open(host, address, options, handler),
+    const dialer: Dialer = {
+      hasTunnels: true,
+      open: (address, options, handler) =>
+        options.relay === undefined
+          ? this.#open(host, address, options, handler)
+          : openInTunnel(dialer, options.relay, options, handler),
       close(): void {},
     }
+    return dialer
   }
 
   /** Holds back all frames from `from` to `to` until `heal`. */
@@ -213,10 +224,13 @@ export class SimulatedNetwork {
     near.handler = handler
     const { connectTimeoutMs = 1000 } = options
     const isTooSlow = this.openingMs >= connectTimeoutMs
+    const resolved = this.resolve === undefined ? address : this.resolve(from.name, address)
+    const isSilent = isTooSlow || resolved === undefined
+    const reached = resolved ?? address
     const attempt = (waitedMs: number): void => {
-      const listener = this.#listeners.get(address)
-      const toName = listener?.host.name ?? this.#machines.get(address) ?? address
-      if (isTooSlow || this.isCut(from.name, toName) || this.isCut(toName, from.name)) {
+      const listener = this.#listeners.get(reached)
+      const toName = listener?.host.name ?? this.#machines.get(reached) ?? reached
+      if (isSilent || this.isCut(from.name, toName) || this.isCut(toName, from.name)) {
         // Across a cut link, TCP repeats its request after 1, 3, 7 … s (RFC 6298), until the attempt times out.
         const againMs = 2 * waitedMs + 1000
         if (againMs < connectTimeoutMs) {
@@ -320,6 +334,10 @@ class End implements FrameStream {
     return mayGoOn
   }
 
+  checkAlive(answered: () => void): void {
+    this.#pipe?.signal(() => this.#incoming?.signal(answered))
+  }
+
   sent(bytes: number): void {
     this.queuedBytes -= bytes
     if (this.#full && this.queuedBytes <= this.#bufferBytes / 2) {
@@ -403,6 +421,8 @@ class Pipe {
   readonly #all: Set<Pipe>
   readonly #route: string
   readonly #queue: { body: Uint8Array | undefined; bytes: number; dueMs: number }[] = []
+  /** The signals of the transport that wait for the link to heal. */
+  #heldSignals: (() => void)[] = []
   #lastDueMs = 0
   #armed = false
   #dead = false
@@ -437,6 +457,15 @@ class Pipe {
     this.#enqueue(undefined, 0)
   }
 
+  /** Runs `arrived` in the receiving process. Like a ping of HTTP/2, the signal also reaches a paused stream. */
+  signal(arrived: () => void): void {
+    this.#time.after(this.#network.latencyMs(this.#route), () => {
+      if (this.#dead) return
+      if (this.#network.isCut(this.from.name, this.to.name)) this.#heldSignals.push(arrived)
+      else this.to.receive(arrived)
+    })
+  }
+
   reset(): void {
     for (const pipe of [this, this.twin]) {
       if (pipe === undefined || pipe.#dead) continue
@@ -456,6 +485,8 @@ class Pipe {
   }
 
   pump(): void {
+    if (this.#heldSignals.length > 0 && !this.#network.isCut(this.from.name, this.to.name))
+      for (const arrived of this.#heldSignals.splice(0)) this.signal(arrived)
     if (this.#armed || this.#dead) return
     const head = this.#queue[0]
     if (head === undefined || this.#isHeldUp) return

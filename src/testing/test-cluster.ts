@@ -37,6 +37,7 @@ import { SimulatedHost } from './simulated-host.ts'
 import { type NetworkOptions, SimulatedNetwork } from './simulated-network.ts'
 import { simulatedSnapshotStore } from './simulated-snapshot-store.ts'
 import { simulatedStore } from './simulated-store.ts'
+import { acceptInTunnel } from './simulated-tunnel.ts'
 import { resolveTestRegions, type TestRegion } from './test-regions.ts'
 import { TraceHash } from './trace-hash.ts'
 import { VirtualTime } from './virtual-time.ts'
@@ -227,12 +228,13 @@ export class TestCluster {
     }
     this.network.powerOn(host)
     const { log = silentLog, brokenRules, access, authenticator } = this.#options
-    const core = new NodeCore(this.#nodeOptions(node), {
+    const core: NodeCore = new NodeCore(this.#nodeOptions(node), {
       clock: host,
       scheduler: host,
       random: new SeededRandom(this.random.uint32()),
       log: typeof log === 'function' ? log(node.nodeId) : log,
       dialer: this.network.dialer(host),
+      acceptTunnel: (tunnel, caller) => acceptInTunnel(tunnel, caller, core.accept),
       store: (this.#options.openStore ?? simulatedStore)(node.disk),
       ...(snapshotDisk === undefined
         ? {}

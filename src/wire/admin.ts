@@ -791,6 +791,11 @@ export interface ClientMessage {
    * node does not report the transport.
    */
   readonly path: string
+  /**
+   * The id of the node that relays the client's connection to this node. The field is empty for a client that reaches
+   * this node itself. Where the connections of a client are merged, it lists the ids of all their relays.
+   */
+  readonly relay: string
 }
 
 export interface ListEventsRequest {

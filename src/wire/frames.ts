@@ -12,11 +12,13 @@ import type { FrameStream } from './transport.ts'
 
 /** The protocol versions of this release. A node and a client use the highest that both support. */
 export const PROTOCOL_VERSION_MIN: number = 1
-export const PROTOCOL_VERSION_MAX: number = 10
+export const PROTOCOL_VERSION_MAX: number = 11
 /** From this version on, clients understand TOPOLOGY_CHANGE. */
 export const TOPOLOGY_CHANGE_VERSION: number = 3
 /** From this protocol version on, a node notifies its clients when it starts and stops refusing calls. */
 export const REFUSING_VERSION: number = 9
+/** From this protocol version on, a node relays connections to other nodes, and accepts relayed ones. */
+export const RELAY_VERSION: number = 11
 
 /** Bytes before a frame's body: protobuf's tag and padded length. */
 export const FRAME_HEADROOM: number = 6
@@ -71,7 +73,12 @@ export const FrameType = {
   noticesAck: 0x07,
   /** Replaces the client's token. Available from protocol version 5 on. */
   token: 0x08,
+  /** LOCATE, RELAY and the frames of tunnels are available from protocol version 11 on (tunnel.ts). */
+  locate: 0x09,
+  relay: 0x0a,
 
+  /** TUNNEL_DATA is sent by either side. */
+  tunnelData: 0x7d,
   /** PING and PONG are sent by either side, and handled by the transport (adapters/grpc/stream-pings.ts). */
   ping: 0x7e,
   pong: 0x7f,
@@ -97,6 +104,7 @@ export const FrameType = {
   verify: 0x20,
   /** Carries the medium-sized value of a log record. Used from feature level 8 on. */
   recordValue: 0x3a,
+  tunnelCaller: 0x3b,
 
   prepare: 0x30,
   acceptValue: 0x31,
@@ -124,6 +132,8 @@ export const FrameType = {
   message: 0x87,
   /** Announces whether the node currently refuses calls. Available from protocol version 9 on. */
   refusing: 0x88,
+  located: 0x89,
+  tunnelOpen: 0x8a,
   error: 0x8f,
 
   peerWelcome: 0xa1,
@@ -172,8 +182,8 @@ export function unexpectedFrame(type: number | undefined, where: string): CacheE
 
 /**
  * Returns whether the bytes of this frame type are valid only during the call that delivers them, so that the receiver
- * must copy whatever it keeps. This applies to requests, responses, the log, and the chunks of large values and of
- * partitions. The simulated network overwrites such frames after the call.
+ * must copy whatever it keeps. This applies to requests, responses, the log, and the chunks of large values, of
+ * partitions and of tunnels. The simulated network overwrites such frames after the call.
  */
 export function isLent(type: number | undefined): boolean {
   return (
@@ -186,7 +196,8 @@ export function isLent(type: number | undefined): boolean {
     type === FrameType.stage ||
     type === FrameType.recordValue ||
     type === FrameType.value ||
-    type === FrameType.syncRange
+    type === FrameType.syncRange ||
+    type === FrameType.tunnelData
   )
 }
 

@@ -23,7 +23,7 @@ import { readProof } from './peer-proof.ts'
 import type { Lane } from './transport.ts'
 
 /** The lanes (classes of traffic). A lane is encoded as its index in this list. */
-const LANES: readonly Lane[] = ['operations', 'bulk', 'gossip', 'control']
+const LANES: readonly Lane[] = ['operations', 'bulk', 'gossip', 'control', 'relay']
 
 export interface PeerHello {
   readonly versionMin: number

@@ -56,6 +56,16 @@ export interface FrameStream {
   resume(): void
   /** Enlarges the flow-control window, if capacity allows. */
   widen?(kind: WideStream): void
+  /**
+   * Calls `answered` once the process at the other end shows a sign of life. The transport answers, so requests that
+   * wait in the peer's queues do not delay the answer. Only the end that has opened the stream offers this method.
+   */
+  checkAlive?(answered: () => void): void
+  /**
+   * Changes how an accepted stream counts towards the limits on streams and connections. It counts twice if the node
+   * opens a further connection for it, and not at all if it carries a connection that is counted itself.
+   */
+  countAs?(count: 0 | 2): void
   /** Ends the stream. Queued frames are still sent, unless `abort` is true. */
   close(abort?: boolean): void
 }
@@ -69,19 +79,32 @@ export interface DialOptions {
    * small frames.
    */
   readonly lane?: Lane
+  /** Makes the connection through a tunnel, instead of to the address itself. The dialer must have `hasTunnels`. */
+  readonly relay?: RelayRoute | undefined
+}
+
+/** The way to a node through another member of its cluster, the relay (wire/tunnel.ts). */
+export interface RelayRoute {
+  /** The address at which the relay is dialled. */
+  readonly address: string
+  /** The RELAY frame, which names the target and authenticates the caller. */
+  readonly request: Uint8Array
 }
 
 /**
  * A class of traffic. `operations` carries small frames, and `bulk` carries large values. Between nodes, there are also
- * `gossip` for failure detection and `control` for deciding who owns which partition.
+ * `gossip` for failure detection, `control` for deciding who owns which partition, and `relay` for the tunnel of a
+ * client.
  */
-export type Lane = 'operations' | 'bulk' | 'gossip' | 'control'
+export type Lane = 'operations' | 'bulk' | 'gossip' | 'control' | 'relay'
 
 /**
  * Opens streams. A failure to connect is reported through `closed` with UNAVAILABLE. The error's `failure`
  * distinguishes a refused connection from a timeout, because only a refusal proves that no process is listening.
  */
 export interface Dialer {
+  /** Set if `open` supports the option `relay`. */
+  readonly hasTunnels?: true
   open(address: string, options: DialOptions, handler: FrameHandler): FrameStream
   /**
    * Waits until all gracefully closing streams have ended or timed out, so that `close` does not drop their queued
@@ -108,6 +131,8 @@ export interface Remote {
   readonly path?: TransportPath
   /** The TLS details, present only if the connection is encrypted. */
   readonly tls?: RemoteTls
+  /** The id of the node through whose tunnel the stream arrives. `address` is then the address that this node states. */
+  readonly relay?: string
 }
 
 export interface RemoteTls {
@@ -138,8 +163,11 @@ export interface RemoteCertificate {
 /** Accepts an incoming stream, and returns the handler for its frames. */
 export type Accept = (service: StreamService, stream: FrameStream, remote: Remote) => FrameHandler
 
+/** Accepts the connection that arrives inside a tunnel, and returns the handler for the tunnel's frames. */
+export type AcceptTunnel = (tunnel: FrameStream, caller: Remote & { readonly relay: string }) => FrameHandler
+
 /**
  * The reason why a stream needs a large flow-control window. It carries batches and medium-sized values (`operations`),
- * carries large values (`bulk`), or comes from another site (`far`).
+ * carries large values (`bulk`), comes from another site (`far`), or carries a tunnel (`relay`).
  */
-export type WideStream = 'operations' | 'bulk' | 'far'
+export type WideStream = 'operations' | 'bulk' | 'far' | 'relay'

@@ -13,6 +13,8 @@ import {
   BULK_WINDOW_BYTES,
   FAR_STREAMS_WIDE,
   FAR_WINDOW_BYTES,
+  RELAY_STREAMS_WIDE,
+  RELAY_WINDOW_BYTES,
   WINDOW_BYTES,
 } from './channel-options.ts'
 import { GrpcServerStream } from './server-stream.ts'
@@ -21,6 +23,7 @@ const WIDE_WINDOWS = {
   operations: { streamsMax: Number.POSITIVE_INFINITY, bytes: WINDOW_BYTES },
   bulk: { streamsMax: BULK_STREAMS_WIDE, bytes: BULK_WINDOW_BYTES },
   far: { streamsMax: FAR_STREAMS_WIDE, bytes: FAR_WINDOW_BYTES },
+  relay: { streamsMax: RELAY_STREAMS_WIDE, bytes: RELAY_WINDOW_BYTES },
 } as const
 
 const SUBJECTS = { cache: 'a client stream', cluster: 'a stream of a peer' } as const
@@ -32,7 +35,7 @@ export class AcceptedStreams {
   readonly #accept: Accept
   readonly #refused: ReportRefusal | undefined
   /** The number of client streams that have a widened flow-control window, by kind of stream. */
-  readonly #wideStreams: Record<WideStream, number> = { operations: 0, bulk: 0, far: 0 }
+  readonly #wideStreams: Record<WideStream, number> = { operations: 0, bulk: 0, far: 0, relay: 0 }
 
   constructor(admission: Admission, accept: Accept, refused?: ReportRefusal) {
     this.#admission = admission
@@ -51,7 +54,8 @@ export class AcceptedStreams {
       refused.start(IGNORE)
       return
     }
-    this.#admission.opened(service, connection)
+    this.#admission.count(service, connection, 1)
+    let count = 1
     let wide: WideStream | undefined
     const stream = new GrpcServerStream(carrier, connection, {
       widen: (kind) => {
@@ -63,10 +67,16 @@ export class AcceptedStreams {
         this.#wideStreams[kind]++
         carrier.widen(bytes)
       },
+      countAs: (newCount) => {
+        this.#admission.count(service, connection, newCount - count)
+        count = newCount
+        // A connection of node:http2 may come from a proxy, and carry other streams as well.
+        if (remote.path === 'direct') this.#admission.countConnectionAs(connection, newCount)
+      },
       rejected: (error) => this.#refused?.(SUBJECTS[service], error, connection),
       closed: () => {
         if (wide !== undefined) this.#wideStreams[wide]--
-        this.#admission.closed(service, connection)
+        this.#admission.count(service, connection, -count)
       },
     })
     // Give every stream from another node a large flow-control window, so that large values need no round trip per 64

@@ -7,6 +7,7 @@
  * that stalls.
  */
 
+import type { Socket } from 'node:net'
 import {
   Client,
   connectivityState,
@@ -16,13 +17,17 @@ import {
   status as Status,
 } from '@grpc/grpc-js'
 import type { ServiceDefinition } from '@grpc/proto-loader'
+import { parseAddress } from '../../kernel/address.ts'
 import { CacheError, ERROR_KINDS, type ErrorCode } from '../../kernel/errors.ts'
 import type { AdminApi } from '../../wire/admin.ts'
+import { type AdminRelay, encodeRelay } from '../../wire/tunnel.ts'
 import type { TlsConnector } from '../tls/tls-connector.ts'
 import { ConnectorCredentials } from './connector-credentials.ts'
+import { GrpcDialer } from './dialer.ts'
 import { errorOfHttp, isGrpc } from './foreign-answer.ts'
 import { CODE_TRAILER } from './http2-server.ts'
 import { statusText } from './status-text.ts'
+import { connectThrough } from './tunnel-socket.ts'
 
 const HTTP_STATUS = /^Received HTTP status code (\d{3})$/
 
@@ -38,23 +43,33 @@ export class AdminChannel {
   readonly #definition: ServiceDefinition
   readonly #credentials: ConnectorCredentials | undefined
   readonly #token: (() => string | Promise<string>) | undefined
+  readonly #relay: (AdminRelay & { readonly dialer: GrpcDialer }) | undefined
 
   /**
    * @param address the node's address, as `host:port`
    * @param definition the service definition of `ringcache.v1.Admin`
    * @param tls the connector for encrypted connections. By default, connections are not encrypted.
    * @param token returns the bearer token that authenticates the caller. By default, no token is sent.
+   * @param relay the node through which the connection goes. By default, the channel dials `address` itself.
    */
   constructor(
     address: string,
     definition: ServiceDefinition,
     tls?: TlsConnector,
     token?: () => string | Promise<string>,
+    relay?: AdminRelay,
   ) {
     this.#token = token
     this.address = address
     this.#definition = definition
-    this.#credentials = tls && new ConnectorCredentials(tls, address)
+    this.#relay = relay && { ...relay, dialer: new GrpcDialer(tls) }
+    const parsed = parseAddress(address)
+    this.#credentials =
+      (tls ?? relay) &&
+      new ConnectorCredentials(async (opened, signal) => {
+        const socket = await this.#throughRelay(opened, signal)
+        return parsed === undefined || tls === undefined ? socket : tls.connect(parsed, signal, socket)
+      })
     this.#line = this.#newConnection()
   }
 
@@ -91,16 +106,30 @@ export class AdminChannel {
 
   close(): void {
     this.#line.client.close()
+    this.#relay?.dialer.close()
+  }
+
+  /** grpc-js insists on opening a TCP connection first. With a relay, that connection is exchanged for a tunnel. */
+  async #throughRelay(opened: Socket, signal: AbortSignal): Promise<Socket> {
+    if (this.#relay === undefined) return opened
+    const { dialer, address, target } = this.#relay
+    opened.destroy()
+    const request = encodeRelay({ ...target, token: (await this.#token?.()) ?? '' })
+    return connectThrough(dialer, { address, request }, this.address, signal)
   }
 
   #newConnection(): AdminConnection {
-    const client = new Client(this.address, this.#credentials ?? credentials.createInsecure(), {
-      'grpc.enable_http_proxy': 0,
-      'grpc.use_local_subchannel_pool': 1,
-      // Cap the reconnect backoff. With the default, a node that returns after a long outage would seem unreachable for
-      // two more minutes.
-      'grpc.max_reconnect_backoff_ms': 1000,
-    })
+    const client = new Client(
+      this.#relay?.address ?? this.address,
+      this.#credentials ?? credentials.createInsecure(),
+      {
+        'grpc.enable_http_proxy': 0,
+        'grpc.use_local_subchannel_pool': 1,
+        // Cap the reconnect backoff. With the default, a node that returns after a long outage would seem unreachable for
+        // two more minutes.
+        'grpc.max_reconnect_backoff_ms': 1000,
+      },
+    )
     return { client, calls: 0 }
   }
 

@@ -69,6 +69,8 @@ export class Admission {
   readonly #filesMax: number
   readonly #connections: Shares
   readonly #streams: Readonly<Record<StreamService, Shares>>
+  /** For how many connections each admitted one counts, by its address. */
+  readonly #weights: Map<string, { count: number }> = new Map()
   readonly #streamsByConnection: Map<string, number> = new Map()
 
   constructor(options: AdmissionOptions) {
@@ -92,19 +94,30 @@ export class Admission {
     return 2 * used > max || 2 * this.#connections.used > clientFiles(this.#filesMax)
   }
 
+  /** Whether clients have used up the file descriptors that are available to them. */
+  get lacksFiles(): boolean {
+    return this.#connections.used > clientFiles(this.#filesMax)
+  }
+
   /**
    * Admits a new connection, and counts it until it closes.
    * @returns the reason for refusing the connection, or undefined if it is admitted
    */
   connected(socket: Socket): string | undefined {
-    const caller = callerOf(`${socket.remoteAddress}:${socket.remotePort}`)
+    const connection = `${socket.remoteAddress}:${socket.remotePort}`
+    const caller = callerOf(connection)
     const own = this.#connections.of(caller)
     if (own >= (this.#options.connectionsPerAddressMax ?? Number.POSITIVE_INFINITY))
       return `this node has ${own} connections from ${caller}, which is the limit: close some clients, or raise limits.connectionsPerAddress`
     if (2 * this.#connections.used >= this.#filesMax + clientFiles(this.#filesMax)) return this.#lackOfFiles()
     if (!this.#connections.take(caller))
       return `this node has ${this.#connections.used} connections, which is the limit: close some clients, or add nodes`
-    socket.once('close', () => this.#connections.add(caller, -1))
+    const weight = { count: 1 }
+    this.#weights.set(connection, weight)
+    socket.once('close', () => {
+      this.#connections.add(caller, -weight.count)
+      if (this.#weights.get(connection) === weight) this.#weights.delete(connection)
+    })
     return undefined
   }
 
@@ -117,8 +130,7 @@ export class Admission {
     if (onConnection >= (this.#options.streamsPerConnectionMax ?? STREAMS_PER_CONNECTION_MAX)) {
       return `this connection has ${onConnection} streams open, which is the limit: use one stream per client and lane`
     }
-    if (service === 'cache' && this.#connections.used > clientFiles(this.#filesMax))
-      return this.#lackOfFiles()
+    if (service === 'cache' && this.lacksFiles) return this.#lackOfFiles()
     const streams = this.#streams[service]
     if (streams.allows(callerOf(connection))) return undefined
     if (service === 'cluster')
@@ -126,16 +138,20 @@ export class Admission {
     return `this node has ${streams.used} streams open, which is the limit: close some clients, or raise limits.streams`
   }
 
-  opened(service: StreamService, connection: string): void {
-    this.#streams[service].add(callerOf(connection), 1)
-    this.#streamsByConnection.set(connection, (this.#streamsByConnection.get(connection) ?? 0) + 1)
+  /** Adds `change` to the number of open streams on a connection. */
+  count(service: StreamService, connection: string, change: number): void {
+    this.#streams[service].add(callerOf(connection), change)
+    const count = (this.#streamsByConnection.get(connection) ?? 0) + change
+    if (count === 0) this.#streamsByConnection.delete(connection)
+    else this.#streamsByConnection.set(connection, count)
   }
 
-  closed(service: StreamService, connection: string): void {
-    this.#streams[service].add(callerOf(connection), -1)
-    const left = (this.#streamsByConnection.get(connection) ?? 1) - 1
-    if (left === 0) this.#streamsByConnection.delete(connection)
-    else this.#streamsByConnection.set(connection, left)
+  /** Changes for how many connections an admitted one counts (see `FrameStream.countAs`). */
+  countConnectionAs(connection: string, count: number): void {
+    const weight = this.#weights.get(connection)
+    if (weight === undefined) return
+    this.#connections.add(callerOf(connection), count - weight.count)
+    weight.count = count
   }
 
   #lackOfFiles(): string {

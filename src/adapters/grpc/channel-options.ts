@@ -45,6 +45,17 @@ export const BULK_STREAMS_WIDE = 64
 export const FAR_WINDOW_BYTES: number = 4 * 1024 * 1024
 export const FAR_STREAMS_WIDE = 16
 /**
+ * The flow-control window that a relay gives to the tunnel of a client, and the number of tunnels that may have this
+ * window at a time.
+ */
+export const RELAY_WINDOW_BYTES: number = 512 * 1024
+export const RELAY_STREAMS_WIDE = 16
+/**
+ * The window that a relay gives to the target of a tunnel. It keeps HTTP/2's default, because nodes are close to each
+ * other, and the relay holds a whole window for each client that does not read.
+ */
+export const NARROW_WINDOW_BYTES: number = 65_535
+/**
  * The maximum size of an HTTP/2 DATA frame. The default of 16 KiB would split a large value into many small pieces,
  * each with its own event.
  */

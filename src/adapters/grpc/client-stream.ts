@@ -9,7 +9,7 @@
 import { CacheError } from '../../kernel/errors.ts'
 import type { DialOptions, FrameHandler } from '../../wire/transport.ts'
 import type { DialledCarrier } from './carrier.ts'
-import { ANSWER_BYTES_MAX, KEEPALIVE_TIMEOUT_MS } from './channel-options.ts'
+import { ANSWER_BYTES_MAX, KEEPALIVE_TIME_MS, KEEPALIVE_TIMEOUT_MS } from './channel-options.ts'
 import { errorOfConnection } from './connection-error.ts'
 import { type DialSettings, dial } from './dial.ts'
 import { EarlyFrames } from './early-frames.ts'
@@ -23,6 +23,11 @@ const CONNECT_TIMEOUT_MS = 1_000
  */
 const THAWED_PING_MS = 500
 const PINGS_UNTIL_REST = 2
+/**
+ * The timeout of a ping that `checkAlive` sends, about half a second into a silence. The stream then ends no sooner
+ * than the keepalive would end it.
+ */
+const EARLY_PING_MS = KEEPALIVE_TIME_MS + KEEPALIVE_TIMEOUT_MS - 500
 
 export class GrpcClientStream extends ExchangeStream implements Watched {
   readonly #address: string
@@ -32,18 +37,20 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
   #carrier: DialledCarrier | undefined
   #pingDeadline: NodeJS.Timeout | undefined
   #isPingAnswered = false
+  #onAlive: (() => void) | undefined
   /** The number of pings that were answered since data last arrived. */
   #idlePings = 0
 
   constructor(
     address: string,
-    { service, connectTimeoutMs = CONNECT_TIMEOUT_MS }: DialOptions,
+    options: DialOptions,
     handler: FrameHandler,
     settings: DialSettings,
     onClosed: (stream: GrpcClientStream) => void,
   ) {
     const early = new EarlyFrames()
     super('connecting', early, ANSWER_BYTES_MAX)
+    const { service, connectTimeoutMs = CONNECT_TIMEOUT_MS } = options
     this.handler = handler
     this.#address = address
     this.#isOfClient = service === 'cache'
@@ -52,7 +59,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
       const message = `no connection to ${address} within ${connectTimeoutMs} ms: is the node running and reachable?`
       this.abort(new CacheError('UNAVAILABLE', message, { node: address, failure: 'timeout' }))
     })
-    dial(address, service, settings, this.#attempt.signal, (carrier) => this.#opened(carrier, early)).catch(
+    dial(address, options, settings, this.#attempt.signal, (carrier) => this.#opened(carrier, early)).catch(
       (error: Error) => this.abort(this.isClosing ? undefined : errorOfConnection(error, address)),
     )
   }
@@ -99,6 +106,11 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     this.#ping(pings?.isAgreed === true ? pings : this.#carrier, timeoutMs)
   }
 
+  checkAlive(answered: () => void): void {
+    this.#onAlive = answered
+    this.ping(EARLY_PING_MS)
+  }
+
   #ping(way: Pick<DialledCarrier, 'ping'> | undefined, timeoutMs: number, mustReturn = false): void {
     if (way === undefined || this.#pingDeadline !== undefined) return
     const giveUp = (): void => {
@@ -116,6 +128,9 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
       this.#isPingAnswered = true
       this.#idlePings++
       this.isUnanswered = false
+      const onAlive = this.#onAlive
+      this.#onAlive = undefined
+      onAlive?.()
     }, mustReturn)
   }
 

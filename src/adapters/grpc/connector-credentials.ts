@@ -1,28 +1,26 @@
 /**
- * Lets grpc-js connect through `TlsConnector`, so that every connection is made and checked in the same way. The
+ * Lets grpc-js connect through `TlsConnector` or a relay, so that every connection is made and checked in the same way. The
  * methods that begin with an underscore are internals of grpc-js. Its version is pinned, and the tests of admin calls
  * over TLS fail if these methods change.
  */
 
 import type { Socket } from 'node:net'
 import { CallCredentials, ChannelCredentials } from '@grpc/grpc-js'
-import { type Address, parseAddress } from '../../kernel/address.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import type { TlsConnector } from '../tls/tls-connector.ts'
 
 type Connector = ReturnType<ChannelCredentials['_createSecureConnector']>
 
-export class ConnectorCredentials extends ChannelCredentials {
-  /** The TLS error of the last connection attempt, if there was such an error. */
-  failure: CacheError | undefined
-  readonly #tls: TlsConnector
-  readonly #address: Address | undefined
+/** Turns the TCP connection that grpc-js has opened into the connection that HTTP/2 uses. */
+export type Upgrade = (opened: Socket, signal: AbortSignal) => Promise<Socket>
 
-  /** @param address the node's address, as `host:port` */
-  constructor(tls: TlsConnector, address: string) {
+export class ConnectorCredentials extends ChannelCredentials {
+  /** The error of TLS or of the relay in the last connection attempt, if there was such an error. */
+  failure: CacheError | undefined
+  readonly #upgrade: Upgrade
+
+  constructor(upgrade: Upgrade) {
     super()
-    this.#tls = tls
-    this.#address = parseAddress(address)
+    this.#upgrade = upgrade
   }
 
   override _isSecure(): boolean {
@@ -51,10 +49,9 @@ export class ConnectorCredentials extends ChannelCredentials {
   }
 
   async #secure(opened: Socket, signal: AbortSignal): Promise<Socket> {
-    if (this.#address === undefined) return opened
     this.failure = undefined
     try {
-      return await this.#tls.connect(this.#address, signal, opened)
+      return await this.#upgrade(opened, signal)
     } catch (error) {
       this.failure = error instanceof CacheError ? error : undefined
       throw error

@@ -10,18 +10,22 @@
 import type { Socket } from 'node:net'
 import { parseAddress } from '../../kernel/address.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
-import type { StreamService } from '../../wire/transport.ts'
+import type { Dialer, DialOptions } from '../../wire/transport.ts'
 import { connectPlain } from '../system/connect-socket.ts'
 import type { TlsConnector } from '../tls/tls-connector.ts'
 import type { DialledCarrier } from './carrier.ts'
+import { NARROW_WINDOW_BYTES, WINDOW_BYTES } from './channel-options.ts'
 import { DialledHttp2 } from './dialled-http2.ts'
 import { DialledDirect } from './direct/direct-ends.ts'
 import { offerDirect } from './direct/opening.ts'
+import { connectThrough } from './tunnel-socket.ts'
 
 export interface DialSettings {
   /** The connector for encrypted connections, or undefined if connections are not encrypted. */
   readonly tls: TlsConnector | undefined
   readonly isDirect: boolean
+  /** Opens the streams to relays. */
+  readonly dialer: Dialer
 }
 
 /**
@@ -30,8 +34,8 @@ export interface DialSettings {
  */
 export async function dial(
   address: string,
-  service: StreamService,
-  { tls, isDirect }: DialSettings,
+  { service, lane, relay }: DialOptions,
+  { tls, isDirect, dialer }: DialSettings,
   signal: AbortSignal,
   opened: (carrier: DialledCarrier) => void,
 ): Promise<void> {
@@ -41,7 +45,8 @@ export async function dial(
   const connect = async (): Promise<Socket> => {
     socket?.destroy()
     signal.throwIfAborted()
-    socket = await (tls === undefined ? connectPlain(parsed, signal) : tls.connect(parsed, signal))
+    socket = relay && (await connectThrough(dialer, relay, address, signal))
+    socket = await (tls?.connect(parsed, signal, socket) ?? socket ?? connectPlain(parsed, signal))
     if (signal.aborted) socket.destroy()
     return socket
   }
@@ -52,9 +57,9 @@ export async function dial(
     const isAccepted = isDirect && (await offerDirect(first))
     const chosen = isAccepted || !isDirect ? first : await connect()
     signal.throwIfAborted()
-    opened(
-      isAccepted ? new DialledDirect(chosen, address, service) : new DialledHttp2(chosen, address, service),
-    )
+    const windowBytes = service === 'cluster' && lane === 'relay' ? NARROW_WINDOW_BYTES : WINDOW_BYTES
+    const Carrier = isAccepted ? DialledDirect : DialledHttp2
+    opened(new Carrier(chosen, address, service, windowBytes))
   } catch (error) {
     giveUp()
     throw error

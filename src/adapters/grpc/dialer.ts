@@ -9,6 +9,7 @@ import { isDirectPathOn } from './direct/opening.ts'
 import { Keepalive } from './keepalive.ts'
 
 export class GrpcDialer implements Dialer {
+  readonly hasTunnels = true
   /** The open streams, each with a promise that resolves when the stream has closed. */
   readonly #streams: Map<GrpcClientStream, Promise<void>> = new Map()
   readonly #keepalive = new Keepalive()
@@ -20,7 +21,7 @@ export class GrpcDialer implements Dialer {
    * from the environment variable RINGCACHE_DIRECT.
    */
   constructor(tls?: TlsConnector, isDirect: boolean = isDirectPathOn(process.env)) {
-    this.#settings = { tls, isDirect }
+    this.#settings = { tls, isDirect, dialer: this }
   }
 
   open(address: string, options: DialOptions, handler: FrameHandler): FrameStream {

@@ -32,10 +32,10 @@ export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
   /** Whether the peer's first HTTP/2 frame has arrived. */
   #speaksHttp2 = false
 
-  constructor(socket: Socket, address: string, service: StreamService) {
+  constructor(socket: Socket, address: string, service: StreamService, windowBytes: number = WINDOW_BYTES) {
     const session = connect(`${'encrypted' in socket ? 'https' : 'http'}://${address}`, {
       createConnection: () => socket,
-      settings: { enablePush: false, initialWindowSize: WINDOW_BYTES, maxFrameSize: DATA_FRAME_BYTES_MAX },
+      settings: { enablePush: false, initialWindowSize: windowBytes, maxFrameSize: DATA_FRAME_BYTES_MAX },
     })
     const stream = session.request({
       ':method': 'POST',
@@ -61,7 +61,7 @@ export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
       this.#speaksHttp2 = true
     })
     session.once('connect', () => {
-      if (!session.destroyed) session.setLocalWindowSize(WINDOW_BYTES)
+      if (!session.destroyed) session.setLocalWindowSize(windowBytes)
     })
     stream.on('error', broke)
     stream.on('response', (headers) => this.#responded(headers))

@@ -25,16 +25,8 @@ export function takeStreams(
   take: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, isAlone: () => boolean) => boolean,
   ready: (path: string, stream: ServerHttp2Stream) => Promise<void> | undefined = () => undefined,
 ): void {
-  const inside: unknown = Reflect.get(server, 'http2Servers')
-  const servers: Http2Server[] = inside instanceof Map ? [...inside.keys()] : []
-  if (servers.length === 0) {
-    throw new CacheError(
-      'INTERNAL',
-      'this version of @grpc/grpc-js is not supported, because its HTTP/2 servers cannot be found: use the pinned version',
-    )
-  }
   const opened = new WeakMap<Http2Session, number>()
-  for (const http2 of servers) {
+  for (const http2 of http2ServersOf(server)) {
     const listeners = http2.listeners('stream') as StreamListener[]
     http2.removeAllListeners('stream')
     const dispatch: StreamListener = (stream, headers, ...rest) => {
@@ -51,6 +43,27 @@ export function takeStreams(
     }
     http2.on('stream', dispatch)
   }
+}
+
+/** Calls `inject`, which hands a connection to grpc-js, and returns the HTTP/2 session that is created for it. */
+export function sessionOf(server: Server, inject: () => void): Http2Session | undefined {
+  let session: Http2Session | undefined
+  const note = (created: Http2Session): void => {
+    session = created
+  }
+  for (const http2 of http2ServersOf(server)) http2.on('session', note)
+  inject()
+  for (const http2 of http2ServersOf(server)) http2.off('session', note)
+  return session
+}
+
+function http2ServersOf(server: Server): Http2Server[] {
+  const inside: unknown = Reflect.get(server, 'http2Servers')
+  if (inside instanceof Map && inside.size > 0) return [...inside.keys()]
+  throw new CacheError(
+    'INTERNAL',
+    'this version of @grpc/grpc-js is not supported, because its HTTP/2 servers cannot be found: use the pinned version',
+  )
 }
 
 /** Passes the stream to grpc-js once `waiting` resolves. Node.js buffers the stream's incoming data in the meantime. */

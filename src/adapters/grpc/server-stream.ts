@@ -10,6 +10,7 @@ import { ExchangeStream } from './exchange-stream.ts'
 export interface ServerStreamEvents {
   /** Enlarges the flow-control window. */
   widen(kind: WideStream): void
+  countAs?(count: 0 | 2): void
   /** Called when the peer has sent a frame that is too large or malformed. */
   rejected?(error: CacheError): void
   closed(): void
@@ -39,6 +40,10 @@ export class GrpcServerStream extends ExchangeStream {
 
   widen(kind: WideStream): void {
     if (this.state === 'open') this.#events.widen(kind)
+  }
+
+  countAs(count: 0 | 2): void {
+    if (this.state === 'open') this.#events.countAs?.(count)
   }
 
   protected override remoteEnded(): void {

@@ -6,7 +6,7 @@
  * connection. A stream over the limit receives an ERROR frame with OVERLOADED and is ended.
  *
  * A connection that begins with ringcache's own handshake takes the direct path (direct/opening.ts). All other
- * connections go to grpc-js.
+ * connections go to grpc-js. A connection that another node relays passes the same limits, TLS and choice of path.
  */
 
 import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
@@ -16,7 +16,7 @@ import { parseAddress } from '../../kernel/address.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { ReportRefusal } from '../../kernel/refusal-log.ts'
 import type { TransferBudget } from '../../kernel/transfer-budget.ts'
-import type { Accept, Remote, TransportPath } from '../../wire/transport.ts'
+import type { Accept, AcceptTunnel, Remote, TransportPath } from '../../wire/transport.ts'
 import { listenError } from '../system/listen-error.ts'
 import { TlsPort, type TlsPortOptions } from '../tls/tls-port.ts'
 import { AcceptedHttp2 } from './accepted-http2.ts'
@@ -27,9 +27,10 @@ import { Departures } from './departures.ts'
 import { AcceptedDirect } from './direct/direct-ends.ts'
 import { refusalOfConnection } from './direct/frames.ts'
 import { acceptDirect, isDirectPathOn } from './direct/opening.ts'
-import { refuse, takeStreams } from './http2-server.ts'
+import { refuse, sessionOf, takeStreams } from './http2-server.ts'
 import { admitRequest } from './request-gate.ts'
 import { PINGS_HEADER } from './stream-pings.ts'
+import { showCaller, TunnelSocket } from './tunnel-socket.ts'
 
 export interface GrpcServerOptions extends AdmissionOptions {
   readonly accept: Accept
@@ -170,6 +171,17 @@ export class GrpcServer {
     return this.#admission.streams
   }
 
+  /** Whether new connections have to wait for their TLS handshake, or would be refused. */
+  get isBusy(): boolean {
+    return this.#tls?.isBusy === true || this.#admission.lacksFiles
+  }
+
+  readonly acceptTunnel: AcceptTunnel = (tunnel, { address, relay }) => {
+    const socket = new TunnelSocket(tunnel, address)
+    this.#connected(socket.asSocket, relay)
+    return socket.handler
+  }
+
   /** Accepts no further connections, waits up to `deadlineMs` for open calls, then closes the remaining connections. */
   async close(deadlineMs = 1_000): Promise<void> {
     const closed = new Promise<void>((resolve) => this.#listener.close(() => resolve()))
@@ -189,7 +201,8 @@ export class GrpcServer {
     this.#server.forceShutdown()
   }
 
-  #connected(socket: Socket): void {
+  /** @param relay the id of the node that relays the connection, if any */
+  #connected(socket: Socket, relay?: string): void {
     this.#sockets.add(socket)
     socket.once('close', () => this.#sockets.delete(socket))
     // Ignore socket errors, which would be uncaught without a listener. HTTP/2 reports a broken connection through its
@@ -206,17 +219,22 @@ export class GrpcServer {
       setTimeout(() => socket.destroy(), REFUSED_MS).unref()
       return
     }
-    if (this.#tls === undefined) void this.#choosePath(socket)
-    else this.#tls.take(socket)
+    if (this.#tls === undefined) void this.#choosePath(socket, relay)
+    else if (relay === undefined) this.#tls.take(socket)
+    else
+      this.#tls.take(socket, (inner) => {
+        showCaller(inner, socket)
+        void this.#choosePath(inner, relay)
+      })
   }
 
   /**
    * Reads the first bytes of a connection. If they are ringcache's handshake, ringcache's own HTTP/2 implementation
    * (the direct path) handles the connection. Otherwise grpc-js handles it.
    */
-  async #choosePath(socket: Socket): Promise<void> {
+  async #choosePath(socket: Socket, relay?: string): Promise<void> {
     this.#departures.pace(socket)
-    const remote = this.#remoteOf(socket, 'direct')
+    const remote = { ...this.#remoteOf(socket, 'direct'), ...(relay && { relay }) }
     // If the TLS policy refuses the peer, do not use ringcache's own HTTP/2 implementation, which cannot send such a
     // refusal. The peer then reconnects with node:http2 and is told the reason.
     const isAllowed = this.#isDirect && this.#tls?.refusal(remote.tls, EXCHANGE_PATHS.cache) === undefined
@@ -229,11 +247,19 @@ export class GrpcServer {
     clearTimeout(deadline)
     if (!this.#listener.listening) socket.destroy()
     if (socket.destroyed) return
-    if (service === undefined) return this.#injector.injectConnection(socket)
+    if (service === undefined) return this.#passToGrpc(socket, remote)
     const carrier = new AcceptedDirect(socket)
     this.#departures.keepAlive(carrier, () => carrier.takeActivity())
     if (service === 'cache') this.#departures.watch(carrier)
     this.#streams.accept(service, carrier, remote)
+  }
+
+  #passToGrpc(socket: Socket, remote: Remote): void {
+    const inject = (): void => this.#injector.injectConnection(socket)
+    const session = remote.relay === undefined ? void inject() : sessionOf(this.#server, inject)
+    if (session === undefined || session.destroyed) return
+    showCaller(session.socket, socket)
+    this.#remotes.set(session, { ...remote, path: 'http2' })
   }
 
   #remoteOf(socket: Socket, path: TransportPath): Remote {

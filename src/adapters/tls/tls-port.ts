@@ -53,35 +53,21 @@ export class TlsPort {
   constructor(options: TlsPortOptions, ready: (socket: Socket) => void) {
     this.#options = options
     this.#ready = ready
-    const { number, texts } = options.certificates.current
-    this.#number = number
-    this.#server = createServer({
-      ...texts,
-      minVersion: TLS_VERSION_MIN,
-      ALPNProtocols: [options.protocol ?? 'h2'],
-      handshakeTimeout: options.timeoutMs ?? TIMEOUT_MS,
-      // Accept any client here and let `refusal` decide later, because closing the connection would not tell the client
-      // the reason.
-      requestCert: true,
-      rejectUnauthorized: false,
-    })
-    this.#server.on('secureConnection', (socket: TLSSocket) => {
-      // Ignore socket errors, because HTTP/2 reports a broken connection through its session.
-      socket.on('error', () => {})
-      options.opened?.(true)
-      ready(socket)
-    })
-    this.#server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
-      // Destroy the socket, because Node.js leaves it open after a handshake timeout.
-      socket.destroy()
-      // Do not report a failure if the client simply disconnected. Probes that check for an open port do that.
-      if (error.code === 'ECONNRESET') return
-      this.#failed(socket, reasonOf(error))
-    })
+    this.#number = options.certificates.current.number
+    this.#server = this.#createServer(ready)
   }
 
-  /** Handles a new TCP connection, and starts a TLS handshake if the first byte shows that the client uses TLS. */
-  take(socket: Socket): void {
+  /** Whether more handshakes are waiting than one event-loop turn begins. */
+  get isBusy(): boolean {
+    return this.#steps.length > STEPS_PER_TURN
+  }
+
+  /**
+   * Handles a new TCP connection, and starts a TLS handshake if the first byte shows that the client uses TLS.
+   * @param ready replaces the port's callback for this connection. The connection then gets a TLS server of its own,
+   * because a server does not tell which connection a finished handshake belongs to.
+   */
+  take(socket: Socket, ready?: (socket: Socket) => void): void {
     const deadline = setTimeout(() => {
       this.#failed(socket, 'it sent nothing')
       socket.destroy()
@@ -94,11 +80,12 @@ export class TlsPort {
       if (first[0] !== HANDSHAKE) {
         socket.unshift(first)
         this.#options.opened?.(false)
-        this.#ready(socket)
+        if (ready === undefined) this.#ready(socket)
+        else ready(socket)
       } else {
         // Wait one more event-loop turn before the handshake, to notice if the client has already closed the
         // connection.
-        systemScheduler.nextTurn(() => this.#enqueue(socket, () => this.#shakeHands(socket, first)))
+        systemScheduler.nextTurn(() => this.#enqueue(socket, () => this.#shakeHands(socket, first, ready)))
       }
     })
   }
@@ -121,15 +108,44 @@ export class TlsPort {
     return `this node requires a client certificate, but ${remote.refused ?? 'none was presented'}: give \`cert\` and \`key\` of one that its authority signed (RINGCACHE_CERT, RINGCACHE_KEY). For a token alone, its cluster.yaml needs \`clients: certificate-or-token\` in the section \`tls\` and at least one token in \`auth\`, and the node must be restarted`
   }
 
+  #createServer(ready: (socket: Socket) => void): Server {
+    const options = this.#options
+    const server = createServer({
+      ...options.certificates.current.texts,
+      minVersion: TLS_VERSION_MIN,
+      ALPNProtocols: [options.protocol ?? 'h2'],
+      handshakeTimeout: options.timeoutMs ?? TIMEOUT_MS,
+      // Accept any client here and let `refusal` decide later, because closing the connection would not tell the client
+      // the reason.
+      requestCert: true,
+      rejectUnauthorized: false,
+    })
+    server.on('secureConnection', (socket: TLSSocket) => {
+      // Ignore socket errors, because HTTP/2 reports a broken connection through its session.
+      socket.on('error', () => {})
+      options.opened?.(true)
+      ready(socket)
+    })
+    server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
+      // Destroy the socket, because Node.js leaves it open after a handshake timeout.
+      socket.destroy()
+      // Do not report a failure if the client simply disconnected. Probes that check for an open port do that.
+      if (error.code === 'ECONNRESET') return
+      this.#failed(socket, reasonOf(error))
+    })
+    return server
+  }
+
   /**
    * Starts the TLS handshake, unless the client has already disconnected. When many clients connect at once, wasted
    * handshakes would delay the remaining clients until they time out too.
    */
-  #shakeHands(socket: Socket, first: Buffer): void {
+  #shakeHands(socket: Socket, first: Buffer, ready: ((socket: Socket) => void) | undefined): void {
     if (socket.readableEnded) return
     socket.unshift(first)
     this.#useNewest()
-    this.#server.emit('connection', socket)
+    const server = ready === undefined ? this.#server : this.#createServer(ready)
+    server.emit('connection', socket)
   }
 
   #enqueue(socket: Socket, step: () => void): void {

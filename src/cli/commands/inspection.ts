@@ -157,9 +157,10 @@ async function clients(admin: Admin, { limit }: ListOptions): Promise<Listing> {
     shownText(one.path || 'http2'),
     Math.round(one.perSecond),
     durationText(one.connectedMs),
+    shownText(one.relay || '-'),
   ])
   const more = total > shown.length ? `\nand ${total - shown.length} more` : ''
-  const head = ['NAME', 'ADDRESS', 'IDENTITY', 'PATH', 'OP/S', 'CONNECTED']
+  const head = ['NAME', 'ADDRESS', 'IDENTITY', 'PATH', 'OP/S', 'CONNECTED', 'RELAY']
   const text = (): string => (rows.length === 0 ? 'no clients' : table(head, rows) + more)
   return { json: { clients: shown, total }, missing, text }
 }

@@ -8,8 +8,7 @@ import { systemClock } from '../../adapters/system/clock.ts'
 import { environmentToken } from '../../adapters/system/environment-token.ts'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
 import { Admin } from '../../admin/admin.ts'
-import type { AdminChannelPort } from '../../admin/admin-client.ts'
-import { EveryNode } from '../../admin/every-node.ts'
+import { EveryNode, type OpenChannel } from '../../admin/every-node.ts'
 import { DANGERS } from '../../admin/patience.ts'
 import { loadClusterConfig } from '../../config/load.ts'
 import type { Variables } from '../../config/variables.ts'
@@ -122,12 +121,12 @@ async function withClusterProblems(error: unknown, nodes: EveryNode): Promise<un
   return new CacheError(error.code, [error.message, ...causes].join('\n'), { cause: error })
 }
 
-async function channelOpener(options: SharedOptions): Promise<(address: string) => AdminChannelPort> {
+async function channelOpener(options: SharedOptions): Promise<OpenChannel> {
   const definition = loadAdminService()
   const tls = await connectorOf(options.config, options.variables)
   const meant = await expectedClusterOf(options)
-  return (address) => {
-    const channel = new AdminChannel(address, definition, tls, () => tokenOfCommand(options))
+  return (address, relay) => {
+    const channel = new AdminChannel(address, definition, tls, () => tokenOfCommand(options), relay)
     return meant === undefined ? channel : withClusterNameCheck(channel, meant)
   }
 }

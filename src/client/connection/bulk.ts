@@ -68,6 +68,8 @@ export class BulkTransfers {
   #lastUploadId = 0
   /** When the node last answered or sent a part of a value, in monotonic milliseconds. */
   #lastReceivedMs = Number.NEGATIVE_INFINITY
+  /** When a transfer last began while no other was running. */
+  #startedMs = 0
   #isStreamFull = false
 
   /** @param activeMax the most transfers that run at a time */
@@ -75,6 +77,18 @@ export class BulkTransfers {
     this.#link = link
     this.#activeMax = activeMax
     this.#openConnection = open
+  }
+
+  /** The connection of the transfers, once it has been used. */
+  get connection(): Connection | undefined {
+    return this.#connection
+  }
+
+  /** Since when transfers have run without anything arriving from the node, or `Infinity` if none runs. */
+  get waitingSinceMs(): number {
+    return this.#active.size === 0
+      ? Number.POSITIVE_INFINITY
+      : Math.max(this.#startedMs, this.#lastReceivedMs)
   }
 
   /** @throws CacheError UNAVAILABLE when the node is down, OVERLOADED when too many operations are pending. */
@@ -193,6 +207,7 @@ export class BulkTransfers {
     while (this.#active.size < this.#activeMax) {
       const transfer = this.#queue.shift()
       if (transfer === undefined) break
+      if (this.#active.size === 0) this.#startedMs = this.#link.clock.nowMs()
       this.#active.add(transfer)
       const { upload } = transfer.call
       if (upload === undefined) {

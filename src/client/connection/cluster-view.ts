@@ -21,6 +21,7 @@ import type { ConnectionStatus } from './connection-status.ts'
 import { LinkTable } from './link-table.ts'
 import { type LinkEvents, type LinkOptions, NodeLink } from './node-link.ts'
 import { Reachability } from './reachability.ts'
+import { Relays } from './relays.ts'
 import { TopologyCache } from './topology-cache.ts'
 import type { TurnClock } from './turn-clock.ts'
 
@@ -64,7 +65,7 @@ const EMPTY_TOPOLOGY: Topology = {
 }
 
 export class ClusterView {
-  readonly links: LinkTable = new LinkTable((address) => this.#createLink(address))
+  readonly links: LinkTable = new LinkTable((...link) => this.#createLink(...link))
   /** The link to each partition's primary, indexed by partition. */
   primaries: (NodeLink | undefined)[] = []
   /** When the topology last changed. */
@@ -76,6 +77,7 @@ export class ClusterView {
   readonly #options: ClusterViewOptions
   readonly #events: ClusterViewEvents
   readonly #clusterSwitch: ClusterSwitch
+  readonly #relays: Relays
   readonly #topologyCache = new TopologyCache()
   #clientId: string | undefined
   #onContact: ((error: CacheError | undefined, address: string) => void) | undefined
@@ -84,7 +86,15 @@ export class ClusterView {
     this.#options = options
     this.#events = events
     this.#clusterSwitch = new ClusterSwitch(options, this.links)
+    this.#relays = new Relays({
+      ...options.ports,
+      status: options.status,
+      links: this.links,
+      topology: () => this.topology,
+      hasRecentCalls: () => this.reachability.isWatching,
+    })
     this.reachability = new Reachability({
+      onWatch: () => this.#relays.watch(),
       clock: options.clock,
       scheduler: options.scheduler,
       wallMs: () => options.wallMs(),
@@ -118,9 +128,16 @@ export class ClusterView {
     this.reachability.watch()
   }
 
-  #createLink(address: string): NodeLink {
-    return new NodeLink(address, this.#options, {
+  close(error: CacheError): void {
+    this.isClosed = true
+    this.reachability.close(error)
+    this.#relays.close()
+  }
+
+  #createLink(address: string, requiredNodeId?: string): NodeLink {
+    const events: LinkEvents = {
       ...this.#events.operations,
+      relays: this.#relays,
       clusterId: (link, lane) =>
         lane === 'operations' && this.#clusterSwitch.isForeign(link) ? '' : this.topology.clusterId,
       clientId: (session) => {
@@ -139,7 +156,8 @@ export class ClusterView {
         this.#onContact?.(error, from.address)
         this.#reassignLinks()
       },
-    })
+    }
+    return new NodeLink(address, this.#options, events, requiredNodeId)
   }
 
   #onWelcome(link: NodeLink, welcome: Welcome): void {
@@ -148,6 +166,12 @@ export class ClusterView {
       return
     }
     this.#clusterSwitch.onNodeStarting(link)
+    const owner = this.topology.nodes[this.links.byNodeIndex.indexOf(link)]
+    if (owner?.address === link.address && owner.nodeId !== welcome.nodeId)
+      throw new CacheError(
+        'UNAVAILABLE',
+        `${link.address} leads to ${welcome.nodeId}, which is still starting`,
+      )
     // The node is still starting, and may yet get a role. Sending to it is safe, since it answers NOT_READY until then.
     link.hasRole = true
     this.#reportContact()

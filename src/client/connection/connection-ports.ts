@@ -7,9 +7,11 @@ import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { Welcome } from '../../wire/handshake.ts'
 import type { Dialer } from '../../wire/transport.ts'
+import type { Located } from '../../wire/tunnel.ts'
 import type { Call, FailureStage, PendingBudget, PendingRing } from '../calls/pending.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import type { CopyPool } from './copy-pool.ts'
+import type { RouteContext } from './route.ts'
 import type { TurnClock } from './turn-clock.ts'
 
 export interface ConnectionPorts {
@@ -26,6 +28,11 @@ export interface ConnectionPorts {
 }
 
 export interface ConnectionEvents {
+  readonly relays: RouteContext
+  /** The node has answered a question about another node. */
+  onLocated(located: Located): void
+  /** Since when transfers of large values have waited without hearing from the node, or `Infinity` if there are none. */
+  transfersWaitSinceMs(): number
   /**
    * Returns the authentication token for the next stream, or undefined while it is being fetched. `Connection.renew` is
    * called when the token arrives.

@@ -8,6 +8,8 @@
  * An attempt to connect may wait 1 to 8 s for the node's WELCOME frame (connect-limit.ts). Each second of waiting
  * counts as a failed attempt, so a higher limit does not make operations wait longer for a silent node.
  *
+ * Each attempt goes to the node's address, or through a relay if `route` says so (route.ts).
+ *
  * A malformed frame closes the stream and fails its unanswered operations.
  */
 
@@ -27,6 +29,7 @@ import {
 } from '../../wire/handshake.ts'
 import { readErrorResult, readTimes, Status } from '../../wire/results.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
+import { decodeLocated } from '../../wire/tunnel.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { SECURITY_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
@@ -34,6 +37,8 @@ import type { NearStream } from '../near/near-stream.ts'
 import type { OrderedCall } from '../order/pending-operation.ts'
 import { Batcher } from './batcher.ts'
 import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
+import type { ProvenStream } from './direct-return.ts'
+import { Route, type RoutedConnection } from './route.ts'
 
 const RECONNECT_BACKOFF: Backoff = { firstMs: 50, maxMs: 2_000 }
 /** A node counts as down after this many failed attempts to connect, once DOWN_AFTER_MS has passed. */
@@ -57,8 +62,9 @@ interface TracedResult {
   readonly part: Omit<NodePart, 'queueMs' | 'workMs'>
 }
 
-export class Connection {
+export class Connection implements RoutedConnection {
   readonly batcher: Batcher
+  readonly route: Route
   /** Receives the node's notifications on the current stream about keys that the client holds in its near cache. */
   near: NearStream | undefined
   readonly #link: Link
@@ -84,6 +90,7 @@ export class Connection {
     this.#ports = ports
     this.#events = events
     this.#connectTimeout = new ConnectLimit(ports.slowAddresses, ports.firstAttemptMs)
+    this.route = new Route(this, link.address, ports, events.relays)
     this.batcher = new Batcher({
       link,
       clock: ports.clock,
@@ -104,10 +111,24 @@ export class Connection {
     return this.#state.kind === 'ready'
   }
 
+  /** The stream, while it is ready. */
+  get stream(): FrameStream | undefined {
+    return this.#state.kind === 'ready' ? this.#state.stream : undefined
+  }
+
+  get isReconnecting(): boolean {
+    return this.#state.kind === 'connecting' || this.#state.kind === 'waiting'
+  }
+
+  get unansweredSinceMs(): number {
+    return Math.min(this.batcher.inFlight.unansweredSinceMs, this.#events.transfersWaitSinceMs())
+  }
+
   /** The reason why the node counts as down, if it does. */
   get downError(): CacheError | undefined {
     if (this.#failedAttempts === 0 || this.#state.kind === 'ready' || this.#state.kind === 'draining')
       return undefined
+    if (this.route.isHopeful) return undefined
     const error = this.#lastError
     if (error !== undefined && !error.retryable) return error
     if (this.#failedAttempts < DOWN_AFTER_FAILURES) return undefined
@@ -135,6 +156,7 @@ export class Connection {
    */
   retryNow(): void {
     this.#failedAttempts = 0
+    this.route.onNodeReturned()
     const state = this.#state
     if (state.kind === 'connecting' && this.#connectTimeout.peerReturned(this.#ports.clock.nowMs())) {
       this.#state = { kind: 'idle' }
@@ -151,6 +173,28 @@ export class Connection {
     if (state.kind !== 'waiting') return
     state.timer.cancel()
     this.#open()
+  }
+
+  reconnect(why: string, proven?: ProvenStream): void {
+    if (this.#state.kind === 'connecting') {
+      // The attempt is abandoned without counting as a failure.
+      const { stream, timer } = this.#state
+      this.#state = { kind: 'waiting', timer }
+      stream.close(true)
+    } else this.#reset(this.#unavailableError(why))
+    const state = this.#state
+    if (state.kind !== 'waiting') {
+      proven?.stream.close()
+      return
+    }
+    state.timer.cancel()
+    this.#failedAttempts = 0
+    this.#open(proven)
+  }
+
+  failUnsentIfDown(): void {
+    const { downError } = this
+    if (downError !== undefined) this.batcher.failUnsent(downError)
   }
 
   /** Sends the client's new authentication token, if it has one. Without an open stream, reconnects at once instead. */
@@ -187,6 +231,7 @@ export class Connection {
   close(error: CacheError): void {
     const state = this.#state
     this.#state = { kind: 'closed' }
+    this.route.close()
     if ('timer' in state) state.timer.cancel()
     if ('stream' in state) state.stream.close()
     this.batcher.stop(error)
@@ -203,9 +248,11 @@ export class Connection {
     this.connect()
   }
 
-  #open(): void {
+  /** @param proven a stream that is already known to reach the node. By default, a new stream is dialled. */
+  #open(proven?: ProvenStream): void {
     const token = this.#events.token()
     if (typeof token !== 'string') {
+      proven?.stream.close()
       this.#onMissingToken(token)
       return
     }
@@ -214,8 +261,9 @@ export class Connection {
     const connectTimeoutMs = this.#connectTimeout.begin(this.#link.address, this.#openedAtMs)
     const timer = this.#awaitWelcome(0, connectTimeoutMs)
     const handler = new StreamHandler(this)
-    const options = { service: 'cache', lane: this.#lane, connectTimeoutMs } as const
-    const stream = this.#ports.dialer.open(this.#link.address, options, handler)
+    const { address, relay } = this.route.beginAttempt(token)
+    const options = { service: 'cache', lane: this.#lane, connectTimeoutMs, relay } as const
+    const stream = proven?.handOver(handler) ?? this.#ports.dialer.open(address, options, handler)
     handler.stream = stream
     this.#state = { kind: 'connecting', stream, timer }
     stream.send(this.#events.hello(this.#lane, token))
@@ -237,8 +285,7 @@ export class Connection {
       this.#state = { ...state, timer: this.#awaitWelcome(untilMs, limitMs) }
       this.#countFailure()
       this.#lastError = error
-      const downError = this.downError
-      if (downError !== undefined) this.batcher.failUnsent(downError)
+      this.failUnsentIfDown()
     })
   }
 
@@ -357,6 +404,9 @@ export class Connection {
         case FrameType.refusing:
           this.#events.onRefusingChanged(decodeRefusing(r))
           return
+        case FrameType.located:
+          this.#events.onLocated(decodeLocated(r))
+          return
         case FrameType.goAway:
           this.#onGoAway()
           return
@@ -390,6 +440,7 @@ export class Connection {
     this.#failedAttempts = 0
     this.#lastError = undefined
     this.#readyAtMs = this.#ports.clock.nowMs()
+    this.route.onReady()
     this.batcher.inFlight.begin(this.#readyAtMs - this.#openedAtMs)
     this.batcher.start(state.stream, welcome.creditBytes, welcome.operationsMax)
     this.#events.replaced(this.batcher.ring)
@@ -416,7 +467,7 @@ export class Connection {
   #onStreamLost(cause: CacheError): void {
     const state = this.#state
     if (!('stream' in state)) return
-    const error = cause.node === this.#link.name ? cause : this.#withNodeName(cause)
+    const error = this.route.onLost(cause.node === this.#link.name ? cause : this.#withNodeName(cause))
     if (state.kind === 'connecting') {
       state.timer.cancel()
       this.#countFailure()
@@ -446,8 +497,7 @@ export class Connection {
     this.#lastError = error
     this.#scheduleReconnect()
     this.batcher.stop(error)
-    const downError = this.downError
-    if (downError !== undefined) this.batcher.failUnsent(downError)
+    this.failUnsentIfDown()
     this.#events.onStreamLost(error)
   }
 

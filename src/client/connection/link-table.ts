@@ -5,7 +5,11 @@
  * mapping, a proxy, a load balancer. Only the node's answer tells who is behind a given address. So while a node is not
  * connected, all addresses that may lead to it are tried, and the first link on which it answers is used.
  *
- * Invariants: a node keeps its link for as long as it answers there. While all nodes answer, each has exactly one link.
+ * An advertised address may also lead to another node, as while a DNS cache is outdated. Its owner then gets a second
+ * link to that address, on which no other node may answer.
+ *
+ * Invariants: a node keeps its link for as long as it answers there. While all nodes answer without a relay, each has
+ * exactly one link.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -19,10 +23,11 @@ export class LinkTable {
   seedAddresses: readonly string[] = []
   /** The link for each node, in the order of the topology's nodes. It is undefined for a removed node. */
   byNodeIndex: readonly (NodeLink | undefined)[] = []
-  readonly #create: (address: string) => NodeLink
+  readonly #create: (address: string, requiredNodeId?: string) => NodeLink
+  /** The links by their address, which is preceded by the id of the required node if the link has one. */
   readonly #byAddress = new Map<string, NodeLink>()
 
-  constructor(create: (address: string) => NodeLink) {
+  constructor(create: (address: string, requiredNodeId?: string) => NodeLink) {
     this.#create = create
   }
 
@@ -39,9 +44,10 @@ export class LinkTable {
     return this.all.some((link) => isOnFirstAttempt(link) && !this.byNodeIndex.includes(link))
   }
 
-  getOrCreate(address: string): NodeLink {
-    const link = this.#byAddress.get(address) ?? this.#create(address)
-    this.#byAddress.set(address, link)
+  getOrCreate(address: string, requiredNodeId?: string): NodeLink {
+    const key = keyOf({ address, requiredNodeId })
+    const link = this.#byAddress.get(key) ?? this.#create(address, requiredNodeId)
+    this.#byAddress.set(key, link)
     return link
   }
 
@@ -49,15 +55,19 @@ export class LinkTable {
   assign(nodes: readonly NodeRecord[]): boolean {
     const formerLinks = this.byNodeIndex
     const assignedLinks = formerLinks.filter((link) => link !== undefined)
-    const candidates = [...assignedLinks, ...this.all]
-    this.byNodeIndex = nodes.map(({ nodeId, address, state }) => {
+    const candidates = [...assignedLinks, ...this.all].filter(({ isBalanced }) => !isBalanced)
+    const givenLinks = assignedLinks.filter(
+      ({ address, isBalanced }) => !isBalanced && this.seedAddresses.includes(address),
+    )
+    this.byNodeIndex = nodes.map((node, i) => {
+      const { nodeId, state } = node
       if (state === 'gone') return undefined
+      const formerLink = formerLinks[i]
       const link =
+        (formerLink?.connectedNodeId === nodeId ? formerLink : undefined) ??
         candidates.find(({ connectedNodeId }) => connectedNodeId === nodeId) ??
-        assignedLinks.find(
-          (candidate) => candidate.name === nodeId && this.seedAddresses.includes(candidate.address),
-        ) ??
-        this.getOrCreate(address)
+        givenLinks.find(({ name }) => name === nodeId) ??
+        this.#advertisedLink(node)
       link.name = link.connectedNodeId ?? nodeId
       return link
     })
@@ -65,20 +75,23 @@ export class LinkTable {
   }
 
   /**
-   * Looks for nodes that are up but not connected, by opening links to their advertised addresses and to the seed
-   * addresses. Closes every link that is neither assigned to a node nor needed for this search.
+   * Looks for nodes that are up but not connected, or connected only through a relay, by opening links to their
+   * advertised addresses and to the seed addresses. Closes every link that is neither assigned to a node nor needed for
+   * this search. A client behind a load balancer thus keeps one link on which it can ask for relays.
    */
   explore(nodes: readonly NodeRecord[]): void {
-    const unconnectedNodes = nodes.filter(
-      ({ nodeId, state }, i) => isUp(state) && this.byNodeIndex[i]?.connectedNodeId !== nodeId,
-    )
+    const unconnectedNodes = nodes.filter(({ nodeId, state }, i) => {
+      const link = this.byNodeIndex[i]
+      const isRelayed = link?.operations.route.relayAddress !== undefined
+      return isUp(state) && (link?.connectedNodeId !== nodeId || isRelayed)
+    })
     const addressesToTry =
       unconnectedNodes.length === 0
         ? []
         : [...this.seedAddresses, ...unconnectedNodes.map(({ address }) => address)]
     for (const link of this.all) {
-      if (this.byNodeIndex.includes(link) || addressesToTry.includes(link.address)) continue
-      this.#byAddress.delete(link.address)
+      if (this.byNodeIndex.includes(link) || addressesToTry.includes(keyOf(link))) continue
+      this.#byAddress.delete(keyOf(link))
       link.close(new CacheError('UNAVAILABLE', `node ${link.name} left the cluster`, { node: link.name }))
     }
     for (const address of addressesToTry)
@@ -109,6 +122,18 @@ export class LinkTable {
     this.#byAddress.clear()
     for (const link of all) link.close(error)
   }
+
+  #advertisedLink({ nodeId, address, state }: NodeRecord): NodeLink {
+    const ownLink = this.#byAddress.get(keyOf({ address, requiredNodeId: nodeId }))
+    if (ownLink !== undefined) return ownLink
+    const link = this.getOrCreate(address)
+    const isTaken = link.isBalanced || (link.connectedNodeId ?? nodeId) !== nodeId
+    return isTaken && state !== 'failed' ? this.getOrCreate(address, nodeId) : link
+  }
+}
+
+function keyOf({ address, requiredNodeId }: Pick<NodeLink, 'address' | 'requiredNodeId'>): string {
+  return requiredNodeId === undefined ? address : `${requiredNodeId} at ${address}`
 }
 
 /** Builds the error for a partition without a primary. It names the failed nodes, which may still hold its replicas. */

@@ -7,7 +7,12 @@ import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { randomHex } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { MEDIUM_UNDER_WAY_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../../wire/frames.ts'
+import {
+  MEDIUM_UNDER_WAY_BYTES_MAX,
+  PROTOCOL_VERSION_MAX,
+  PROTOCOL_VERSION_MIN,
+  RELAY_VERSION,
+} from '../../wire/frames.ts'
 import { encodeHello, type Welcome } from '../../wire/handshake.ts'
 import { OperationIds } from '../calls/operation-ids.ts'
 import { type Call, type FailureStage, type ReroutedOperation, reserve } from '../calls/pending.ts'
@@ -19,6 +24,7 @@ import { type BulkCall, type BulkHost, BulkTransfers } from './bulk.ts'
 import { Connection } from './connection.ts'
 import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
 import type { Credentials } from './credentials.ts'
+import type { Relays } from './relays.ts'
 import type { TurnClock } from './turn-clock.ts'
 
 /** UNAVAILABLE answers that are further apart than this count as separate outages. */
@@ -36,6 +42,7 @@ export interface LinkOptions {
 }
 
 export interface LinkEvents extends Pick<ConnectionEvents, 'answeredLate' | 'replaced'> {
+  readonly relays: Relays
   /** The id of the cluster that the client expects on the next stream, or '' to accept any cluster. */
   clusterId(link: NodeLink, lane: 'operations' | 'bulk'): string
   /** The node belongs to another cluster. @returns the error with which the stream ends */
@@ -55,6 +62,10 @@ export interface LinkEvents extends Pick<ConnectionEvents, 'answeredLate' | 'rep
 
 export class NodeLink implements BulkHost {
   readonly address: string
+  /** The only node that may answer on this link. By default, the link serves whichever node answers. */
+  readonly requiredNodeId: string | undefined
+  /** Whether the address has led to two nodes at the same time, as that of a load balancer does. */
+  isBalanced = false
   readonly ids: OperationIds
   readonly operations: Connection
   readonly bulk: BulkTransfers
@@ -95,8 +106,9 @@ export class NodeLink implements BulkHost {
   #firstRefusedMs = 0
   #lastRefusedMs = Number.NEGATIVE_INFINITY
 
-  constructor(address: string, options: LinkOptions, events: LinkEvents) {
+  constructor(address: string, options: LinkOptions, events: LinkEvents, requiredNodeId?: string) {
     this.address = address
+    this.requiredNodeId = requiredNodeId
     this.name = address
     this.#options = options
     this.#events = events
@@ -111,6 +123,11 @@ export class NodeLink implements BulkHost {
 
   get near(): NearStream | undefined {
     return this.operations.near
+  }
+
+  /** Whether the operations stream is open, and goes through no relay. */
+  get isDirect(): boolean {
+    return this.operations.isReady && this.operations.route.relayAddress === undefined
   }
 
   get streamVersion(): number {
@@ -241,11 +258,15 @@ export class NodeLink implements BulkHost {
 
   #createConnection(lane: 'operations' | 'bulk', transfers: BulkTransfers): Connection {
     return new Connection(this, lane, this.#options.ports, {
+      relays: this.#events.relays.contextOf(this, lane),
+      onLocated: (located) => this.#events.relays.onLocated(this, located),
+      transfersWaitSinceMs: () => transfers.waitingSinceMs,
       token: () => this.#options.credentials.current,
       onTokenRefused: (token) => this.#options.credentials.recordRefusal(token),
       hello: (_, token) => this.#encodeHello(lane, token),
       onWrongCluster: (error) => this.#events.wrongCluster(this, error),
       onWelcome: (welcome) => {
+        this.#requireOwnNode(welcome)
         if (lane === 'bulk') this.#requireSameNode(welcome)
         this.#options.credentials.recordAcceptance()
         this.incarnation = welcome.incarnation
@@ -305,13 +326,19 @@ export class NodeLink implements BulkHost {
     if (!isRefusing) this.#lastRefusedMs = Number.NEGATIVE_INFINITY
   }
 
+  #requireOwnNode({ nodeId }: Welcome): void {
+    if (this.requiredNodeId !== undefined && this.requiredNodeId !== nodeId)
+      throw new CacheError('UNAVAILABLE', `${this.address} leads to ${nodeId}`)
+  }
+
   /**
    * Checks that the bulk stream reached the same node as the operations stream, which a load balancer may not ensure.
-   * If not, both streams end, so that the client tries the node's own address.
+   * If not, both streams end, so that the client tries the node's own address, and then a relay.
    */
-  #requireSameNode({ nodeId }: Welcome): void {
+  #requireSameNode({ nodeId, version }: Welcome): void {
     if (this.connectedNodeId === undefined || this.connectedNodeId === nodeId) return
     const why = `${this.address} leads to several nodes: give the client an address for each node`
+    this.isBalanced ||= version >= RELAY_VERSION && this.#events.relays.isEnabled
     this.operations.giveUp(why)
     throw new CacheError('UNAVAILABLE', why)
   }

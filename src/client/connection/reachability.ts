@@ -36,6 +36,8 @@ export interface ReachabilityOptions {
   nodes(): readonly NodeLink[]
   /** The link to each partition's primary, indexed by partition. */
   primaries(): readonly (NodeLink | undefined)[]
+  /** Called when the periodic checks begin, which every call and every lost connection brings about. */
+  onWatch(): void
 }
 
 /**
@@ -122,6 +124,11 @@ export class Reachability {
     if (this.#timer !== undefined || this.#closedError !== undefined) return
     this.#silence.resume(this.#options.clock.nowMs())
     this.#scheduleCheck(this.#silence.intervalMs)
+    this.#options.onWatch()
+  }
+
+  get isWatching(): boolean {
+    return this.#timer !== undefined
   }
 
   /** A connection was lost or could not be opened. */

@@ -240,9 +240,8 @@ export class Router {
 
   close(): void {
     if (this.#view.isClosed) return
-    this.#view.isClosed = true
     const error = new CacheError('CLOSED', 'the client was closed')
-    this.#reachability.close(error)
+    this.#view.close(error)
     for (const { call, slot } of [...this.#retries.takeAll(), ...this.order.takeAll()]) {
       this.#options.ports.budget.count--
       this.failed(call, slot, error, 'unsent')

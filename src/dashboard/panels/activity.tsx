@@ -63,6 +63,7 @@ export function Clients({ overview: { nowMs } }: { overview: Overview }): JSX.El
           ['Identity', ({ identity }) => <Name text={identity} />],
           ['Connected', ({ connectedMs }) => <Time ms={nowMs - connectedMs} nowMs={nowMs} />],
           ['Path', ({ path }) => path || 'http2'],
+          ['Relay', ({ relay }) => relay || undefined],
           ['Protocol', ({ protocolVersion }) => protocolVersion, 'number'],
         ]}
       />

@@ -49,6 +49,8 @@ export class PeerAdmission {
    * @throws CacheError UNAUTHENTICATED, PROTOCOL_ERROR
    */
   receive(body: Uint8Array, send: (challenge: Uint8Array) => void): AdmittedPeer | undefined {
+    if (this.#remote.relay !== undefined)
+      throw new CacheError('UNAUTHENTICATED', 'a tunnel carries no streams between nodes')
     if (this.#hello !== undefined && this.#proof !== undefined) {
       if (body[0] !== FrameType.peerProof)
         throw new CacheError('UNAUTHENTICATED', 'PEER_CHALLENGE was not answered with PEER_PROOF')

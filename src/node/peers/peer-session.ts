@@ -1,7 +1,7 @@
 /**
  * Handles a stream that another node opened to this node. The handshake (peer-admission.ts) names the stream's *lane*,
  * its kind of traffic. This class receives the peer's replication log on the lane `operations`, and large values on the
- * lane `bulk`. It passes the frames of the lanes `control` and `gossip` to their own handlers.
+ * lane `bulk`. It passes the frames of the lanes `control`, `gossip` and `relay` to their own handlers.
  */
 
 import { type NodeOptions, ownLevels } from '../../control/node-options.ts'
@@ -25,7 +25,8 @@ import {
   type PeerHello,
   type Prove,
 } from '../../wire/peer-frames.ts'
-import type { FrameHandler, FrameStream, Remote } from '../../wire/transport.ts'
+import type { AcceptTunnel, FrameHandler, FrameStream, Remote } from '../../wire/transport.ts'
+import { incomingTunnel } from '../relay/incoming-tunnel.ts'
 import { PeerAdmission, type PeerAdmissionPorts } from './peer-admission.ts'
 
 export interface PeerSessionPorts extends PeerAdmissionPorts {
@@ -54,6 +55,7 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   control(stream: FrameStream, hello: PeerHello): FrameHandler
   /** Takes over a stream of the lane `gossip` after its PEER_HELLO was accepted. */
   gossip(stream: FrameStream, hello: PeerHello, prove: Prove | undefined): FrameHandler
+  readonly acceptTunnel?: AcceptTunnel
 }
 
 const HELLO_TIMEOUT_MS = 5000
@@ -79,7 +81,7 @@ export class PeerSession implements FrameHandler {
   #stagingIndex = -1
   /** Who is at the other end. Undefined until it has proved that it may take part. */
   hello: PeerHello | undefined
-  /** Set on the lanes gossip and control: receives all frames after PEER_HELLO. */
+  /** Set on the lanes gossip, control and relay: receives all frames after PEER_HELLO. */
   #laneHandler: FrameHandler | undefined
 
   constructor(stream: FrameStream, remote: Remote, ports: PeerSessionPorts) {
@@ -102,7 +104,9 @@ export class PeerSession implements FrameHandler {
     }
   }
 
-  drained(): void {}
+  drained(): void {
+    if (this.hello?.lane === 'relay') this.#laneHandler?.drained()
+  }
 
   closed(error: CacheError | undefined): void {
     this.#end(error)
@@ -231,6 +235,11 @@ export class PeerSession implements FrameHandler {
     if (diskId === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is still opening its data`)
     this.hello = hello
     this.#handshakeTimer?.cancel()
+    if (hello.lane === 'relay') {
+      this.#laneHandler = this.#acceptTunnel(hello, plane)
+      this.#sendWelcome(version, diskId, prove)
+      return
+    }
     this.#ports.onAdmitted(this, hello)
     if (hello.lane === 'gossip') {
       this.#laneHandler = this.#ports.gossip(this.#stream, hello, prove)
@@ -245,6 +254,14 @@ export class PeerSession implements FrameHandler {
     }
     if (hello.lane === 'control') this.#laneHandler = this.#ports.control(this.#stream, hello)
     else if (plane !== undefined) this.adopted(plane)
+  }
+
+  /** Only a member may state the address of a caller. */
+  #acceptTunnel({ nodeId }: PeerHello, plane: DataPlane | undefined): FrameHandler {
+    const { acceptTunnel, options } = this.#ports
+    if (acceptTunnel === undefined || plane === undefined || this.#peerIndex(plane) < 0)
+      throw new CacheError('NOT_READY', `${options.nodeId} accepts tunnels only from members of its cluster`)
+    return incomingTunnel(this.#stream, nodeId, acceptTunnel)
   }
 
   #sendWelcome(version: number, diskId: string, prove: Prove | undefined): void {

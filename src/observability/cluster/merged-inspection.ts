@@ -66,6 +66,9 @@ export function joinedClient(first: api.ClientMessage, other: api.ClientMessage)
     perSecond: first.perSecond + other.perSecond,
     connectedMs: Math.max(first.connectedMs, other.connectedMs),
     path: paths.size > 1 ? 'mixed' : [...paths].join(),
+    relay: [...new Set([first.relay, other.relay].flatMap((ids) => (ids ? ids.split(', ') : [])))]
+      .sort()
+      .join(', '),
   }
 }
 

@@ -24,10 +24,12 @@ export const RELEASES = {
   atLevel7: '69b17bb',
   /** A release without the direct path, the transport that bypasses node:http2. */
   withoutDirectPath: '1e9fb64',
-  /** Version 1.0.0, which has the previous protocol version. */
+  /** Version 1.0.0, which has the previous feature level. */
   atLevel8: '1b9b76b',
-  /** Version 1.1.0, from which users upgrade. */
-  last: '5583ecd',
+  /** Version 1.1.0, which has the current feature level. */
+  atLevel9: '5583ecd',
+  /** Version 1.2.0, which has no relays, and from which users upgrade. */
+  last: '48d30dd',
 } as const
 
 export type Release = (typeof RELEASES)[keyof typeof RELEASES]

@@ -99,6 +99,13 @@ export class ReplicaNode {
           calls: new CallMonitor({ clock: host, scheduler: host, log: silentLog }, 1),
           taskQueue: new TaskQueue(host),
           sends: new SendScheduler(host),
+          relay: {
+            isSelf: () => false,
+            locate: async () => ({ reach: 'unsupported', roundTripMs: 0 }),
+            open: () => {
+              throw new Error('this node relays nothing')
+            },
+          },
           admitted: () => {},
           ended: () => {},
         },

@@ -27,6 +27,7 @@ import {
   encodeToken,
   encodeWelcome,
 } from '../../../src/wire/handshake.ts'
+import { encodeFrame, uint8 } from '../../../src/wire/layouts.ts'
 import {
   decodeMemoryQuota,
   encodeMemoryQuota,
@@ -89,6 +90,17 @@ import {
 import { readErrorResult, writeErrorResult } from '../../../src/wire/results.ts'
 import { decodeSilence, encodeSilence } from '../../../src/wire/silence-frames.ts'
 import type { Lane } from '../../../src/wire/transport.ts'
+import {
+  decodeLocate,
+  decodeLocated,
+  decodeRelay,
+  decodeTunnelCaller,
+  encodeLocate,
+  encodeLocated,
+  encodeRelay,
+  encodeTunnelCaller,
+  encodeTunnelOpen,
+} from '../../../src/wire/tunnel.ts'
 import type { Sample } from './golden-file.ts'
 
 type ByKind<Union extends { readonly kind: string }> = {
@@ -189,17 +201,28 @@ function handshakes(): Sample[] {
     clusterId: CLUSTER_ID,
     epoch: 300,
   }
+  const target = { clusterId: CLUSTER_ID, nodeId: 'node-b' }
+  const locate = { question: 7, ...target }
+  const located = { question: 7, reach: 'reached', roundTripMs: 3 } as const
+  const relay = { ...target, token: 'secret' }
   const lanes: Readonly<Record<Lane, Lane>> = {
     operations: 'operations',
     bulk: 'bulk',
     gossip: 'gossip',
     control: 'control',
+    relay: 'relay',
   }
   return [
     frame('HELLO', encodeHello(hello), decodeHello, hello),
     frame('PING', PING, (r) => r.remaining, 0),
     frame('PONG', PONG, (r) => r.remaining, 0),
     frame('TOKEN', encodeToken('a.b.c'), decodeToken, 'a.b.c'),
+    frame('LOCATE', encodeLocate(locate), decodeLocate, locate),
+    frame('LOCATED', encodeLocated(located), decodeLocated, located),
+    frame('RELAY', encodeRelay(relay), decodeRelay, relay),
+    frame('TUNNEL_OPEN', encodeTunnelOpen(), (r) => r.remaining, 0),
+    frame('TUNNEL_CALLER', encodeTunnelCaller('10.0.0.9:50000'), decodeTunnelCaller, '10.0.0.9:50000'),
+    frame('TUNNEL_DATA', encodeFrame(FrameType.tunnelData, uint8, 22), (r) => r.uint8(), 22),
     frame('HELLO bulk', encodeHello({ ...hello, lane: 'bulk' }), decodeHello, { ...hello, lane: 'bulk' }),
     frame('WELCOME', encodeWelcome(welcome), decodeWelcome, welcome),
     ...Object.values(lanes).flatMap((lane) =>

@@ -23,11 +23,11 @@ export class DialledDirect extends DirectCarrier implements DialledCarrier {
    */
   #awaited: Buffer = SETTINGS_ACK
 
-  constructor(socket: Socket, address: string, service: StreamService) {
+  constructor(socket: Socket, address: string, service: StreamService, windowBytes: number = WINDOW_BYTES) {
     super(socket, END_OF_DATA)
     this.#address = address
     this.sendControl(request(service))
-    this.inflow.widen(WINDOW_BYTES)
+    this.inflow.widen(windowBytes)
   }
 
   failure(): CacheError | undefined {

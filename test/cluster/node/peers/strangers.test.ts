@@ -18,6 +18,7 @@ import { encodeGossip, type GossipMessage } from '../../../../src/wire/gossip-fr
 import { encodeAsk } from '../../../../src/wire/replica-frames.ts'
 import { encodeSilence } from '../../../../src/wire/silence-frames.ts'
 import type { Lane, Remote, RemoteCertificate } from '../../../../src/wire/transport.ts'
+import { encodeTunnelCaller } from '../../../../src/wire/tunnel.ts'
 import { LoneNode } from '../../../support/clusters/lone-node.ts'
 import { DirectStream } from '../../../support/protocol/direct-stream.ts'
 import { stageBody } from '../../../support/protocol/stage-body.ts'
@@ -79,6 +80,7 @@ function attackFrames(topology: Topology): Readonly<Record<Lane, readonly Uint8A
     gossip: gossip.map((message) => bare(encodeGossip({ epoch: FAR_FUTURE_EPOCH, hash: 1 }, message))),
     operations: operations.map(bare),
     bulk: [stageBody(1, 70_000, 0, new Uint8Array(60_000))],
+    relay: [bare(encodeTunnelCaller('10.9.9.9:1'))],
   }
 }
 

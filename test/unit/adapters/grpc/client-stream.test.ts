@@ -8,6 +8,7 @@ import { createServer, type ServerHttp2Stream } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { GrpcClientStream } from '../../../../src/adapters/grpc/client-stream.ts'
+import { GrpcDialer } from '../../../../src/adapters/grpc/dialer.ts'
 
 /** A gRPC message with a frame of one byte. */
 const ANSWER = Uint8Array.of(0, 0, 0, 0, 3, 0x0a, 1, 0xb2)
@@ -27,7 +28,7 @@ async function streamToPeer() {
     `127.0.0.1:${port}`,
     options,
     handler,
-    { tls: undefined, isDirect: false },
+    { tls: undefined, isDirect: false, dialer: new GrpcDialer() },
     () => {},
   )
   onTestFinished(() => {

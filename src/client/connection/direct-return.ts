@@ -1,0 +1,181 @@
+/**
+ * Brings a relayed connection back to its own address.
+ *
+ * A probe dials that address from time to time, and asks who answers. The first probe that finds the right node becomes
+ * the connection's next stream, so the calls wait only for a handshake. Before that, the relayed stream is given a
+ * moment to answer what was sent on it.
+ */
+
+import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
+import { ByteReader } from '../../kernel/bytes.ts'
+import type { Timer } from '../../kernel/scheduler.ts'
+import { FrameType } from '../../wire/frames.ts'
+import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
+import { decodeLocated, encodeLocate, type Target } from '../../wire/tunnel.ts'
+import type { Batcher } from './batcher.ts'
+import type { ConnectionPorts } from './connection-ports.ts'
+
+/** A stream on which the right node has answered, and which still waits for its HELLO. */
+export interface ProvenStream {
+  readonly stream: FrameStream
+  /** Sends the further events of the stream to `handler`, and returns the stream. */
+  handOver(handler: FrameHandler): FrameStream
+}
+
+export interface ReturningConnection {
+  readonly batcher: Batcher
+  /** The stream, while it is ready. */
+  readonly stream: FrameStream | undefined
+  /** Since when the stream has owed an answer or a part of a large value, or `Infinity`. */
+  readonly unansweredSinceMs: number
+  /** Ends the present stream or attempt, and begins the next attempt at once. */
+  reconnect(why: string, proven?: ProvenStream): void
+}
+
+export interface ReturnContext {
+  target(): Target | undefined
+  hasDirectLink(nodeId: string): boolean
+  warn(message: string): void
+}
+
+const PROBE_PAUSE: Backoff = { firstMs: 500, maxMs: 4000 }
+/** The time limit of a probe, which allows for a DNS resolver that answers after 5 s. */
+const PROBE_MS = 8000
+/** If the direct way fails again within this time, the probes go on at their last pace instead of starting quickly. */
+const STABLE_MS = 30_000
+/** How long the relayed stream may take for its last answers, besides a round trip. The rest is sent again. */
+const DRAIN_MS = 100
+const DRAIN_CHECK_MS = 2
+const WARN_AFTER_MS = 60_000
+
+export class DirectReturn {
+  /** Whether the connection is leaving its relay at this moment. */
+  isReturning = false
+  readonly #connection: ReturningConnection
+  readonly #address: string
+  readonly #ports: ConnectionPorts
+  readonly #context: ReturnContext
+  #timer: Timer | undefined
+  #probe: FrameStream | undefined
+  /** Whether the probe has found the right node. */
+  #isProven = false
+  #probeCount = 0
+  #relayAddress = ''
+  #relayedSinceMs: number | undefined
+  #directSinceMs = Number.NEGATIVE_INFINITY
+
+  constructor(
+    connection: ReturningConnection,
+    address: string,
+    ports: ConnectionPorts,
+    context: ReturnContext,
+  ) {
+    this.#connection = connection
+    this.#address = address
+    this.#ports = ports
+    this.#context = context
+  }
+
+  /** A stream through this relay is ready. */
+  start(relayAddress: string): void {
+    const nowMs = this.#ports.clock.nowMs()
+    if (this.#relayedSinceMs === undefined && nowMs - this.#directSinceMs > STABLE_MS) this.#probeCount = 0
+    this.#relayedSinceMs ??= nowMs
+    this.#relayAddress = relayAddress
+    this.#planProbe()
+  }
+
+  /** A stream without a relay is ready. */
+  onDirect(): void {
+    if (this.#relayedSinceMs !== undefined) this.#directSinceMs = this.#ports.clock.nowMs()
+    this.#relayedSinceMs = undefined
+  }
+
+  stop(): void {
+    this.#timer?.cancel()
+    const probe = this.#probe
+    this.#probe = undefined
+    probe?.close(true)
+  }
+
+  #planProbe(): void {
+    const { scheduler, random } = this.#ports
+    this.stop()
+    this.#timer = scheduler.after(backoffMs(PROBE_PAUSE, this.#probeCount++, random), () => {
+      const target = this.#context.target()
+      if (target === undefined) this.#planProbe()
+      // Once this stream has ended, the link table gives the node to the other link.
+      else if (this.#context.hasDirectLink(target.nodeId)) this.#leave(undefined)
+      else this.#dial(target)
+    })
+  }
+
+  #dial(target: Target): void {
+    const { clock, dialer, scheduler } = this.#ports
+    if (clock.nowMs() - (this.#relayedSinceMs ?? Number.POSITIVE_INFINITY) >= WARN_AFTER_MS)
+      this.#context.warn(
+        `this client has not reached ${target.nodeId} at ${this.#address} for a minute, so the node at ${this.#relayAddress} relays its calls. That costs a hop: for full speed, make the address of every node reachable from this machine`,
+      )
+    let successor: FrameHandler | undefined
+    let hasEnded = false
+    const handOver = (handler: FrameHandler): FrameStream => {
+      successor = handler
+      if (hasEnded) scheduler.nextTurn(() => handler.closed(undefined))
+      return stream
+    }
+    const stream = dialer.open(
+      this.#address,
+      { service: 'cache', connectTimeoutMs: PROBE_MS },
+      {
+        frame: (body) => {
+          if (successor !== undefined) successor.frame(body)
+          else if (this.#probe !== stream || this.#isProven) return
+          else if (isSelf(body)) this.#leave({ stream, handOver })
+          else this.#planProbe()
+        },
+        drained: () => successor?.drained(),
+        closed: (error) => {
+          hasEnded = true
+          if (successor !== undefined) successor.closed(error)
+          else if (this.#probe === stream && !this.#isProven) this.#planProbe()
+        },
+      },
+    )
+    this.#probe = stream
+    this.#isProven = false
+    this.#timer = scheduler.after(PROBE_MS, () => this.#planProbe())
+    stream.send(encodeLocate({ ...target, question: 0 }))
+  }
+
+  #leave(proven: ProvenStream | undefined): void {
+    const { clock, scheduler } = this.#ports
+    const connection = this.#connection
+    const { batcher } = connection
+    const untilMs = clock.nowMs() + DRAIN_MS + batcher.inFlight.latencyMs
+    const leaveOnceDrained = (): void => {
+      const isDrained =
+        batcher.unansweredCount === 0 && connection.unansweredSinceMs === Number.POSITIVE_INFINITY
+      if (!isDrained && clock.nowMs() < untilMs) {
+        this.#timer = scheduler.after(DRAIN_CHECK_MS, leaveOnceDrained)
+        return
+      }
+      this.#probe = undefined
+      this.isReturning = true
+      connection.reconnect('can be reached without a relay again', proven)
+      this.isReturning = false
+    }
+    this.#timer?.cancel()
+    this.#isProven = true
+    batcher.pause()
+    leaveOnceDrained()
+  }
+}
+
+/** Whether the frame says that the node on the stream is the one that was asked for. */
+function isSelf(body: Uint8Array): boolean {
+  try {
+    return body[0] === FrameType.located && decodeLocated(new ByteReader(body, 1)).reach === 'self'
+  } catch {
+    return false
+  }
+}

@@ -1,0 +1,141 @@
+/**
+ * The part of relaying that the connections of one client share: the nodes that may serve as relays, the questions to
+ * those nodes, and the timer that notices silent streams. Each connection decides for itself (route.ts).
+ *
+ * Cost: one timer while the client makes calls, and none in an idle client. A call does nothing here.
+ */
+
+import { onDemand, type SleepingTimer } from '../../kernel/scheduler.ts'
+import { isUp, type NodeRecord, type Topology } from '../../topology/topology.ts'
+import { RELAY_VERSION } from '../../wire/frames.ts'
+import { encodeLocate, type Located, type Target } from '../../wire/tunnel.ts'
+import type { ConnectionPorts } from './connection-ports.ts'
+import type { ConnectionStatus } from './connection-status.ts'
+import type { LinkTable } from './link-table.ts'
+import type { NodeLink } from './node-link.ts'
+import type { Answer, RouteContext } from './route.ts'
+
+export interface RelaysOptions extends Pick<ConnectionPorts, 'clock' | 'scheduler' | 'random' | 'dialer'> {
+  readonly status: ConnectionStatus
+  readonly links: LinkTable
+  topology(): Topology
+  /** Whether a call may have been made that `watch` was not told of. */
+  hasRecentCalls(): boolean
+}
+
+interface Question {
+  readonly relay: NodeLink
+  readonly askedMs: number
+  answered(answer: Answer): void
+}
+
+const WATCH_MS = 250
+/** A question is forgotten after this time. A node answers within half a second, also about a node that hangs. */
+const QUESTION_MS = 2000
+
+export class Relays {
+  readonly #options: RelaysOptions
+  readonly #timer: SleepingTimer
+  /** The unanswered questions by their numbers. */
+  readonly #questions = new Map<number, Question>()
+  #lastQuestion = 0
+
+  constructor(options: RelaysOptions) {
+    this.#options = options
+    this.#timer = onDemand(options.scheduler, WATCH_MS, () => this.#check())
+  }
+
+  /** False for the clients inside a node, because nodes do not relay for each other. */
+  get isEnabled(): boolean {
+    return this.#options.dialer.hasTunnels === true
+  }
+
+  /** Watches the open streams for as long as the client makes calls or waits for answers. */
+  watch(): void {
+    if (this.isEnabled) this.#timer.wake()
+  }
+
+  contextOf(link: NodeLink, lane: 'operations' | 'bulk'): RouteContext {
+    const { links, random, status } = this.#options
+    // Each client begins with another relay, so that the relayed traffic is spread over the nodes.
+    let turn: number | undefined
+    return {
+      target: () => this.#targetOf(link),
+      canAsk: () => this.#candidates(link, lane).length > 0,
+      ask: (target, answered) => {
+        const candidates = this.#candidates(link, lane)
+        turn = (turn ?? random.uint32()) + 1
+        const relay = candidates[turn % candidates.length]
+        if (relay !== undefined) this.#ask(relay, target, answered)
+      },
+      inheritedRelay: () => (lane === 'bulk' ? link.operations.route.relayAddress : undefined),
+      isIdentified: () => lane === 'bulk' || link.connectedNodeId !== undefined,
+      hasDirectLink: (nodeId) =>
+        lane === 'operations' &&
+        links.all.some((other) => other.isDirect && !other.isBalanced && other.connectedNodeId === nodeId),
+      warn: (message) => status.warnOnce('relay', message),
+    }
+  }
+
+  onLocated(relay: NodeLink, { question: number, reach, roundTripMs }: Located): void {
+    const question = this.#questions.get(number)
+    if (question?.relay !== relay) return
+    this.#questions.delete(number)
+    question.answered({
+      reach,
+      relayAddress: relay.address,
+      askedMs: question.askedMs,
+      roundTripMs: Math.max(roundTripMs, this.#options.clock.nowMs() - question.askedMs),
+      handshakeMs: relay.operations.route.handshakeMs,
+    })
+  }
+
+  close(): void {
+    this.#timer.cancel()
+    this.#questions.clear()
+  }
+
+  #targetOf(link: NodeLink): (Target & Pick<NodeRecord, 'address'>) | undefined {
+    if (!this.isEnabled) return undefined
+    const { clusterId, nodes } = this.#options.topology()
+    const node = nodes[this.#options.links.byNodeIndex.indexOf(link)]
+    return node && isUp(node.state) ? { clusterId, nodeId: node.nodeId, address: node.address } : undefined
+  }
+
+  /**
+   * Returns the links on which this client reaches a member by itself. Nodes that are stopping or have fallen silent
+   * come last. The bulk stream may also use its own node's operations stream.
+   */
+  #candidates(link: NodeLink, lane: 'operations' | 'bulk'): NodeLink[] {
+    const usable = this.#options.links.all.filter(
+      (other) =>
+        (other !== link || lane === 'bulk') &&
+        other.isDirect &&
+        other.connectedNodeId !== undefined &&
+        other.protocolVersion >= RELAY_VERSION,
+    )
+    const healthy = usable.filter((other) => !other.isRefusing && !other.operations.route.isSilent)
+    return healthy.length > 0 ? healthy : usable
+  }
+
+  #ask(relay: NodeLink, target: Target, answered: Question['answered']): void {
+    this.#lastQuestion = (this.#lastQuestion + 1) >>> 0
+    const question = this.#lastQuestion
+    this.#questions.set(question, { relay, askedMs: this.#options.clock.nowMs(), answered })
+    relay.operations.send(encodeLocate({ ...target, question }))
+    this.watch()
+  }
+
+  /** @returns whether to check again */
+  #check(): boolean {
+    const { clock, links } = this.#options
+    for (const [number, { askedMs }] of this.#questions)
+      if (clock.nowMs() - askedMs > QUESTION_MS) this.#questions.delete(number)
+    let isWaiting = this.#questions.size > 0
+    for (const { operations, bulk } of links.all) {
+      if (operations.route.watch()) isWaiting = true
+      if (bulk.connection?.route.watch() === true) isWaiting = true
+    }
+    return isWaiting || this.#options.hasRecentCalls()
+  }
+}

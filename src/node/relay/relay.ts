@@ -1,0 +1,141 @@
+/**
+ * Relays the connections of clients to members of this cluster that the clients cannot reach themselves
+ * (docs/internals/decisions/0045-relays.md). A tunnel may also lead to this node itself, because a client behind a load
+ * balancer cannot choose its relay.
+ *
+ * Invariants:
+ * - A caller names its target by id. The address comes from the topology, so a tunnel leads only to a member.
+ * - A tunnel is dialled only after its target has said that it supports tunnels and has time.
+ * - The number of tunnels is bounded by the limit on client streams, towards which each counts twice.
+ */
+
+import { ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import { onDemand, type SleepingTimer } from '../../kernel/scheduler.ts'
+import type { PeerStreamPorts } from '../../membership/peer-stream.ts'
+import type { FamilyBuilder } from '../../observability/metric-families.ts'
+import type { RelayedCaller, RelayPort, Tunnel } from '../../server/relay-port.ts'
+import type { AcceptTunnel } from '../../wire/transport.ts'
+import { encodeTunnelOpen, type Sighting, type Target } from '../../wire/tunnel.ts'
+import type { NodeContext } from '../node-context.ts'
+import type { NodeModule } from '../node-module.ts'
+import { ReachChecks } from './reach-checks.ts'
+import { RelayedTunnel, type TunnelPorts } from './relayed-tunnel.ts'
+
+export interface RelayPorts extends PeerStreamPorts {
+  readonly acceptTunnel?: AcceptTunnel
+  /** Whether new connections to this node have to wait, or would be refused. */
+  isBusy(): boolean
+}
+
+/**
+ * The most tunnels to one node that are dialled at a time. Until its handshake has ended, a tunnel takes one of the
+ * streams that the target reserves for other nodes.
+ */
+const DIALLING_MAX = 4
+/** The memory that a stalled tunnel is assumed to hold: a flow-control window, a queue and a frame. */
+const STALLED_TUNNEL_BYTES = 192 * 1024
+/** Once stalled tunnels hold this share of the memory limit, those that have been stalled for longest are ended. */
+const STALLED_SHARE = 1 / 64
+/** A tunnel counts as stalled if one of its ends has not taken the waiting data for this long. */
+const STALLED_MS = 1000
+
+export class Relay implements RelayPort, NodeModule {
+  readonly #node: NodeContext
+  readonly #acceptTunnel: AcceptTunnel | undefined
+  readonly #checks: ReachChecks
+  readonly #tunnelPorts: TunnelPorts
+  readonly #tunnels = new Set<RelayedTunnel>()
+  /** The tunnels whose target has answered, but which are not open yet, in the order of their arrival. */
+  readonly #opening = new Set<RelayedTunnel>()
+  readonly #stallCheck: SleepingTimer
+
+  constructor(node: NodeContext, ports: RelayPorts) {
+    this.#node = node
+    this.#acceptTunnel = ports.acceptTunnel
+    this.#checks = new ReachChecks(node, ports.acceptTunnel && ports.isBusy)
+    this.#tunnelPorts = {
+      ...ports,
+      identity: node.control.identity,
+      writer: new ByteWriter(64),
+      changed: (tunnel) => this.#onChange(tunnel),
+    }
+    this.#stallCheck = onDemand(ports.scheduler, STALLED_MS / 2, () => this.#endStalled())
+  }
+
+  isSelf({ clusterId, nodeId }: Target): boolean {
+    return nodeId === this.#node.options.nodeId && clusterId === this.#node.control.topology?.clusterId
+  }
+
+  async locate(target: Target): Promise<Sighting> {
+    const member = this.#checks.memberOf(target)
+    return member === undefined ? { reach: 'silent', roundTripMs: 0 } : this.#checks.check(member)
+  }
+
+  open(target: Target, caller: RelayedCaller): Tunnel {
+    const { nodeId } = this.#node.options
+    const member = this.#checks.memberOf(target)
+    if (member === undefined)
+      throw new CacheError('UNAVAILABLE', `${nodeId} relays only to running members of its own cluster`)
+    caller.stream.widen?.('relay')
+    if (member.nodeId === nodeId && this.#acceptTunnel !== undefined)
+      return openToSelf(this.#acceptTunnel, nodeId, caller)
+    caller.stream.countAs?.(2)
+    const tunnel = new RelayedTunnel(caller, member, this.#tunnelPorts)
+    this.#tunnels.add(tunnel)
+    this.#stallCheck.wake()
+    void this.#checks.check(member).then(({ reach }) => {
+      if (reach === 'reached') this.#opening.add(tunnel)
+      else {
+        const why = reach === 'silent' ? 'is busy or does not answer' : 'runs an earlier release: upgrade it'
+        tunnel.fail(new CacheError('UNAVAILABLE', `${nodeId} cannot relay to ${member.nodeId}, which ${why}`))
+      }
+      this.#onChange(tunnel)
+    })
+    return tunnel
+  }
+
+  metrics(families: FamilyBuilder): void {
+    const relayed = this.#node.clients().filter(({ relay }) => relay !== '')
+    families.set('ringcache_relayed_clients', new Set(relayed.map(({ id }) => id)).size)
+    families.set('ringcache_relay_tunnels', this.#tunnels.size)
+  }
+
+  close(): void {
+    this.#stallCheck.cancel()
+  }
+
+  /** Forgets a closed tunnel, and lets the next waiting tunnels to its target dial. */
+  #onChange(changed: RelayedTunnel): void {
+    if (changed.state === 'closed') this.#tunnels.delete(changed)
+    if (changed.state === 'closed' || changed.state === 'open') this.#opening.delete(changed)
+    const next = [...this.#opening].filter(({ target }) => target.nodeId === changed.target.nodeId)
+    for (const tunnel of next.slice(0, DIALLING_MAX)) if (tunnel.state === 'waiting') tunnel.dial()
+  }
+
+  /** @returns whether any tunnels are left to check */
+  #endStalled(): boolean {
+    const beforeMs = this.#node.ports.clock.monotonicMs() - STALLED_MS
+    const stalledMax = Math.floor((this.#node.memory.limitBytes * STALLED_SHARE) / STALLED_TUNNEL_BYTES)
+    const stalled = [...this.#tunnels].filter(({ stalledSinceMs }) => stalledSinceMs <= beforeMs)
+    stalled.sort((a, b) => b.stalledSinceMs - a.stalledSinceMs)
+    for (const tunnel of stalled.slice(stalledMax))
+      tunnel.fail(
+        new CacheError('OVERLOADED', `more than ${stalledMax} tunnels are stalled: read the replies sooner`),
+      )
+    return this.#tunnels.size > 0
+  }
+}
+
+function openToSelf(acceptTunnel: AcceptTunnel, nodeId: string, caller: RelayedCaller): Tunnel {
+  const { stream, address } = caller
+  stream.countAs?.(0)
+  stream.send(encodeTunnelOpen())
+  caller.opened()
+  const handler = acceptTunnel(stream, { address, relay: nodeId })
+  return {
+    frame: (body) => handler.frame(body),
+    drained: () => handler.drained(),
+    close: () => handler.closed(undefined),
+  }
+}

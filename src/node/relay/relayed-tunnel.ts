@@ -1,0 +1,99 @@
+/**
+ * One tunnel at its relay: joins the stream of an authenticated caller with a stream to the target, and copies
+ * TUNNEL_DATA between the two (wire/tunnel.ts).
+ *
+ * While one stream has a full queue, the other is paused. A tunnel therefore holds at most one flow-control window and
+ * one queue for each direction, and a stalled tunnel delays no other. When one stream ends, so does the other.
+ */
+
+import type { ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import { type PeerIdentity, PeerStream, type PeerStreamPorts } from '../../membership/peer-stream.ts'
+import type { RelayedCaller, Tunnel } from '../../server/relay-port.ts'
+import type { NodeRecord } from '../../topology/topology.ts'
+import type { FrameStream } from '../../wire/transport.ts'
+import { encodeTunnelCaller, encodeTunnelOpen, sendTunnelData, tunnelDataOf } from '../../wire/tunnel.ts'
+
+export interface TunnelPorts extends PeerStreamPorts {
+  readonly identity: PeerIdentity
+  /** The buffer in which all tunnels of the node build their frames. */
+  readonly writer: ByteWriter
+  /** Called when the tunnel has opened, and when it has closed. */
+  changed(tunnel: RelayedTunnel): void
+}
+
+export class RelayedTunnel implements Tunnel {
+  readonly target: NodeRecord
+  /** A tunnel is `waiting` until the relay lets it dial. */
+  state: 'waiting' | 'dialling' | 'open' | 'closed' = 'waiting'
+  readonly #caller: RelayedCaller
+  readonly #ports: TunnelPorts
+  readonly #peer: PeerStream
+  /** Since when the queue towards each end has been full, or `Infinity`. */
+  readonly #fullSinceMs = { caller: Number.POSITIVE_INFINITY, target: Number.POSITIVE_INFINITY }
+
+  constructor(caller: RelayedCaller, target: NodeRecord, ports: TunnelPorts) {
+    this.target = target
+    this.#caller = caller
+    this.#ports = ports
+    this.#peer = new PeerStream(target, ports.identity, { lane: 'relay' }, ports, {
+      opened: (_peer, stream) => this.#onOpened(stream),
+      received: (body, stream) => this.#copy(body, stream, 'caller', caller.stream),
+      drained: () => this.#resume('target', caller.stream),
+      lost: (error) =>
+        this.fail(
+          error && new CacheError('UNAVAILABLE', `the stream to ${target.nodeId} ended: ${error.message}`),
+        ),
+    })
+  }
+
+  /** Since when one of the two ends has not taken the data that waits for it, or `Infinity`. */
+  get stalledSinceMs(): number {
+    return Math.min(this.#fullSinceMs.caller, this.#fullSinceMs.target)
+  }
+
+  dial(): void {
+    this.state = 'dialling'
+    this.#peer.start()
+  }
+
+  frame(body: Uint8Array): void {
+    const { stream } = this.#peer
+    if (stream === undefined) throw new CacheError('PROTOCOL_ERROR', 'a frame arrived before TUNNEL_OPEN')
+    this.#copy(body, this.#caller.stream, 'target', stream)
+  }
+
+  drained(): void {
+    this.#resume('caller', this.#peer.stream)
+  }
+
+  /** Ends the caller's stream, with the reason if there is one. */
+  fail(error: CacheError | undefined): void {
+    if (this.state !== 'closed') this.#caller.end(error)
+  }
+
+  close(): void {
+    this.state = 'closed'
+    this.#peer.close()
+    this.#ports.changed(this)
+  }
+
+  #onOpened(stream: FrameStream): void {
+    this.state = 'open'
+    stream.send(encodeTunnelCaller(this.#caller.address))
+    this.#caller.stream.send(encodeTunnelOpen())
+    this.#caller.opened()
+    this.#ports.changed(this)
+  }
+
+  #copy(body: Uint8Array, from: FrameStream, end: 'caller' | 'target', to: FrameStream): void {
+    if (sendTunnelData(to, this.#ports.writer, tunnelDataOf(body))) return
+    from.pause()
+    this.#fullSinceMs[end] = Math.min(this.#fullSinceMs[end], this.#ports.clock.monotonicMs())
+  }
+
+  #resume(end: 'caller' | 'target', from: FrameStream | undefined): void {
+    this.#fullSinceMs[end] = Number.POSITIVE_INFINITY
+    from?.resume()
+  }
+}
