@@ -24,7 +24,7 @@ const CONNECT_TIMEOUT_MS = 1_000
 const THAWED_PING_MS = 500
 const PINGS_UNTIL_REST = 2
 /**
- * The timeout of a ping that `checkAlive` sends, about half a second into a silence. The stream then ends no sooner
+ * The timeout of a ping that `checkAlive` sends, up to half a second into a silence. The stream then ends no sooner
  * than the keepalive would end it.
  */
 const EARLY_PING_MS = KEEPALIVE_TIME_MS + KEEPALIVE_TIMEOUT_MS - 500

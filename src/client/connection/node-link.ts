@@ -286,7 +286,11 @@ export class NodeLink implements BulkHost {
       onMessages: (r) => this.#events.messages(r),
       onReady: () => {
         transfers.onReady()
-        if (lane === 'operations') this.#openNearStream()
+        if (lane !== 'operations') return
+        this.#openNearStream()
+        // The bulk stream follows at once, so that a large value does not wait for a second detection of the silence.
+        const { relayAddress } = this.operations.route
+        if (relayAddress !== undefined) this.bulk.connection?.route.turnTo(relayAddress)
       },
       onWriteAnswered: (call, slot, stream) => {
         const { near } = this.#options

@@ -29,7 +29,7 @@ interface Question {
   answered(answer: Answer): void
 }
 
-const WATCH_MS = 250
+const WATCH_MS = 200
 /** A question is forgotten after this time. A node answers within half a second, also about a node that hangs. */
 const QUESTION_MS = 2000
 

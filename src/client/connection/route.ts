@@ -56,9 +56,9 @@ export interface RouteContext {
 /** The pause between questions. It grows while the answers are negative, and while relays fail. */
 const QUESTION_PAUSE: Backoff = { firstMs: 100, maxMs: 1000 }
 /** A node does not count as down for this long after the trouble began, unless a relay says that it is silent. */
-const HOPE_MS = 2500
+const HOPE_MS = 1500
 /** An open stream is pinged once an answer has been due for this long. */
-const PING_AFTER_MS = 400
+const PING_AFTER_MS = 300
 /**
  * How long a silence must last at least before a relay is used. For an open stream, the time counts from the ping, and
  * lets TCP repeat a lost packet. For an attempt, two handshakes with the relay are added.
@@ -186,6 +186,12 @@ export class Route {
     return true
   }
 
+  /** Ends the present stream or attempt, and connects through this relay. */
+  turnTo(relayAddress: string): void {
+    this.#nextRelayAddress = relayAddress
+    this.#connection.reconnect('answers other nodes, but not this client')
+  }
+
   close(): void {
     this.#endTrouble()
     this.#return.stop()
@@ -252,13 +258,13 @@ export class Route {
     trouble.reachedSinceMs ??= answer.askedMs
     const attempt = this.#attempt
     if (attempt?.failure === undefined) {
-      if (isConfirmed && this.#hasWaitedEnough(answer)) this.#turnTo(answer.relayAddress)
+      if (isConfirmed && this.#hasWaitedEnough(answer)) this.turnTo(answer.relayAddress)
     } else if (ANSWERS_OF_NODE.includes(attempt.failure.code)) {
       trouble.setbacks++
       trouble.reachedSinceMs = undefined
     }
     // An earlier failure proves nothing, because the node may have started since.
-    else if (attempt.sinceMs >= trouble.reachedSinceMs) this.#turnTo(answer.relayAddress)
+    else if (attempt.sinceMs >= trouble.reachedSinceMs) this.turnTo(answer.relayAddress)
     else this.#connection.skipReconnectDelay()
   }
 
@@ -266,10 +272,5 @@ export class Route {
     const sinceMs = this.#pingedMs ?? this.#attempt?.sinceMs ?? askedMs
     const baseMs = this.isSilent ? PATIENCE_MS.stream : PATIENCE_MS.attempt + 2 * handshakeMs
     return askedMs - sinceMs >= baseMs + PATIENCE_ROUND_TRIPS * roundTripMs
-  }
-
-  #turnTo(relayAddress: string): void {
-    this.#nextRelayAddress = relayAddress
-    this.#connection.reconnect('answers other nodes, but not this client')
   }
 }
