@@ -58,11 +58,11 @@ export const CORE: Suite = {
 export const SUITES: readonly Suite[] = [
   {
     name: 'faults',
-    minutes: 6,
+    minutes: 8,
     files: below('test/integration', 'faults/'),
     covers: [
       ...below('src', 'adapters/grpc/ client/connection/ client/loading/ client/locks/ jobs/'),
-      ...below('src', 'consensus/ control/ membership/ replication/ server/'),
+      ...below('src', 'consensus/ control/ membership/ node/relay/ replication/ server/'),
       ...words('test/harness/cluster/ test/harness/network/ test/chaos/'),
     ],
   },

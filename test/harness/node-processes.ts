@@ -63,7 +63,11 @@ export class NodeProcesses implements AsyncDisposable {
    * @param build the folder of a built checkout
    */
   start(id: string, build: string = THIS_BUILD): ChildProcess {
-    const node = launchNode(this.configFile, id, { main: mainOf(build), stdio: this.stdio })
+    const node = launchNode(this.configFile, id, {
+      main: mainOf(build),
+      stdio: this.stdio,
+      env: this.environment(),
+    })
     this.#launched.set(id, node)
     return node.child
   }
@@ -81,6 +85,11 @@ export class NodeProcesses implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all([...this.#launched.keys()].map((id) => this.kill(id)))
     rmSync(this.folder, { recursive: true, force: true, maxRetries: 3 })
+  }
+
+  /** Returns further environment variables for the nodes. */
+  protected environment(): NodeJS.ProcessEnv {
+    return {}
   }
 
   #process(id: string): Launched {
@@ -114,7 +123,7 @@ export async function startNodeProcesses(
 }
 
 /** Waits until writes with `durability: 'all'` succeed on keys that are spread over the partitions of all nodes. */
-async function serving(addresses: readonly string[], client: ConnectOptions): Promise<void> {
+export async function serving(addresses: readonly string[], client: ConnectOptions): Promise<void> {
   const giveUpMs = performance.now() + START_MS_MAX
   for (;;) {
     try {

@@ -22,6 +22,7 @@ import { PATIENT, PATIENT_REPLICATION } from '../support/runner/patience.ts'
 import { MemoryGroup } from './memory-group.ts'
 import type { Plan } from './plan.ts'
 import { Refusals } from './refusals.ts'
+import { connectOnlyTo } from './relayed-client.ts'
 
 export interface Setting {
   /** The folder of a built checkout. */
@@ -114,9 +115,13 @@ export class LimitedCluster implements AsyncDisposable {
     return lines.filter((line) => line.includes(`"msg":"${message}"`)).map((line) => JSON.parse(line))
   }
 
-  async connect(options: ConnectOptions = {}): Promise<Cache<Uint8Array>> {
+  /** @param only the one member that the client can reach, and that therefore relays for it */
+  async connect(options: ConnectOptions = {}, only?: string): Promise<Cache<Uint8Array>> {
     this.#assertOpen()
-    const connect = await connectOf(this.build)
+    const connect =
+      only === undefined
+        ? await connectOf(this.build)
+        : connectOnlyTo(this.addressOf(only), this.addressOf('remote'))
     const cache = await connect<Uint8Array>({
       nodes: this.addresses,
       ...PATIENT,

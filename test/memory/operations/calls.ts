@@ -117,6 +117,27 @@ export const CALLS: Operations = {
     await reads
   },
 
+  async relays({ cluster, pages, target, phase }) {
+    const clients = await atOnce(40, () => cluster.connect({}, target.id))
+    await Promise.all(clients.map((cache) => pages.write(MB / 2, { cache, valueBytes: 32_000 })))
+    const listed = await cluster.launch('client list -o json').ended
+    assert(listed.stdout.includes(`"relay": "${target.id}"`), 'no client is relayed')
+    phase('slow readers')
+    const keys = pages.newest(12 * MB)
+    const reads = Promise.all(clients.map((cache) => pages.read(keys, cache)))
+    await sleep(0)
+    // Block the clients' process, so that the responses pile up in the relay.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500)
+    await reads
+    phase('large values')
+    const few = clients.slice(0, 4)
+    await Promise.all(
+      few.map((cache) => pages.write(VALUE_BYTES_MAX, { cache, valueBytes: VALUE_BYTES_MAX / 2 })),
+    )
+    await Promise.all(few.map((cache) => pages.read(pages.newest(2 * VALUE_BYTES_MAX), cache)))
+    await Promise.all(clients.map((cache) => cache.close()))
+  },
+
   async locks({ cluster, refusals }) {
     await using cache = await cluster.connect()
     for (let round = 0; round < 20; round++)

@@ -4,8 +4,9 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import { openClient } from '../../../src/client/cache-client.ts'
 import { resolveSettings } from '../../../src/client/options/client-options.ts'
+import { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import type { TestClusterOptions } from '../../../src/testing/index.ts'
+import type { TestCluster, TestClusterOptions } from '../../../src/testing/index.ts'
 import { ClusterBench } from '../../support/clusters/cluster-bench.ts'
 import { cutOff, LOST_MAJORITY, OUTAGES, timed } from '../../support/workloads/outages.ts'
 
@@ -136,11 +137,12 @@ describe('while the cluster has a majority', () => {
     for (const key of keys) expect((await timed(cluster, () => cache.get(key))).ms).toBeLessThan(10)
   })
 
-  it('a client that reaches no primary is disconnected, but can still read from a reachable follower', async () => {
+  it('a client that reaches no primary, not even through a relay, is disconnected, but can still read from a reachable follower', async () => {
     bench = await ClusterBench.start({ node: { partitionCount: 1 } })
     const { cluster } = bench
     const cache = await cluster.connect()
     await cluster.run(cache.set('k', 1, { durability: 'all' }))
+    refuseRelays(cluster)
     cutOff(cluster, ['app'], [bench.node(bench.primaryOf(0)).nodeId])
     void cache.get('k').catch(() => {})
     await cluster.waitFor(() => cache.status === 'disconnected', 15_000)
@@ -153,8 +155,9 @@ describe('while the cluster has a majority', () => {
     await cluster.waitFor(() => cache.status === 'connected')
   })
 
-  it("a client that can reach only one node keeps using that node's partitions", async () => {
+  it("a client that can reach only one node, which does not relay, keeps using that node's partitions", async () => {
     const { cluster, cache, events, keys } = await start()
+    refuseRelays(cluster)
     cutOff(cluster, ['app'], ['node-2', 'node-3'])
     for (let i = 0; i < 10; i++) {
       const ends = await cluster.run(Promise.allSettled(keys.map((key) => cache.set(key, i))))
@@ -203,3 +206,9 @@ describe('while the cluster has a majority', () => {
     expect(cache.status).toBe('connected')
   })
 })
+
+/** Makes all nodes answer that they accept no tunnels, as those of earlier releases do. */
+function refuseRelays(cluster: TestCluster): void {
+  for (const { core } of cluster.nodes)
+    core?.control.calls.serve('reach', () => Promise.reject(new CacheError('UNSUPPORTED', 'an unknown call')))
+}

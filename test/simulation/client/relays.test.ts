@@ -1,0 +1,333 @@
+/** Tests when a client turns to a relay and back, and which tunnels the nodes refuse. */
+
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
+import { ByteReader } from '../../../src/kernel/bytes.ts'
+import { CacheError } from '../../../src/kernel/errors.ts'
+import { PeerAccess } from '../../../src/membership/peer-access.ts'
+import { createTestCluster, type TestClusterOptions, type TestNode } from '../../../src/testing/index.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
+import { decodeError, encodeHello } from '../../../src/wire/handshake.ts'
+import { encodePeerHello } from '../../../src/wire/peer-frames.ts'
+import type { DialOptions } from '../../../src/wire/transport.ts'
+import { encodeLocate, encodeRelay, encodeTunnelCaller } from '../../../src/wire/tunnel.ts'
+import { primaryOf } from '../../harness/primary-of.ts'
+
+const KEYS = Array.from({ length: 24 }, (_, i) => `k${i}`)
+const LARGE = Buffer.from(Array.from({ length: 1_500_000 }, (_, i) => (i * i) % 251))
+const TOKENS: TestClusterOptions = {
+  authenticator: {
+    identify(_remote, token) {
+      if (token !== 'right') throw new CacheError('UNAUTHENTICATED', 'the token is wrong')
+      return { name: 'shop', roles: ['admin'], proof: 'token' }
+    },
+  },
+}
+
+async function start(options: TestClusterOptions = {}, client: ConnectOptions = {}) {
+  const cluster = await createTestCluster(options)
+  onTestFinished(() => cluster.close())
+  const cache = await cluster.connect({ compression: false, ...client })
+  const [first, target, third] = cluster.nodes as [TestNode, TestNode, TestNode]
+  const frames: number[] = []
+  cluster.network.hold(({ type }) => frames.push(type) < 0)
+  let rounds = 0
+  return {
+    cluster,
+    cache,
+    first,
+    target,
+    third,
+    key: KEYS.find((key) => primaryOf(cache, key) === target.nodeId) as string,
+    sent: (type: number) => frames.filter((one) => one === type).length,
+    relays: (node = target) => node.core?.clients().map(({ relay }) => relay),
+    cut(node = target, host = 'app') {
+      cluster.network.cut(host, node.nodeId)
+      cluster.network.cut(node.nodeId, host)
+    },
+    /** Increments all keys ten times a second. No call may fail, or count twice. */
+    async count(ms: number) {
+      for (const endMs = cluster.time.monotonicMs() + ms; cluster.time.monotonicMs() < endMs; ) {
+        const counts = await cluster.run(Promise.all(KEYS.map((key) => cache.increment(`n:${key}`))))
+        expect(new Set(counts)).toEqual(new Set([++rounds]))
+        await cluster.time.advance(100)
+      }
+    },
+    /** Opens a stream from the machine `stranger`, sends the frames, and returns how the node has answered. */
+    async knock(address: string, dial: DialOptions, ...messages: Uint8Array[]) {
+      const answers: (number | string)[] = []
+      const stream = cluster.network.dialer(cluster.clientHost('stranger')).open(address, dial, {
+        frame: (body) =>
+          answers.push(
+            body[0] === FrameType.error ? decodeError(new ByteReader(body, 1)).message : (body[0] ?? 0),
+          ),
+        drained: () => {},
+        closed: (error) => error && answers.push(error.message),
+      })
+      for (const message of messages) stream.send(message)
+      await cluster.time.advance(1000)
+      return answers
+    },
+    request: (more: object = {}) =>
+      encodeRelay({
+        clusterId: first.core?.status().clusterId ?? '',
+        nodeId: target.nodeId,
+        token: 'right',
+        ...more,
+      }),
+  }
+}
+
+function hello(token: string): Uint8Array {
+  const client = { clusterId: '', clientName: 'raw', timeoutMs: 1000, token }
+  return encodeHello({
+    versionMin: 1,
+    versionMax: 11,
+    lane: 'operations',
+    session: 'ab'.repeat(8),
+    streamNumber: 1,
+    ...client,
+  })
+}
+
+function peerHello(lane: 'relay' | 'control', nodeId: string, incarnation: string): Uint8Array {
+  const sender = {
+    clusterName: 'test',
+    clusterId: '',
+    nodeId,
+    incarnation,
+    diskId: '',
+    address: '10.0.0.9:1',
+  }
+  return encodePeerHello({
+    versionMin: 1,
+    versionMax: 11,
+    ...sender,
+    targetNodeId: '',
+    targetIncarnation: '',
+    streamNumber: 1,
+    lane,
+  })
+}
+
+describe('a client that cannot reach a healthy node', () => {
+  it.for([
+    ['app', 'node-2'],
+    ['node-2', 'app'],
+  ] as const)(
+    'goes through a relay while frames from %s to %s are lost, and returns afterwards',
+    async ([from, to]) => {
+      const { cluster, count, relays } = await start()
+      await count(300)
+      cluster.network.cut(from, to)
+      await count(3000)
+      expect(relays()).toEqual([expect.stringMatching(/^node-[13]$/)])
+      cluster.network.healAll()
+      await count(10_000)
+      expect(relays()).toEqual([''])
+      expect(cluster.nodes.map(({ core }) => core?.status().sessions)).toEqual([1, 1, 1])
+    },
+  )
+
+  it('reads and writes large values within the default timeout', async () => {
+    const { cluster, cache, key, cut } = await start({ network: { slowShare: 0 } })
+    await cluster.run(cache.set(key, LARGE))
+    cut()
+    expect(await cluster.run(cache.get(key))).toEqual(LARGE)
+    await cluster.run(cache.set(key, LARGE))
+  })
+
+  it('turns to another relay if its relay is cut off, too', async () => {
+    const { cluster, count, cut, relays, first, third } = await start()
+    cut()
+    await count(2000)
+    const [relay, other] = relays()?.[0] === first.nodeId ? [first, third] : [third, first]
+    cut(relay)
+    await count(4000)
+    await cluster.time.advance(1000)
+    expect([relays(), relays(relay)]).toEqual([[other.nodeId], [other.nodeId]])
+  })
+
+  it('keeps its lock, receives messages, and has its near cache invalidated', async () => {
+    const { cluster, cache, key, cut, count } = await start({}, { nearCache: { mode: 'invalidate' } })
+    const other = await cluster.connect({}, 'other')
+    const received: unknown[] = []
+    await cluster.run(
+      Promise.all(KEYS.map((one) => cache.subscribe(one, (text) => void received.push(text)))),
+    )
+    for (const one of KEYS) void cache.withLock(one, () => new Promise(() => {}), { ttl: '5s' })
+    await cluster.time.advance(500)
+    cut()
+    await count(12_000)
+    await cluster.run(cache.set(key, 'old').then(() => cache.get(key)))
+    await cluster.run(Promise.all([other.set(key, 'new'), ...KEYS.map((one) => other.publish(one, one))]))
+    await cluster.time.advance(500)
+    expect(await cluster.run(cache.get(key))).toBe('new')
+    expect(new Set(received)).toEqual(new Set(KEYS))
+    expect(await cluster.run(Promise.all(KEYS.map((one) => other.tryLock(one))))).toEqual(
+      KEYS.map(() => undefined),
+    )
+  })
+
+  it('warns once after a minute, names the address, and shows in the metrics', async () => {
+    const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
+    onTestFinished(() => warn.mockRestore())
+    const { cluster, count, cut, target } = await start()
+    const total = (name: string) =>
+      cluster.nodes.reduce(
+        (sum, { core }) => sum + (core?.metrics().find((one) => one.name === name)?.samples[0]?.value ?? 0),
+        0,
+      )
+    cut()
+    await count(2000)
+    await cluster.time.advance(55_000)
+    expect(warn).not.toHaveBeenCalled()
+    await cluster.time.advance(45_000)
+    expect(warn.mock.calls).toEqual([
+      [expect.stringContaining(`node-2 at ${target.address}`), 'CacheWarning'],
+    ])
+    expect([total('ringcache_relayed_clients'), total('ringcache_relay_tunnels')]).toEqual([1, 1])
+  })
+})
+
+describe('a node that is only slow', () => {
+  it.for([200, 450, 700, 900])(
+    'gets no tunnel while its event loop stalls for %i ms at a time',
+    async (stallMs) => {
+      const { cluster, cache, target, key, sent } = await start({}, { timeout: '30s' })
+      const calls = []
+      for (let i = 0; i < 12; i++) {
+        target.host.pause()
+        calls.push(cache.get(key))
+        if (i % 4 === 1) cluster.network.reset('app', target.nodeId)
+        await cluster.time.advance(stallMs)
+        target.host.resume()
+        await cluster.time.advance(3)
+      }
+      await cluster.run(Promise.all(calls))
+      expect(sent(FrameType.relay)).toBe(0)
+    },
+  )
+
+  it('gets no tunnel while requests wait in its queue', async () => {
+    const { cluster, cache, target, key, sent } = await start({}, { timeout: '30s' })
+    const release = cluster.network.hold(({ to, type }) => to === target.nodeId && type === FrameType.request)
+    const call = cache.get(key)
+    await cluster.time.advance(4000)
+    release()
+    await cluster.run(call)
+    expect([sent(FrameType.relay), sent(FrameType.locate)]).toEqual([0, 0])
+  })
+
+  it('gets no tunnel from a client that it refuses at its limit of streams', async () => {
+    const eachNode = (nodeId: string) => (nodeId === 'node-2' ? { sessionsMax: 1 } : {})
+    const { cluster, sent } = await start({ eachNode })
+    await cluster.connect()
+    await cluster.time.advance(5000)
+    expect(sent(FrameType.locate)).toBeGreaterThan(0)
+    expect(sent(FrameType.relay)).toBe(0)
+  })
+})
+
+describe('a relay', () => {
+  it('serves only authenticated callers, and leads only to members of its own cluster', async () => {
+    const { first, knock, request } = await start(TOKENS, { auth: { token: 'right' } })
+    const ask = (more: object) => knock(first.address, { service: 'cache' }, request(more))
+    expect(await ask({})).toEqual([FrameType.tunnelOpen])
+    expect(await ask({ token: 'wrong' })).toEqual(['the token is wrong'])
+    for (const more of [{ nodeId: '10.0.0.2:7401' }, { nodeId: 'node-9' }, { clusterId: 'f'.repeat(32) }])
+      expect(await ask(more)).toEqual(['node-1 relays only to running members of its own cluster'])
+  })
+
+  it('asks no other node on behalf of a caller that has not authenticated', async () => {
+    const { first, knock, sent } = await start(TOKENS, { auth: { token: 'right' } })
+    const locate = encodeLocate({
+      question: 1,
+      clusterId: first.core?.status().clusterId ?? '',
+      nodeId: 'node-2',
+    })
+    const calls = sent(FrameType.call)
+    expect(await knock(first.address, { service: 'cache' }, locate)).toEqual([FrameType.located])
+    expect(sent(FrameType.call)).toBe(calls)
+  })
+
+  it('counts tunnels towards its limit of streams', async () => {
+    const { first, knock, request } = await start({ node: { sessionsMax: 3 } })
+    const answers = []
+    for (let i = 0; i < 3; i++) answers.push(...(await knock(first.address, { service: 'cache' }, request())))
+    expect(answers).toEqual([
+      FrameType.tunnelOpen,
+      FrameType.tunnelOpen,
+      expect.stringMatching(/limits.streams/),
+    ])
+  })
+
+  it('serves other clients while some do not read, and ends the stalled tunnels beyond its share of memory', async () => {
+    const { cluster, cache, first, third, key, cut, count } = await start({
+      node: { memoryLimitBytes: 32 * 1024 * 1024 },
+    })
+    const tunnels = () =>
+      first.core?.metrics().find(({ name }) => name === 'ringcache_relay_tunnels')?.samples[0]?.value
+    await cluster.run(cache.set(key, LARGE.subarray(0, 900_000)))
+    for (const host of ['app', 'frozen']) for (const node of [undefined, third]) cut(node, host)
+    await count(2000)
+    const frozen = []
+    for (let i = 0; i < 5; i++)
+      frozen.push(await cluster.connect({ nodes: [first.address], timeout: '30s' }, 'frozen'))
+    await cluster.time.advance(2000)
+    const before = tunnels() ?? 0
+    for (const one of frozen) void one.get(key).catch(() => {})
+    await cluster.time.advance(0)
+    cluster.clientHost('frozen').pause()
+    await count(3000)
+    // A node of this size keeps two stalled tunnels.
+    expect(tunnels()).toBe(before - 3)
+  })
+})
+
+describe('the target of a tunnel', () => {
+  it("checks the caller's own token, and knows the caller's address", async () => {
+    const { first, target, knock, request } = await start(TOKENS, { auth: { token: 'right' } })
+    const dial = { service: 'cache', relay: { address: first.address, request: request() } } as const
+    expect(await knock(target.address, dial, hello('wrong'))).toEqual(['the token is wrong'])
+    expect(await knock(target.address, dial, hello('right'))).toEqual([FrameType.welcome])
+    expect(target.core?.clients()).toContainEqual(
+      expect.objectContaining({ address: 'stranger', relay: 'node-1' }),
+    )
+  })
+
+  it('refuses streams between nodes and further tunnels inside the tunnel', async () => {
+    const { first, target, knock, request } = await start()
+    const relay = { address: first.address, request: request() }
+    const asNode = peerHello('control', 'node-3', 'c'.repeat(16))
+    expect(await knock(target.address, { service: 'cluster', relay }, asNode)).toEqual([
+      'a tunnel carries no streams between nodes',
+    ])
+    expect(await knock(target.address, { service: 'cache', relay }, request({ nodeId: 'node-3' }))).toEqual([
+      'a tunnel cannot be opened inside a tunnel',
+    ])
+  })
+
+  it("believes a caller's address only from a member that proves the cluster secret", async () => {
+    const secured = await start({ access: () => new PeerAccess({ secrets: ['s'.repeat(32)] }) })
+    const stated = encodeTunnelCaller('10.9.9.9:1')
+    const asMember = peerHello('relay', 'node-1', secured.first.core?.incarnation ?? '')
+    expect(await secured.knock(secured.target.address, { service: 'cluster' }, asMember, stated)).toEqual([
+      expect.stringMatching(/prove the cluster secret/),
+    ])
+    secured.cut()
+    await secured.count(2000)
+    const { target, knock } = await start()
+    expect(
+      await knock(
+        target.address,
+        { service: 'cluster' },
+        peerHello('relay', 'node-1', 'f'.repeat(16)),
+        stated,
+      ),
+    ).toEqual(['node-2 accepts tunnels only from members of its cluster'])
+    expect(await knock(target.address, { service: 'cache' }, stated)).toEqual([
+      expect.stringMatching(/not HELLO/),
+    ])
+  })
+})
