@@ -24,6 +24,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   peers: () => import('./peers.ts'),
   proxy: () => import('./proxy.ts'),
   rebalance: () => import('./rebalance.ts'),
+  relay: () => import('./relay.ts'),
   restart: () => import('./restart.ts'),
   scale: () => import('./scale.ts'),
   shop: () => import('./shop.ts'),
