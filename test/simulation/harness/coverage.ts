@@ -74,6 +74,22 @@ export interface Coverage {
   grouped: number
   /** The number of calls that succeeded while some nodes remained unavailable. */
   partlyHealed: number
+  /**
+   * How often a node gave up its IP address. `staleAnswers` counts the connections that a DNS cache led to a former
+   * address.
+   */
+  moves: number
+  staleAnswers: number
+  /** The number of cuts between one client and some nodes (see `ClientCuts`). */
+  clientCuts: number
+  /** The number of clients that knew only a forwarded port or a load balancer. */
+  confined: number
+  /**
+   * How often a client began to reach a node through a relay. `returned` counts how often it then went back to its own
+   * connection.
+   */
+  relayed: number
+  returned: number
   checks: number
   events: number
   virtualMs: number
@@ -130,6 +146,12 @@ export function noCoverage(): Coverage {
     movedGroups: 0,
     grouped: 0,
     partlyHealed: 0,
+    moves: 0,
+    staleAnswers: 0,
+    clientCuts: 0,
+    confined: 0,
+    relayed: 0,
+    returned: 0,
     checks: 0,
     events: 0,
     virtualMs: 0,
@@ -140,6 +162,15 @@ export function noCoverage(): Coverage {
 export function addCoverage(sum: Coverage, more: Coverage): void {
   for (const name of Object.keys(sum) as Counter[]) sum[name] += more[name]
 }
+
+/** The situations around unreachable nodes, which batches of planned operations must cover too. */
+export const NEEDED_FOR_RELAYS: readonly Counter[] = [
+  'staleAnswers',
+  'clientCuts',
+  'confined',
+  'relayed',
+  'returned',
+]
 
 const NEEDED: readonly Counter[] = [
   'takeovers',
@@ -171,6 +202,7 @@ const NEEDED: readonly Counter[] = [
   'grouped',
   'forced',
   'partlyHealed',
+  ...NEEDED_FOR_RELAYS,
 ]
 
 /** Returns the counters of the situations that a batch of runs must cover, but that never occurred. */

@@ -19,6 +19,8 @@ const OUTSIDE = /^(Simulated\w+|VirtualTime|HostTask|End|Engine|CheckedStore)$/
 const IDS = /\bnode-\d+|(?<!register\/change\/)\b[0-9a-f]{16,32}\b/g
 const STREAMS = 'ClientSessions.#sessions'
 const BY_CLIENT_HOST = 'Shares.#byCaller'
+/** The tables of the relay. The search must reach them, although they need no rule of their own. */
+const OF_RELAY = ['Relay.#tunnels', 'Relay.#opening', 'ReachChecks.#checks']
 const BY_NODE_INDEX = [
   'LogShipping.#peers',
   'LargeValueSender.#queues',
@@ -46,7 +48,7 @@ const REMEMBERING = [
 
 export function departed({ topology }: DataPlane, core: NodeCore): string[] {
   const { tables, fields } = reachableTables(core, (object) => OUTSIDE.test(object.constructor?.name))
-  const missing = [STREAMS, BY_CLIENT_HOST, ...BY_NODE_INDEX].filter(
+  const missing = [STREAMS, BY_CLIENT_HOST, ...OF_RELAY, ...BY_NODE_INDEX].filter(
     (name) => !tables.some((table) => table.name === name),
   )
   const streams = tables.flatMap(({ name, keys }) => (name === STREAMS ? keys : []))

@@ -3,6 +3,7 @@
  *
  * - Each memory counter equals what the node really stores, which is recomputed from entries, records and tables.
  * - Nothing is pending, and only entries and the backlog refer to large values.
+ * - Each tunnel of a relay carries the stream of a client.
  * - No table refers to a client, session or node that no longer exists (departed.ts).
  *
  * Uploads must be gone long before the node's own timeout for stalled uploads, because that timeout would hide a leak.
@@ -40,7 +41,7 @@ export async function memoryAtRest(cluster: TestCluster): Promise<string[]> {
   const early = await remaining(cluster, TRANSFERS_MS_MAX, [uploads])
   early.push(...problemsOf(cluster, [accounts]))
   if (early.length > 0) return early
-  const late = await remaining(cluster, OUTCOMES_MS_MAX, [pending])
+  const late = await remaining(cluster, OUTCOMES_MS_MAX, [pending, (_, core) => tunnels(core, cluster)])
   // Search only one random node for references to former clients and nodes, because the search is slow.
   const drawnIndex = cluster.random.uint32() % cluster.nodes.length
   const drawn = { nodes: cluster.nodes.slice(drawnIndex, drawnIndex + 1) }
@@ -90,6 +91,16 @@ function pending(plane: DataPlane, core: NodeCore): string[] {
     }),
     ...(replicator.fillLeases.isEmpty ? [] : ['holds fill leases or passed values']),
   ]
+}
+
+/** Checks that a relay has exactly one tunnel for each client stream that other nodes receive through that relay. */
+function tunnels(relay: NodeCore, { nodes }: TestCluster): string[] {
+  const family = relay.metrics().find(({ name }) => name === 'ringcache_relay_tunnels')
+  const count = family?.samples[0]?.value
+  const streams = nodes
+    .flatMap(({ core }) => (core === undefined || core === relay ? [] : core.clients()))
+    .filter((stream) => stream.relay === relay.options.nodeId)
+  return count === streams.length ? [] : [`holds ${count} tunnels for ${streams.length} relayed streams`]
 }
 
 /**

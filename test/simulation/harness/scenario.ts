@@ -111,6 +111,8 @@ export interface Scenario {
   readonly removedNode: NodeEnd | undefined
   /** Whether the clients are idle before the faults, until the nodes have forgotten their sessions. */
   readonly beginsIdle: boolean
+  /** Whether some hosts cannot reach healthy nodes, because of DNS caches, long cuts or a single known address. */
+  readonly hasPathFaults: boolean
 }
 
 /** Generates a random scenario. The same seed and limits always give the same scenario. */
@@ -167,7 +169,19 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
     removedNode: (['crash', 'stop', 'power loss', undefined] as const)[between(0, 3)],
     beginsIdle: seed % 8 === 6,
   }
-  return { ...drawn, ...past, readers, coherent, messengers, primitives, lockers, watchers, ...more }
+  const hasPathFaults = chance(0.6)
+  return {
+    ...drawn,
+    ...past,
+    hasPathFaults,
+    readers,
+    coherent,
+    messengers,
+    primitives,
+    lockers,
+    watchers,
+    ...more,
+  }
 }
 
 /**
@@ -192,6 +206,7 @@ export const PLAIN: Partial<Scenario> = {
   earlierWrites: 0,
   removedNode: undefined,
   beginsIdle: false,
+  hasPathFaults: false,
 }
 
 export interface RunOptions {

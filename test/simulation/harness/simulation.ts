@@ -5,6 +5,7 @@
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
+import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { type HistoryOperation, HistoryRecorder } from '../../../src/testing/history.ts'
 import { checkLinearizability, describeViolation } from '../../../src/testing/linearizability.ts'
@@ -33,6 +34,7 @@ import { addRemovedNode, ageClient, checkRest, LONG_IDLE_MS } from './old-age.ts
 import { OVERLAPPING, overlappingClient } from './overlapping-client.ts'
 import { before, partitionOfKey } from './partition-history.ts'
 import { PARTLY_HEALED_MS_MAX, PartlyHealed, PROBER } from './partly-healed.ts'
+import { PathFaults } from './path-faults.ts'
 import { PrimitivesApplication } from './primitives-application.ts'
 import { GROUPED, misplaced, Regrouping } from './regrouping.ts'
 import { RunLog } from './run-log.ts'
@@ -98,6 +100,7 @@ class Run {
   readonly #keys: KeySpace
   readonly #data: WholeData
   readonly #slowness: Slowness
+  readonly #paths: PathFaults | undefined
   readonly #clientHosts = new Set<SimulatedHost>()
   readonly #errors = new Map<string, number>()
   readonly #loaders: LoadingApplication[] = []
@@ -166,6 +169,9 @@ class Run {
       return clientHost(name)
     }
     this.#slowness = new Slowness(this.#cluster, new SeededRandom(scenario.seed ^ 0x51_0e55), this.#log)
+    const parts = { cluster: this.#cluster, seed: scenario.seed, coverage: this.#coverage, log: this.#log }
+    const isHeld = (): boolean => this.#lostMajority?.isStriking === true
+    this.#paths = scenario.hasPathFaults ? new PathFaults({ ...parts, isHeld }) : undefined
   }
 
   async run(): Promise<SimulationReport> {
@@ -185,6 +191,7 @@ class Run {
         this.#locks.check(this.#areLocksDoubtful)
       }
       const faults = await this.#operate()
+      await this.#paths?.settle()
       await this.#heal()
       if (this.#scenario.healsPartly && this.#log.violations.length === 0) await this.#healPartly(faults)
       if (this.#log.violations.length === 0)
@@ -223,22 +230,23 @@ class Run {
     const overlapping = this.#scenario.overlaps
       ? [await overlappingClient(this.#cluster, this.#scenario, witnesses)]
       : []
+    const hosts = [
+      ...applications.map((_, i) => `client-${i}`),
+      ...loading.map((_, i) => `loader-${i}`),
+      ...messaging.map((_, i) => `messenger-${i}`),
+      ...locking.map((_, i) => `locker-${i}`),
+      ...near.map((_, i) => `near-${i}`),
+      ...coherent.map((_, i) => `coherent-${i}`),
+      ...primitives.map((_, i) => `primitives-${i}`),
+      ...watching.map((_, i) => `watcher-${i}`),
+      ...overlapping.map(() => OVERLAPPING),
+    ]
     const faults = new Faults({
       cluster: this.#cluster,
       random: new SeededRandom(this.#random.uint32()),
       watch: this.#watch,
       coverage: this.#coverage,
-      clients: [
-        ...applications.map((_, i) => `client-${i}`),
-        ...loading.map((_, i) => `loader-${i}`),
-        ...messaging.map((_, i) => `messenger-${i}`),
-        ...locking.map((_, i) => `locker-${i}`),
-        ...near.map((_, i) => `near-${i}`),
-        ...coherent.map((_, i) => `coherent-${i}`),
-        ...primitives.map((_, i) => `primitives-${i}`),
-        ...watching.map((_, i) => `watcher-${i}`),
-        ...overlapping.map(() => OVERLAPPING),
-      ],
+      clients: hosts,
       everyMs: faultEveryMs,
       diskSlowness: () => this.#slowness.diskSlowness,
       say: (line) => this.#log.say(line),
@@ -254,6 +262,7 @@ class Run {
     this.#slowness.begin(this.#scenario.speeds, SLOW_MS_MAX)
     faults.start()
     faults.superviseNodes()
+    this.#paths?.start(hosts)
     const runMs = RUN_MS_MAX + (disaster === undefined ? 0 : RECOVERY_MS_MAX)
     const untilMs = this.#cluster.time.monotonicMs() + runMs
     const enough = (): boolean =>
@@ -279,6 +288,7 @@ class Run {
     if (disaster !== undefined) work.push(disaster.run(faults))
     await this.#cluster.run(Promise.all(work), runMs + 20_000)
     this.#slowness.end()
+    this.#paths?.end()
     faults.end()
     this.#log.say('FAULTS ARE OVER')
     for (const { loads, changes } of loading) {
@@ -339,10 +349,15 @@ class Run {
     for (const problem of await cluster.run(this.#data.check(), FILL_MS_MAX)) this.#log.violation(problem)
   }
 
+  #connect(name: string, options: ConnectOptions = {}): Promise<Cache> {
+    const patience = { timeout: this.#scenario.timeoutMs, connectTimeout: 20_000 }
+    return this.#cluster.connect({ ...patience, ...this.#paths?.optionsOf(name), ...options }, name)
+  }
+
   async #application(process: number): Promise<Application> {
     const { timeoutMs, thinkMaxMs } = this.#scenario
     const name = `client-${process}`
-    const cache = await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, name)
+    const cache = await this.#connect(name)
     ageClient(cache, this.#scenario.earlierWrites)
     return new Application({
       process,
@@ -414,8 +429,7 @@ class Run {
   async #loading(name: string): Promise<LoadingApplication> {
     const { timeoutMs, thinkMaxMs, partitions } = this.#scenario
     const { nodes } = this.#cluster
-    const region = LOADED
-    const cache = await this.#cluster.connect({ region, timeout: timeoutMs, connectTimeout: 20_000 }, name)
+    const cache = await this.#connect(name, { region: LOADED })
     return new LoadingApplication({
       name,
       cache,
@@ -436,7 +450,7 @@ class Run {
   }
 
   async #nearReader(name: string): Promise<NearReader> {
-    const { timeoutMs, partitions } = this.#scenario
+    const { partitions } = this.#scenario
     const random = new SeededRandom(this.#random.uint32())
     const host = this.#cluster.clientHost(name)
     host.setClockRate(0.95 + uniform(random) * 0.1)
@@ -444,10 +458,7 @@ class Run {
     const dice = uniform(random)
     const mode = dice < 0.3 ? 'update' : 'invalidate'
     const nearCache = { maxStaleness, mode, keys: dice > 0.75 ? 'hot' : 'all' } as const
-    const cache = await this.#cluster.connect(
-      { region: LOADED, timeout: timeoutMs, connectTimeout: 20_000, nearCache },
-      name,
-    )
+    const cache = await this.#connect(name, { region: LOADED, nearCache })
     return new NearReader({
       name,
       cache,
@@ -466,20 +477,15 @@ class Run {
 
   /** Creates an application for the coherent region. Every second such application has a near cache. */
   async #coherent(process: number): Promise<CoherentApplication> {
-    const { timeoutMs, thinkMaxMs } = this.#scenario
+    const { thinkMaxMs } = this.#scenario
     const name = `coherent-${process}`
     const random = new SeededRandom(this.#random.uint32())
     const host = this.#cluster.clientHost(name)
     host.setClockRate(0.95 + uniform(random) * 0.1)
-    const cache = await this.#cluster.connect(
-      {
-        region: COHERENT,
-        timeout: timeoutMs,
-        connectTimeout: 20_000,
-        nearCache: process % 2 === 0 && { mode: process % 4 === 0 ? 'update' : 'invalidate' },
-      },
-      name,
-    )
+    const cache = await this.#connect(name, {
+      region: COHERENT,
+      nearCache: process % 2 === 0 && { mode: process % 4 === 0 ? 'update' : 'invalidate' },
+    })
     return new CoherentApplication({
       process,
       cache,
@@ -493,9 +499,9 @@ class Run {
   }
 
   async #primitives(process: number): Promise<PrimitivesApplication> {
-    const { timeoutMs, thinkMaxMs, clients } = this.#scenario
+    const { thinkMaxMs, clients } = this.#scenario
     const name = `primitives-${process}`
-    const cache = await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, name)
+    const cache = await this.#connect(name)
     return new PrimitivesApplication({
       // Skip the process number `clients`, which belongs to the application that reads every key at the end.
       process: clients + 1 + process,
@@ -524,7 +530,7 @@ class Run {
   async #messaging(name: string): Promise<MessagingApplication> {
     const { timeoutMs, thinkMaxMs } = this.#scenario
     const { nodes } = this.#cluster
-    const cache = await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, name)
+    const cache = await this.#connect(name)
     return new MessagingApplication({
       name,
       cache,
@@ -540,13 +546,13 @@ class Run {
   }
 
   async #locking(name: string): Promise<LockingApplication> {
-    const { timeoutMs, thinkMaxMs } = this.#scenario
+    const { thinkMaxMs } = this.#scenario
     const random = new SeededRandom(this.#random.uint32())
     const host = this.#cluster.clientHost(name)
     host.setClockRate(0.95 + uniform(random) * 0.1)
     return new LockingApplication({
       name,
-      cache: await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, name),
+      cache: await this.#connect(name),
       host,
       random,
       witness: this.#locks,
@@ -558,11 +564,11 @@ class Run {
   }
 
   async #watching(i: number): Promise<WatchingApplication> {
-    const { timeoutMs, thinkMaxMs, seed } = this.#scenario
+    const { thinkMaxMs, seed } = this.#scenario
     const name = `watcher-${i}`
     return new WatchingApplication({
       name,
-      cache: await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, name),
+      cache: await this.#connect(name),
       host: this.#cluster.clientHost(name),
       // Watchers have a separate random generator, so that a seed produces the same faults with and without them.
       random: new SeededRandom(seed ^ (0x3a7c_11e5 + i)),

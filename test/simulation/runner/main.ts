@@ -8,7 +8,13 @@ import { writeFileSync } from 'node:fs'
 import { scriptArguments } from '../../../scripts/script-arguments.ts'
 import { RULES, type Rule } from '../../../src/kernel/rule-switch.ts'
 import { historyLine } from '../../../src/testing/history.ts'
-import { addCoverage, type Coverage, missingCoverage, noCoverage } from '../harness/coverage.ts'
+import {
+  addCoverage,
+  type Coverage,
+  missingCoverage,
+  NEEDED_FOR_RELAYS,
+  noCoverage,
+} from '../harness/coverage.ts'
 import { ANY_SIZE, type ScenarioLimits } from '../harness/scenario.ts'
 import { schedulesOf } from '../rules/schedules.ts'
 import { missingEvents } from '../sites/simulation.ts'
@@ -174,7 +180,10 @@ async function runSeeds(first: number, count: number): Promise<boolean> {
     stores: [],
     sites: missingEvents(errors),
     steady: [],
-    planned: OPERATIONS.filter((name) => !errors.has(name)),
+    planned: [
+      ...OPERATIONS.filter((name) => !errors.has(name)),
+      ...NEEDED_FOR_RELAYS.filter((name) => sum[name] === 0),
+    ],
   }
   const missing = count >= BATCH_MIN ? neverMet[kind] : []
   console.log(coverageLine(sum))

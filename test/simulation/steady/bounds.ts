@@ -4,7 +4,14 @@
  * keeps growing eventually exceeds every bound.
  */
 
-import { BUSY_TAG, type Call, type LongCall, roundTripMs, type Workload } from './workload.ts'
+import {
+  BUSY_TAG,
+  type Call,
+  type LongCall,
+  type OperationName,
+  roundTripMs,
+  type Workload,
+} from './workload.ts'
 
 /**
  * The allowance for timers that do not scale with network latency, such as the 4 ms by which a primary may delay
@@ -85,6 +92,24 @@ const PAUSE_ROUND_TRIPS = 12
  */
 const PAUSE_VOTER_WRITES = 6
 
+/** How long an open stream may stay silent before its client looks for a relay. A new connection gets less time. */
+const SILENCE_MS = 1000
+/**
+ * The round trips of a switch to a relay. The client's patience grows with the round trip. It then asks for the target,
+ * opens the tunnel, greets the target and repeats its calls.
+ */
+const SWITCH_ROUND_TRIPS = 30
+/** How long a client waits for a silent node before it asks the next node to be its relay. */
+const SILENT_CANDIDATE_MS = 250
+/** The switches that one call may meet: one to a relay, and another if that relay stops or is cut off. */
+const SWITCHES_MAX = 2
+/** The operations in which a node may join. */
+const ADDS_NODE: readonly OperationName[] = ['join', 'drain', 'decommission']
+/** How long a client holds back its calls while it returns from a relay to its own connection. */
+const RETURN_MS = 150
+/** The round trips of a return: the calls under way end, the client greets the node, and it sends the held calls. */
+const RETURN_ROUND_TRIPS = 4
+
 /**
  * The most extra loads that one write or invalidation can cause. It may cancel a load in progress, and may also remove
  * or expire the value of the next load.
@@ -162,4 +187,24 @@ export function plannedMarginMs(workload: Workload): number {
   const { plan } = workload
   if (plan === undefined) return 0
   return PAUSE_TIMERS_MS + PAUSE_ROUND_TRIPS * roundTripMs(workload) + PAUSE_VOTER_WRITES * plan.voterWriteMs
+}
+
+/**
+ * Returns the extra time that a call may wait while a client switches to a relay or returns from it. Calls of other
+ * clients get the same time, because they may wait for that client's lock, load or near cache.
+ */
+export function relayMarginMs(workload: Workload): number {
+  const { plan } = workload
+  if (plan?.obstacles === undefined) return 0
+  const tripMs = roundTripMs(workload)
+  // All nodes except the target and the relay may be silent.
+  const silentNodes = plan.nodes + plan.operations.filter((name) => ADDS_NODE.includes(name)).length - 2
+  const switchesMs = SWITCHES_MAX * (SILENCE_MS + SWITCH_ROUND_TRIPS * tripMs)
+  return switchesMs + silentNodes * SILENT_CANDIDATE_MS + RETURN_MS + RETURN_ROUND_TRIPS * tripMs
+}
+
+/** Returns the workload with the latency of relayed calls, which make one more hop between nodes. */
+export function withRelayHop(workload: Workload): Workload {
+  if (workload.plan?.obstacles === undefined) return workload
+  return { ...workload, clientPingMs: workload.clientPingMs + workload.peerPingMs }
 }

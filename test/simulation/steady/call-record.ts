@@ -12,6 +12,8 @@ export interface CallLimits {
    * names one of these keys.
    */
   readonly overloadedKeys: readonly string[]
+  /** Whether a call may end with OUTCOME_UNKNOWN within its bound, because its connection may break. */
+  readonly mayBeUnconfirmed?: boolean
 }
 
 /** Matches advice that an error must not give when the nodes are healthy and only a key is busy. */
@@ -22,6 +24,8 @@ export class CallRecord {
   count = 0
   /** The number of calls that failed with an error that is allowed in an overloaded run. */
   refused = 0
+  /** The number of calls that were allowed to end with an unknown outcome. */
+  unconfirmed = 0
   readonly #limits: CallLimits
   #ended = 0
   #slow = 0
@@ -53,6 +57,11 @@ export class CallRecord {
   }
 
   fail(key: string, tookMs: number, error: unknown): void {
+    if (this.#limits.mayBeUnconfirmed && error instanceof CacheError && error.code === 'OUTCOME_UNKNOWN') {
+      this.unconfirmed++
+      this.succeed(key, tookMs)
+      return
+    }
     this.#ended++
     const message = error instanceof Error ? error.message : String(error)
     if (this.#limits.overloadedKeys.some((busy) => message.includes(busy)) && !BLAMES_CLUSTER.test(message)) {

@@ -221,7 +221,7 @@ export const CLIENT_CALLS: Readonly<Record<DrawnMethod, readonly ClientCall[]>> 
   ],
   flush: [call('flush', { ...SEARCH, steps: 'flush', store: 'needed' }, (c) => c.cache.flush())],
 
-  publish: [call('publish', REQUEST, (c) => c.cache.publish(c.key, 'changed'))],
+  publish: [call('publish', { ...REQUEST, isSentOnce: true }, (c) => c.cache.publish(c.key, 'changed'))],
   subscribe: [
     call('subscribe', SESSION, async (c) => (await c.cache.subscribe(c.key, () => {})).close()),
     call('subscribe(pattern)', SESSION, async (c) =>

@@ -87,10 +87,11 @@ export function slowDownDisks({ disk, snapshotDisk }: TestNode, plan: Plan): voi
   if (snapshotDisk !== undefined) snapshotDisk.slowness = plan.slowWriteMs / DISK_WRITE_MS
 }
 
-export async function startClient(parts: CallerParts, host: string): Promise<Caller> {
+/** @param nodes the addresses that the client is given, by default those of all nodes */
+export async function startClient(parts: CallerParts, host: string, nodes?: string[]): Promise<Caller> {
   const { cluster, workload, database, value } = parts
   addClientLatency(parts, host)
-  const client = await cluster.connect(connectOptions(workload), host)
+  const client = await cluster.connect({ ...connectOptions(workload), ...(nodes && { nodes }) }, host)
   const version = uses(workload, 'removeOldVersions') ? ({ version: 'v1' } as const) : {}
   const stored = workload.store && { store: database.store, ttl: '1h', flushInterval: FLUSH_INTERVAL_MS }
   // The cast is safe: every region has the methods of `StoredCache` at run time, although its type declares them only

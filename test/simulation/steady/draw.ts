@@ -1,6 +1,7 @@
 /** Generates the random workload of a seed. A workload combines only calls and features that are valid together. */
 
 import { integerBetween, type Random, SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { DNS_TTL_MS_MAX } from '../harness/addresses.ts'
 import { type BottleneckName, LARGE_VALUE_BYTES, queueingMarginMs } from './bottlenecks.ts'
 import { callBoundMs } from './bounds.ts'
 import { CLIENT_CALLS } from './client-calls.ts'
@@ -8,10 +9,14 @@ import { PROXY_CALLS } from './proxy-calls.ts'
 import {
   BUSY_TAG,
   type Call,
+  type EntranceKind,
   type LongCall,
+  type ObstaclePlan,
   OPERATIONS,
+  type Plan,
   roundTripMs,
   type StoreMode,
+  usesProxy,
   type WeightedCall,
   type Workload,
 } from './workload.ts'
@@ -119,7 +124,7 @@ export function drawPlannedWorkload(seed: number): Workload {
   const clientPingMs = logUniform(random, 0.2, 5)
   const network = { ...steady, clientPingMs, peerPingMs: Math.min(clientPingMs, steady.peerPingMs) }
   const keysPerType = pick(random, [4, 16])
-  return {
+  const workload = {
     ...network,
     keysPerType,
     callsPerRoundTrip: (PLANNED_WORK_PER_MS * roundTripMs(network)) / workPerCall(steady) / keysPerType,
@@ -133,6 +138,27 @@ export function drawPlannedWorkload(seed: number): Workload {
       slowWriteMs: pick(random, [100, 400, 1000]),
       voterWriteMs: pick(random, [1, 4, 20]),
     },
+  }
+  if (chance(random, 0.5)) return workload
+  return {
+    ...workload,
+    plan: { ...workload.plan, obstacles: drawObstacles(random, workload, workload.plan) },
+  }
+}
+
+function drawObstacles(random: Random, workload: Workload, { operations }: Plan): ObstaclePlan {
+  // A forwarded port needs a node that never stops, which a rolling restart does not leave.
+  const restartsAll = operations.includes('rollingRestart')
+  const single: EntranceKind[] = restartsAll ? ['load balancer'] : ['load balancer', 'forwarded port']
+  const entrances = Array.from({ length: workload.clients }, () =>
+    !usesProxy(workload) && chance(random, 0.25) ? pick(random, single) : 'all nodes',
+  )
+  const restarts = restartsAll || operations.includes('restart')
+  return {
+    movesNodes: restarts || operations.includes('decommission'),
+    nodeTtlMsMax: pick(random, [0, 0, 3000, DNS_TTL_MS_MAX]),
+    cuts: entrances.includes('all nodes') ? integerBetween(random, restarts ? 0 : 1, 3) : 0,
+    entrances,
   }
 }
 

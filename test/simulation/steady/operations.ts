@@ -14,6 +14,7 @@ import { rule } from '../../support/clusters/guarded-cluster.ts'
 import { backUp, coreOf } from './backup.ts'
 import { addClientLatency, REGION, slowDownDisks } from './deployment.ts'
 import { pick } from './draw.ts'
+import type { Obstacles } from './obstacles.ts'
 import type { OperationName, Plan, Workload } from './workload.ts'
 
 /** The smallest number of nodes with which a cluster can fail over. */
@@ -27,8 +28,10 @@ export class Operator implements Record<OperationName, () => Promise<unknown>> {
   readonly #plan: Plan
   readonly #random: Random
   readonly #admin: Admin
+  readonly #obstacles: Obstacles | undefined
 
-  constructor(cluster: TestCluster, workload: Workload, plan: Plan, random: Random) {
+  constructor(cluster: TestCluster, workload: Workload, plan: Plan, random: Random, obstacles?: Obstacles) {
+    this.#obstacles = obstacles
     this.#cluster = cluster
     this.#workload = workload
     this.#plan = plan
@@ -37,7 +40,7 @@ export class Operator implements Record<OperationName, () => Promise<unknown>> {
   }
 
   restart(): Promise<void> {
-    return this.#restart(this.#anyNode(), pick(this.#random, [0, 500, 3000]))
+    return this.#restart(this.#anyNode(this.#obstacles?.forwarded), pick(this.#random, [0, 500, 3000]))
   }
 
   async rollingRestart(): Promise<void> {
@@ -63,6 +66,7 @@ export class Operator implements Record<OperationName, () => Promise<unknown>> {
 
   async decommission(): Promise<void> {
     const node = await this.#spareNode()
+    await this.#obstacles?.beforeStop(node)
     await adminOf(this.#cluster, this.#running(node)).decommissionNode(node.nodeId, WAIT)
     await this.#stop(node)
   }
@@ -99,6 +103,7 @@ export class Operator implements Record<OperationName, () => Promise<unknown>> {
 
   async #restart(node: TestNode, downMs: number): Promise<void> {
     await this.#admin.checkSafe(WAIT)
+    await this.#obstacles?.beforeStop(node)
     await this.#stop(node)
     await sleep(this.#cluster.time, downMs)
     await this.#start(node)
@@ -113,6 +118,7 @@ export class Operator implements Record<OperationName, () => Promise<unknown>> {
   async #start(node: TestNode): Promise<void> {
     this.#cluster.startNode(node)
     while (node.core?.state !== 'serving') await sleep(this.#cluster.time, POLL_MS)
+    await this.#obstacles?.untilNodesResolve()
   }
 
   /**
@@ -120,7 +126,7 @@ export class Operator implements Record<OperationName, () => Promise<unknown>> {
    */
   async #spareNode(): Promise<TestNode> {
     if (this.#running().length === NODES_MIN) await this.join()
-    return this.#anyNode()
+    return this.#anyNode(this.#obstacles?.forwarded)
   }
 
   #anyNode(except?: TestNode): TestNode {

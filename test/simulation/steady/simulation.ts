@@ -5,7 +5,8 @@
  * - No call fails, and no call takes longer than its latency bound (bounds.ts). bottlenecks.ts lists the exceptions.
  * - A key is loaded no more often than its writes and invalidations can explain.
  *
- * If the workload has planned operations (operations.ts), calls keep arriving until these have ended.
+ * If the workload has planned operations (operations.ts), calls keep arriving until these have ended. Such a run may
+ * also keep single clients from reaching some nodes (obstacles.ts).
  */
 
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -22,11 +23,14 @@ import {
   longCallBoundMs,
   longCallMarginMs,
   plannedMarginMs,
+  relayMarginMs,
+  withRelayHop,
 } from './bounds.ts'
 import { CallRecord } from './call-record.ts'
 import { Database } from './database.ts'
 import { type Caller, clusterFor, startClient, startProxy } from './deployment.ts'
 import { drawPlannedWorkload, drawWorkload, durationMs, pick } from './draw.ts'
+import { Obstacles } from './obstacles.ts'
 import { Operator } from './operations.ts'
 import {
   busyKeys,
@@ -47,7 +51,8 @@ const DRAIN_MS_MAX = 60_000
 const LONG_CALL_START = 0.2
 /** Calls arrive for this long before and after each planned operation. */
 const OPERATION_GAP_MS = 300
-const PLAN_MS_MAX = 300_000
+/** The time limit of all operations. In a rolling restart, each node may wait 30 s for the DNS caches to expire. */
+const PLAN_MS_MAX = 600_000
 
 /** One kind of call in the workload, with its share of the traffic, its keys and its results. */
 interface Source {
@@ -91,6 +96,8 @@ class SteadyRun {
   readonly #sources: readonly Source[]
   readonly #records: CallRecord[]
   readonly #callers: Caller[] = []
+  readonly #coverage = noCoverage()
+  readonly #obstacles: Obstacles | undefined
   /** Counts, for each key, the calls that may have caused the key to be loaded again. */
   readonly #changes = new Map<string, number>()
   /** How often each planned operation has succeeded. */
@@ -105,12 +112,14 @@ class SteadyRun {
     // Use random bytes, so that compression does not shrink the value.
     this.#value = Uint8Array.from({ length: workload.valueBytes }, () => this.#random.uint32())
     this.#database = new Database(this.#cluster.time, workload, this.#value)
-    this.#admission = new Admission(workload)
+    this.#admission = new Admission(withRelayHop(workload))
+    const obstacles = workload.plan?.obstacles
+    this.#obstacles = obstacles && new Obstacles(this.#cluster, obstacles, seed, this.#coverage, this.#log)
     this.#sources = workload.calls.map(({ call, share }) => ({
       call,
       share,
       keys: busyKeys(workload, call.keyType),
-      record: recordOf(call, workload),
+      record: recordOf(call, withRelayHop(workload)),
     }))
     this.#records = this.#sources.map(({ record }) => record)
   }
@@ -125,6 +134,7 @@ class SteadyRun {
     } catch (error) {
       this.#log.violation(error instanceof Error ? (error.stack ?? error.message) : String(error))
     }
+    this.#obstacles?.end()
     cluster.close()
     return this.#report()
   }
@@ -133,8 +143,13 @@ class SteadyRun {
     const [cluster, workload] = [this.#cluster, this.#workload]
     await cluster.start()
     const parts = { cluster, workload, database: this.#database, random: this.#random, value: this.#value }
-    const start = usesProxy(workload) ? startProxy : startClient
-    for (let i = 0; i < workload.clients; i++) this.#callers.push(await start(parts, `app-${i}`))
+    for (let i = 0; i < workload.clients; i++) {
+      const host = `app-${i}`
+      const nodes = this.#obstacles?.addClient(host)
+      this.#callers.push(
+        await (usesProxy(workload) ? startProxy(parts, host) : startClient(parts, host, nodes)),
+      )
+    }
   }
 
   async #sendCalls(): Promise<void> {
@@ -145,7 +160,7 @@ class SteadyRun {
     const endMs = time.monotonicMs() + (plan === undefined ? durationMs(workload) : PLAN_MS_MAX)
     let hasPlanEnded = false
     if (plan !== undefined)
-      void this.#operate(plan).then(() => {
+      void Promise.all([this.#operate(plan), this.#obstacles?.cutLinks()]).then(() => {
         hasPlanEnded = true
       })
     if (longCall !== undefined)
@@ -165,6 +180,7 @@ class SteadyRun {
       this.#workload,
       plan,
       new SeededRandom(this.#random.uint32()),
+      this.#obstacles,
     )
     await sleep(time, OPERATION_GAP_MS)
     for (const name of plan.operations) {
@@ -224,7 +240,10 @@ class SteadyRun {
     record.begin()
     run().then(
       () => record.succeed(key, time.monotonicMs() - begunMs),
-      (error: unknown) => record.fail(key, time.monotonicMs() - begunMs, error),
+      (error: unknown) => {
+        this.#log.say(`a call on ${key} from ${begunMs.toFixed(2)} fails with ${String(error)}`)
+        record.fail(key, time.monotonicMs() - begunMs, error)
+      },
     )
   }
 
@@ -259,11 +278,12 @@ class SteadyRun {
     return {
       seed: this.#seed,
       violations: found.length === 0 ? [] : [`with ${describeWorkload(this.#workload)}:`, ...found],
-      coverage: noCoverage(),
+      coverage: this.#coverage,
       errors: new Map([
         ['calls', this.#sum(({ count }) => count)],
         ['loads', [...this.#database.loads.values()].reduce((sum, loads) => sum + loads, 0)],
         ['calls refused under overload', this.#sum(({ refused }) => refused)],
+        ['unconfirmed messages', this.#sum(({ unconfirmed }) => unconfirmed)],
         ...this.#operations,
       ]),
       history: [],
@@ -277,8 +297,13 @@ function recordOf(call: Call, workload: Workload): CallRecord {
   return new CallRecord({
     name: call.name,
     boundMs:
-      callBoundMs(call, workload) + queueingMs + longCallMarginMs(call, workload) + plannedMarginMs(workload),
+      callBoundMs(call, workload) +
+      queueingMs +
+      longCallMarginMs(call, workload) +
+      plannedMarginMs(workload) +
+      relayMarginMs(workload),
     roundTripMs: roundTripMs(workload),
     overloadedKeys: workload.isOverloaded && queueingMs > 0 ? busyKeys(workload, 'any') : [],
+    mayBeUnconfirmed: call.isSentOnce === true && workload.plan?.obstacles !== undefined,
   })
 }

@@ -61,6 +61,8 @@ interface Traits {
    * (`refused`).
    */
   readonly store?: 'needed' | 'refused'
+  /** Whether the client never repeats the call, so that it fails with OUTCOME_UNKNOWN if its connection breaks. */
+  readonly isSentOnce?: true
   /** Whether the call waits for a lock. */
   readonly locks?: true
   /**
@@ -127,6 +129,22 @@ export interface Plan {
   readonly slowWriteMs: number
   /** The longest time that a voter takes to write the topology to its disk. */
   readonly voterWriteMs: number
+  readonly obstacles?: ObstaclePlan
+}
+
+/** The addresses that a client knows and can reach. */
+export type EntranceKind = 'all nodes' | 'forwarded port' | 'load balancer'
+
+/** The faults that keep single clients from reaching healthy nodes (obstacles.ts). */
+export interface ObstaclePlan {
+  /** Whether each restarted node returns at a new IP address. */
+  readonly movesNodes: boolean
+  /** The longest time for which a node caches an address. Clients cache addresses for up to 30 s. */
+  readonly nodeTtlMsMax: number
+  /** The number of cuts between one client and some nodes. */
+  readonly cuts: number
+  /** The entrance of each client. */
+  readonly entrances: readonly EntranceKind[]
 }
 
 export interface Workload {
@@ -215,9 +233,18 @@ export function describeWorkload(workload: Workload): string {
     workload.isOverloaded && 'overloaded on purpose',
     plan && `${plan.operations.join(' + ')} on ${plan.nodes} nodes with ${plan.copies} copies`,
     plan && `disk writes of ${plan.slowWriteMs} ms (${plan.voterWriteMs} ms for the topology)`,
+    ...(plan?.obstacles === undefined ? [] : describeObstacles(plan.obstacles)),
   ]
     .filter(Boolean)
     .join(', ')
+}
+
+function describeObstacles({ movesNodes, nodeTtlMsMax, cuts, entrances }: ObstaclePlan): string[] {
+  return [
+    ...(movesNodes ? [`new addresses, which nodes cache for up to ${nodeTtlMsMax} ms`] : []),
+    counted(cuts, 'cut', 'cuts'),
+    ...new Set(entrances.filter((kind) => kind !== 'all nodes').map((kind) => `a ${kind}`)),
+  ]
 }
 
 function counted(count: number, one: string, many: string): string {
