@@ -61,6 +61,7 @@ export async function connectAdmin(options: AdminOptions): Promise<Admin> {
       tokens.renewing(new AdminChannel(address, definition, tls, () => tokens.current(), relay)),
     settings.nodes,
     settings.timeoutMs,
+    systemScheduler,
   )
   const admin = new Admin({ ...ports, nodes }, () => tokens.close())
   const endMs = systemClock.monotonicMs() + settings.connectTimeoutMs

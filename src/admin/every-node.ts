@@ -6,11 +6,12 @@
  */
 
 import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
+import type { Scheduler } from '../kernel/scheduler.ts'
 import type { AdminApi, NodeViewMessage } from '../wire/admin.ts'
 import type { AdminRelay } from '../wire/tunnel.ts'
 import { type AdminChannelPort, adminClient } from './admin-client.ts'
 import { checkTexts } from './arguments.ts'
-import { ADVERTISED_MS, keyOfRoute, type NodeRoute, NodeRoutes } from './node-routes.ts'
+import { keyOfRoute, type NodeRoute, NodeRoutes, patienceMs } from './node-routes.ts'
 
 export type OpenChannel = (address: string, relay?: AdminRelay) => AdminChannelPort
 
@@ -33,7 +34,14 @@ type Request<Method extends keyof AdminApi> = Parameters<AdminApi[Method]>[0]
 type Reply<Method extends keyof AdminApi> = Awaited<ReturnType<AdminApi[Method]>>
 
 const NO_ANSWER_CODES: readonly ErrorCode[] = ['UNAVAILABLE', 'TIMEOUT', 'NOT_READY']
-/** The most relays that are tried for a node at a time. */
+/** With these errors, the address may lead nowhere, or to a stranger who has taken it over. */
+const WRONG_WAY_CODES: readonly ErrorCode[] = [
+  'UNAVAILABLE',
+  'UNAUTHENTICATED',
+  'CONFIGURATION',
+  'PROTOCOL_ERROR',
+]
+/** The most relays that one search tries. */
 const RELAYS_MAX = 2
 
 export class EveryNode {
@@ -51,15 +59,21 @@ export class EveryNode {
     relayAddresses: (node) =>
       this.#members.some(({ nodeId, state }) => nodeId === node.nodeId && state !== 'failed')
         ? this.#allAddresses()
-            .filter((address) => !this.#silent.has(address))
+            .filter((address) => address !== node.address && !this.#silent.has(address))
             .slice(0, RELAYS_MAX)
         : [],
+    release: (route) => this.#closeChannel(keyOfRoute(route)),
   })
+  readonly #scheduler: Scheduler | undefined
   #members: readonly NodeViewMessage[] = []
   #isClosed = false
 
-  /** @param addresses the addresses of some of the cluster's nodes. One reachable node is enough. */
-  constructor(open: OpenChannel, addresses: readonly string[], timeoutMs: number) {
+  /**
+   * @param addresses the addresses of some of the cluster's nodes. One reachable node is enough.
+   * @param scheduler lets a call look for another route while its own is silent, instead of only after an error
+   */
+  constructor(open: OpenChannel, addresses: readonly string[], timeoutMs: number, scheduler?: Scheduler) {
+    this.#scheduler = scheduler
     this.#open = open
     this.#addresses = addresses
     this.#timeoutMs = timeoutMs
@@ -84,13 +98,9 @@ export class EveryNode {
     const { nodes } = await this.any(timeoutMs).listNodes({})
     this.#members = nodes
     this.#routes.keep(nodes)
-    for (const [key, channel] of this.#channels) {
-      const { address } = channel
-      if (this.#addresses.includes(address) || nodes.some((node) => node.address === address)) continue
-      channel.close()
-      this.#channels.delete(key)
-      this.#silent.delete(key)
-    }
+    for (const [key, { address }] of this.#channels)
+      if (!this.#addresses.includes(address) && !nodes.some((node) => node.address === address))
+        this.#closeChannel(key)
     return nodes
   }
 
@@ -172,33 +182,39 @@ export class EveryNode {
     return addresses.sort((a, b) => Number(this.#silent.has(a)) - Number(this.#silent.has(b)))
   }
 
-  async #callNode(
-    node: AskedNode,
-    method: keyof AdminApi,
-    request: object,
-    timeoutMs: number,
-  ): Promise<object> {
-    const callOn = async (route: NodeRoute, limitMs: number = timeoutMs): Promise<object> => {
-      const reply = await this.#call(route, method, request, limitMs)
-      if (node.nodeId === '' || !('nodeId' in reply) || reply.nodeId === node.nodeId) return reply
+  /** Calls the node on its present route. If that fails or stays silent, the call is repeated on another route. */
+  #callNode(node: AskedNode, method: keyof AdminApi, request: object, timeoutMs: number): Promise<object> {
+    if (node.nodeId === '') return this.#call(node, method, request, timeoutMs)
+    const callOn = async (route: NodeRoute): Promise<object> => {
+      const reply = await this.#call(route, method, request, timeoutMs)
+      if (!('nodeId' in reply) || reply.nodeId === node.nodeId) return reply
       throw new CacheError('UNAVAILABLE', `${route.address} leads to ${String(reply.nodeId)}`)
     }
-    if (node.nodeId === '') return callOn(node)
-    const known = this.#routes.known(node)
-    if (known === undefined) {
-      const found = await this.#routes.search(node, timeoutMs)
-      if (found !== undefined) return callOn(found)
-      this.#routes.remember(node, { address: node.address })
-      return callOn(node, Math.max(timeoutMs - ADVERTISED_MS, Math.min(timeoutMs, ADVERTISED_MS)))
-    }
-    // This search is for the next call. Awaiting it would make this call wait for two timeouts if the node is down.
-    if (known.relay !== undefined || this.#silent.has(keyOfRoute(known)))
-      void this.#routes.search(node, timeoutMs)
-    return callOn(known).catch(async (error: unknown) => {
-      const found = toCacheError(error).code === 'UNAVAILABLE' && (await this.#routes.search(node, timeoutMs))
-      if (!found) throw error
-      return callOn(found)
+    const route = this.#routes.next(node, timeoutMs)
+    const search = (): Promise<NodeRoute | undefined> => this.#routes.search(node, route, timeoutMs)
+    return new Promise((resolve, reject) => {
+      const timer = this.#scheduler?.after(patienceMs(timeoutMs), () => {
+        void search().then((found) => {
+          // Errors of the second call are dropped, because the first one still ends by itself.
+          if (found !== undefined && keyOfRoute(found) !== keyOfRoute(route))
+            callOn(found).then(resolve, () => {})
+        })
+      })
+      callOn(route)
+        .finally(() => timer?.cancel())
+        .catch(async (error: unknown) => {
+          const found = WRONG_WAY_CODES.includes(toCacheError(error).code) && (await search())
+          if (!found) throw error
+          return callOn(found)
+        })
+        .then(resolve, reject)
     })
+  }
+
+  #closeChannel(key: string): void {
+    this.#channels.get(key)?.close()
+    this.#channels.delete(key)
+    this.#silent.delete(key)
   }
 
   async #call(route: NodeRoute, method: keyof AdminApi, request: object, timeoutMs: number): Promise<object> {
@@ -213,16 +229,7 @@ export class EveryNode {
       return reply
     } catch (error) {
       if (this.#isClosed) throw closedError()
-      if (NO_ANSWER_CODES.includes(toCacheError(error).code)) this.#silent.add(key)
-      // A relayed channel is not kept, because grpc-js would go on asking for tunnels to a node that may be down.
-      if (
-        route.relay !== undefined &&
-        toCacheError(error).code === 'UNAVAILABLE' &&
-        this.#channels.get(key) === channel
-      ) {
-        this.#channels.delete(key)
-        channel.close()
-      }
+      if (NO_ANSWER_CODES.includes(toCacheError(error).code) && this.#channels.has(key)) this.#silent.add(key)
       throw error
     }
   }

@@ -67,6 +67,7 @@ export interface ControlPlanePorts {
   readonly store: DurableStore
   readonly liveness: Liveness
   /** The credentials with which nodes prove that they belong to the cluster. By default, no proof is needed. */
+  readonly ipAddresses?: readonly string[] | undefined
   readonly access?: PeerAccess | undefined
   /** Rules of the protocol that a test breaks. */
   readonly brokenRules?: BrokenRules | undefined
@@ -155,6 +156,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       address: ownAddress(options),
       levels: ownLevels(options),
       access: ports.access,
+      ipAddresses: ports.ipAddresses,
       diskId: () => this.diskId,
       clusterId: () => lineageOf(this.topology),
     }

@@ -24,6 +24,7 @@ import { decodeError } from '../wire/handshake.ts'
 import { decodePeerWelcome, encodePeerHello, type PeerWelcome } from '../wire/peer-frames.ts'
 import type { Dialer, FrameStream, Lane } from '../wire/transport.ts'
 import type { OpeningProof, PeerAccess } from './peer-access.ts'
+import type { PeerIp, PeerIps } from './peer-ips.ts'
 
 /** Identity of this process, as sent in PEER_HELLO. */
 export interface PeerIdentity {
@@ -33,6 +34,8 @@ export interface PeerIdentity {
   readonly incarnation: string
   /** The address at which other nodes connect to this node. */
   readonly address: string
+  /** The IP addresses at which other nodes may dial this node without DNS (peer-ips.ts). */
+  readonly ipAddresses?: readonly string[] | undefined
   /** The feature levels that this process supports, by default the levels of this release. */
   readonly levels?: LevelRange
   /** The authentication by which nodes prove that they belong to the cluster. By default there is no authentication. */
@@ -77,6 +80,8 @@ export interface PeerStreamPorts {
    * map.
    */
   readonly slowAddresses?: SlowAddresses
+  /** The IP addresses that are dialled instead of the names of peers. By default, only names are dialled. */
+  readonly peerIps?: PeerIps
   /** Called when the peer at the address has failed to prove that it is a node of the cluster. */
   unproven?(address: string, error: CacheError): void
 }
@@ -134,6 +139,8 @@ export class PeerStream {
   /** The number of failed attempts since a stream last stayed open for `steadyMs`. */
   #failures = 0
   #streamNumber = 0
+  /** The IP address that the last attempt dialled instead of the peer's name. */
+  #ip: PeerIp | undefined
   #lastError: CacheError | undefined
 
   constructor(
@@ -179,9 +186,10 @@ export class PeerStream {
     const { clock, dialer, scheduler } = this.#ports
     const dialledMs = clock.monotonicMs()
     const connectTimeoutMs = this.#limit.begin(this.target.address, dialledMs)
+    this.#ip = this.#ports.peerIps?.of(this.target.address)
     const stream = dialer.open(
       this.target.address,
-      { service: 'cluster', lane: this.#policy.lane, connectTimeoutMs },
+      { service: 'cluster', lane: this.#policy.lane, connectTimeoutMs, ip: this.#ip?.ip },
       {
         frame: (body) => this.#frame(stream, body),
         drained: () => {
@@ -212,10 +220,12 @@ export class PeerStream {
    *   endlessly.
    * - If an attempt is in progress and unusually slow, it is restarted, because it may have begun while the peer was
    *   down.
+   * - If the peer has come from a new IP address, that address is dialled at once.
    */
   peerIsReachable(): void {
     const state = this.#state
-    if (state.is === 'dialling' && this.#limit.peerReturned(this.#ports.clock.monotonicMs())) {
+    const hasMoved = (this.#ports.peerIps?.of(this.target.address) ?? this.#ip) !== this.#ip
+    if (state.is === 'dialling' && (hasMoved || this.#limit.peerReturned(this.#ports.clock.monotonicMs()))) {
       state.timer.cancel()
       this.#state = { is: 'idle' }
       state.stream.close(true)
@@ -224,7 +234,7 @@ export class PeerStream {
     }
     const error = this.#lastError
     const cameEarly = error?.failure === 'refused' || error?.code === 'NOT_READY'
-    if (state.is === 'waiting' && cameEarly) this.dial()
+    if (state.is === 'waiting' && (cameEarly || hasMoved)) this.dial()
   }
 
   /** Closes the current stream or connection attempt. The next attempt starts after the backoff. */
@@ -274,6 +284,7 @@ export class PeerStream {
   #frame(stream: FrameStream, body: Uint8Array): void {
     const state = this.#stateOf(stream)
     if (state === undefined) return
+    if (this.#ip?.state === 'untried') this.#ip.state = 'proven'
     try {
       if (body[0] === FrameType.error) throw decodeError(new ByteReader(body, 1))
       if (state.is === 'open') this.#handler.received(body, stream)
@@ -316,9 +327,22 @@ export class PeerStream {
     this.#ended(stream, error)
   }
 
-  #ended(stream: FrameStream, error: CacheError | undefined): void {
+  /**
+   * Gives up the IP address of a failed attempt, unless the right node has answered there.
+   * @returns the error of the attempt. A refusal at an unproven address must not count as proof of a crash.
+   */
+  #doubtIp(error: CacheError | undefined): CacheError | undefined {
+    const ip = this.#ip
+    if (ip === undefined || error === undefined) return error
+    const wasProven = ip.state === 'proven'
+    if (!wasProven || error.failure !== undefined || !error.retryable) ip.state = 'failed'
+    return wasProven ? error : new CacheError('UNAVAILABLE', error.message, { node: this.#name })
+  }
+
+  #ended(stream: FrameStream, cause: CacheError | undefined): void {
     const state = this.#stateOf(stream)
     if (state === undefined) return
+    const error = state.is === 'dialling' ? this.#doubtIp(cause) : cause
     const { clock, scheduler } = this.#ports
     if (state.is === 'dialling') state.timer.cancel()
     else if (clock.monotonicMs() - state.sinceMs >= (this.#policy.steadyMs ?? 0)) this.#failures = 0

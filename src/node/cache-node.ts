@@ -24,6 +24,7 @@ import { systemClock } from '../adapters/system/clock.ts'
 import { createSystemLog } from '../adapters/system/log.ts'
 import { SystemMemory } from '../adapters/system/memory.ts'
 import { openFilesMax } from '../adapters/system/open-files.ts'
+import { ownIps } from '../adapters/system/own-ips.ts'
 import { systemRandom } from '../adapters/system/random.ts'
 import { systemScheduler } from '../adapters/system/scheduler.ts'
 import { decompress } from '../client/codecs/compression.ts'
@@ -367,6 +368,7 @@ async function createParts(
     ...ports,
     ...snapshotMedium(config, node, log, compression),
     dialer,
+    ipAddresses: ownIps(node.address, node.listen?.text ?? node.address),
     acceptTunnel: (tunnel, caller) => {
       if (port.server === undefined) throw new CacheError('NOT_READY', `${node.id} is still starting`)
       return port.server.acceptTunnel(tunnel, caller)
@@ -469,7 +471,13 @@ function certificatesModule({ ports }: NodeContext, { tls }: ProcessContext): No
 }
 
 function localDialer({ core, dialer }: NodeParts): Dialer {
-  return new CompositeDialer(ownAddress(core.options), core.accept, systemScheduler, dialer)
+  return new CompositeDialer(
+    ownAddress(core.options),
+    core.accept,
+    systemScheduler,
+    dialer,
+    core.ports.peerIps,
+  )
 }
 
 function ownTokens({ callers, options }: NodeCore): () => VouchedToken {

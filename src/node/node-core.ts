@@ -24,6 +24,7 @@ import { TaskQueue } from '../kernel/task-queue.ts'
 import { Gossip } from '../membership/gossip.ts'
 import { GossipLiveness } from '../membership/gossip-liveness.ts'
 import { PeerAccess } from '../membership/peer-access.ts'
+import { PeerIps } from '../membership/peer-ips.ts'
 import { FamilyBuilder, type MetricFamily } from '../observability/metric-families.ts'
 import { NodeObserver } from '../observability/observer.ts'
 import type { Uncompress } from '../replication/primary/atomic-group.ts'
@@ -70,6 +71,8 @@ export interface NodePorts {
   readonly random: Random
   readonly log: Log
   readonly dialer: Dialer
+  /** The IP addresses at which peers may dial this node without DNS (membership/peer-ips.ts). */
+  readonly ipAddresses?: readonly string[] | undefined
   /** Serves the connections that other nodes relay to this one. Without it, this node is no target of relays. */
   readonly acceptTunnel?: AcceptTunnel
   /** Whether new connections to the node's port have to wait, or would be refused. */
@@ -116,7 +119,7 @@ const LEAVE_CHECK_MS = 10
 
 export class NodeCore implements NodeContext {
   readonly options: NodeOptions
-  readonly ports: NodePorts & NodeContext['ports']
+  readonly ports: NodePorts & NodeContext['ports'] & { readonly peerIps: PeerIps }
   readonly incarnation: string
   readonly memory: MemoryAccount
   readonly observer: NodeObserver
@@ -148,7 +151,12 @@ export class NodeCore implements NodeContext {
   constructor(options: NodeOptions, ports: NodePorts) {
     this.options = options
     this.observer = ports.observer ?? new NodeObserver(options.nodeId, ports.clock)
-    this.ports = { ...ports, observer: this.observer, audit: ports.audit ?? NO_AUDIT }
+    this.ports = {
+      ...ports,
+      observer: this.observer,
+      audit: ports.audit ?? NO_AUDIT,
+      peerIps: new PeerIps(ports.clock),
+    }
     this.incarnation = randomHex(ports.random, 16)
     this.memory = new MemoryAccount(
       options.memoryLimitBytes,
@@ -507,5 +515,6 @@ export class NodeCore implements NodeContext {
     this.calls.tick()
     this.#clients.sweep()
     this.#links.checkSilence()
+    this.ports.peerIps.sweep()
   }
 }

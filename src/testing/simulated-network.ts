@@ -71,9 +71,10 @@ export class SimulatedNetwork {
   onDelivery: ((from: string, to: string, body: Uint8Array) => void) | undefined
   /**
    * Redirects new connections, as a stale DNS cache or a load balancer does. Returns the address that the host `from`
-   * reaches when it dials `address`, or undefined if the attempt gets no answer.
+   * reaches when it dials `address`, or undefined if the attempt gets no answer. `ip` is set if a node dials the
+   * machine from which its peer has connected.
    */
-  resolve: ((from: string, address: string) => string | undefined) | undefined
+  resolve: ((from: string, address: string, ip?: string) => string | undefined) | undefined
 
   constructor(time: VirtualTime, random: Random, options: NetworkOptions = {}) {
     this.#time = time
@@ -224,7 +225,7 @@ export class SimulatedNetwork {
     near.handler = handler
     const { connectTimeoutMs = 1000 } = options
     const isTooSlow = this.openingMs >= connectTimeoutMs
-    const resolved = this.resolve === undefined ? address : this.resolve(from.name, address)
+    const resolved = this.resolve === undefined ? address : this.resolve(from.name, address, options.ip)
     const isSilent = isTooSlow || resolved === undefined
     const reached = resolved ?? address
     const attempt = (waitedMs: number): void => {

@@ -234,6 +234,8 @@ export class TestCluster {
       random: new SeededRandom(this.random.uint32()),
       log: typeof log === 'function' ? log(node.nodeId) : log,
       dialer: this.network.dialer(host),
+      // The name of a machine stands for its IP address, which matters only if the network resolves names.
+      ipAddresses: this.network.resolve && [host.name],
       acceptTunnel: (tunnel, caller) => acceptInTunnel(tunnel, caller, core.accept),
       store: (this.#options.openStore ?? simulatedStore)(node.disk),
       ...(snapshotDisk === undefined

@@ -59,6 +59,8 @@ export interface PeerHello {
    * PEER_CHALLENGE.
    */
   readonly nonce?: Uint8Array | undefined
+  /** The IP addresses at which the sender listens on the port of `address` (membership/peer-ips.ts). */
+  readonly ipAddresses?: readonly string[] | undefined
 }
 
 export interface PeerWelcome {
@@ -87,6 +89,9 @@ const PEER_HELLO = struct<Omit<PeerHello, 'versionMin' | 'versionMax'>>({
   lane: choice(LANES, 'lane'),
 })
 
+const IP_ADDRESSES_MAX = 16
+const IP_ADDRESSES = list(text(64), 'IP addresses', IP_ADDRESSES_MAX)
+
 const PEER_WELCOME = struct<PeerWelcome>({
   version: uint16,
   nodeId: text(256),
@@ -103,7 +108,9 @@ export function encodePeerHello(hello: PeerHello): Uint8Array {
   w.uint16(hello.versionMax)
   PEER_HELLO.write(w, hello)
   writeLevels(w, hello.levels)
-  if (hello.nonce !== undefined) w.blob(hello.nonce)
+  const ipAddresses = hello.ipAddresses?.slice(0, IP_ADDRESSES_MAX) ?? []
+  if (hello.nonce !== undefined || ipAddresses.length > 0) w.blob(hello.nonce ?? new Uint8Array(0))
+  if (ipAddresses.length > 0) IP_ADDRESSES.write(w, ipAddresses)
   return finishFrame(w)
 }
 
@@ -117,7 +124,8 @@ export function decodePeerHello(r: ByteReader): PeerHello & { readonly levels: L
   const versionMin = r.uint16()
   const versionMax = r.uint16()
   negotiate(versionMin, versionMax)
-  return { versionMin, versionMax, ...PEER_HELLO.read(r), levels: readLevels(r), nonce: readProof(r) }
+  const hello = { versionMin, versionMax, ...PEER_HELLO.read(r), levels: readLevels(r), nonce: readProof(r) }
+  return r.remaining === 0 ? hello : { ...hello, ipAddresses: IP_ADDRESSES.read(r) }
 }
 
 /**

@@ -79,6 +79,8 @@ export interface DialOptions {
    * small frames.
    */
   readonly lane?: Lane
+  /** The IP address to connect to, instead of looking up the host name. TLS still checks the name. */
+  readonly ip?: string | undefined
   /** Makes the connection through a tunnel, instead of to the address itself. The dialer must have `hasTunnels`. */
   readonly relay?: RelayRoute | undefined
 }

@@ -11,9 +11,9 @@ import { Status } from './status.ts'
 const RESPONSE_HEADERS = { ':status': 200, 'content-type': 'application/grpc' }
 /**
  * While the server is receiving data, it sends an unsolicited PONG at this interval to show that it is alive. The
- * interval is much shorter than the client's ping timeout.
+ * interval is shorter than the silence after which a client turns to a relay.
  */
-const PONG_AFTER_MS = 1_000
+const PONG_AFTER_MS = 250
 
 /** The flow-control window size in bytes of each connection whose window was widened. */
 const windows = new WeakMap<Http2Session, number>()

@@ -34,19 +34,20 @@ export interface DialSettings {
  */
 export async function dial(
   address: string,
-  { service, lane, relay }: DialOptions,
+  { service, lane, relay, ip }: DialOptions,
   { tls, isDirect, dialer }: DialSettings,
   signal: AbortSignal,
   opened: (carrier: DialledCarrier) => void,
 ): Promise<void> {
   const parsed = parseAddress(address)
   if (parsed === undefined) throw invalidArgument(`${address} is not a valid address; use host:port`)
+  const target = { ...parsed, ip }
   let socket: Socket | undefined
   const connect = async (): Promise<Socket> => {
     socket?.destroy()
     signal.throwIfAborted()
     socket = relay && (await connectThrough(dialer, relay, address, signal))
-    socket = await (tls?.connect(parsed, signal, socket) ?? socket ?? connectPlain(parsed, signal))
+    socket = await (tls?.connect(target, signal, socket) ?? socket ?? connectPlain(target, signal))
     if (signal.aborted) socket.destroy()
     return socket
   }

@@ -3,9 +3,14 @@
 import { connect, type Socket } from 'node:net'
 import type { Address } from '../../kernel/address.ts'
 
+export interface Destination extends Address {
+  /** The IP address of the host, if it is known without a look-up. */
+  readonly ip?: string | undefined
+}
+
 /** @param signal aborts the connection attempt */
-export function connectPlain({ host, port }: Address, signal: AbortSignal): Promise<Socket> {
-  return whenConnected(connect({ host, port, noDelay: true }), 'connect', signal)
+export function connectPlain({ host, port, ip = host }: Destination, signal: AbortSignal): Promise<Socket> {
+  return whenConnected(connect({ host: ip, port, noDelay: true }), 'connect', signal)
 }
 
 /** Resolves when the socket emits `event`, which signals that the connection is established. */

@@ -12,7 +12,7 @@
 import { isIP, type Socket } from 'node:net'
 import { connect, type TLSSocket } from 'node:tls'
 import type { Address } from '../../kernel/address.ts'
-import { connectPlain, whenConnected } from '../system/connect-socket.ts'
+import { connectPlain, type Destination, whenConnected } from '../system/connect-socket.ts'
 import type { CertificateFiles } from './certificate-files.ts'
 import { isOtherProtocol, tlsError } from './tls-error.ts'
 
@@ -45,7 +45,7 @@ export class TlsConnector {
    * @param opened an existing TCP connection to use. By default, a new connection is opened.
    * @throws CacheError if the TLS handshake or its checks fail, or a Node.js error if no connection can be made
    */
-  async connect(address: Address, signal: AbortSignal, opened?: Socket): Promise<Socket> {
+  async connect(address: Destination, signal: AbortSignal, opened?: Socket): Promise<Socket> {
     const name = nameOf(address)
     if (this.#fallsBack && (this.#plainUntilMs.get(name) ?? 0) > Date.now())
       return opened ?? (await connectPlain(address, signal))
@@ -60,13 +60,13 @@ export class TlsConnector {
     }
   }
 
-  #encrypted(address: Address, signal: AbortSignal, opened: Socket | undefined): Promise<TLSSocket> {
+  #encrypted(address: Destination, signal: AbortSignal, opened: Socket | undefined): Promise<TLSSocket> {
     const { context, number } = this.#files.current
-    const { host, port } = address
+    const { host, port, ip = host } = address
     const name = nameOf(address)
     const former = this.#sessions.get(name)
     const isUsable = former !== undefined && former.number === number && former.endsMs > Date.now()
-    const target = opened === undefined ? { host, port } : { socket: opened, host }
+    const target = opened === undefined ? { host: ip, port } : { socket: opened, host }
     const socket = connect({
       ...target,
       secureContext: context,

@@ -92,7 +92,7 @@ export function withAdmin<T>(options: SharedOptions, run: (admin: Admin) => Prom
 /** Calls `run` with connections to all nodes, and closes them afterwards. */
 async function withEveryNode<T>(options: SharedOptions, run: (nodes: EveryNode) => Promise<T>): Promise<T> {
   const addresses = await addressesOf(options)
-  const nodes = new EveryNode(await channelOpener(options), addresses, options.timeout)
+  const nodes = new EveryNode(await channelOpener(options), addresses, options.timeout, systemScheduler)
   try {
     return await run(nodes)
   } catch (error) {

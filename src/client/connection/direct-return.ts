@@ -41,6 +41,8 @@ export interface ReturnContext {
 const PROBE_PAUSE: Backoff = { firstMs: 500, maxMs: 4000 }
 /** The time limit of a probe, which allows for a DNS resolver that answers after 5 s. */
 const PROBE_MS = 8000
+/** The least time between two probes while the client is short of relays. */
+const HURRIED_MS = 500
 /** If the direct way fails again within this time, the probes go on at their last pace instead of starting quickly. */
 const STABLE_MS = 30_000
 /** How long the relayed stream may take for its last answers, besides a round trip. The rest is sent again. */
@@ -59,8 +61,9 @@ export class DirectReturn {
   #probe: FrameStream | undefined
   /** Whether the probe has found the right node. */
   #isProven = false
+  #dialledMs = Number.NEGATIVE_INFINITY
   #probeCount = 0
-  #relayAddress = ''
+  #warning: Timer | undefined
   #relayedSinceMs: number | undefined
   #directSinceMs = Number.NEGATIVE_INFINITY
 
@@ -81,7 +84,13 @@ export class DirectReturn {
     const nowMs = this.#ports.clock.nowMs()
     if (this.#relayedSinceMs === undefined && nowMs - this.#directSinceMs > STABLE_MS) this.#probeCount = 0
     this.#relayedSinceMs ??= nowMs
-    this.#relayAddress = relayAddress
+    this.#warning = this.#ports.scheduler.after(
+      Math.max(0, this.#relayedSinceMs + WARN_AFTER_MS - nowMs),
+      () =>
+        this.#context.warn(
+          `this client has not reached ${this.#context.target()?.nodeId ?? 'a node'} at ${this.#address} for a minute, so the node at ${relayAddress} relays its calls. That costs a hop: for full speed, make the address of every node reachable from this machine`,
+        ),
+    )
     this.#planProbe()
   }
 
@@ -91,8 +100,23 @@ export class DirectReturn {
     this.#relayedSinceMs = undefined
   }
 
+  /** Begins a new probe now, unless the last one has only just begun. */
+  hurry(): void {
+    const target = this.#context.target()
+    if (target === undefined || this.#isProven || this.#ports.clock.nowMs() - this.#dialledMs < HURRIED_MS)
+      return
+    this.#endProbe()
+    this.#dial(target)
+  }
+
   stop(): void {
+    this.#warning?.cancel()
+    this.#endProbe()
+  }
+
+  #endProbe(): void {
     this.#timer?.cancel()
+    this.#isProven = false
     const probe = this.#probe
     this.#probe = undefined
     probe?.close(true)
@@ -100,7 +124,7 @@ export class DirectReturn {
 
   #planProbe(): void {
     const { scheduler, random } = this.#ports
-    this.stop()
+    this.#endProbe()
     this.#timer = scheduler.after(backoffMs(PROBE_PAUSE, this.#probeCount++, random), () => {
       const target = this.#context.target()
       if (target === undefined) this.#planProbe()
@@ -111,11 +135,7 @@ export class DirectReturn {
   }
 
   #dial(target: Target): void {
-    const { clock, dialer, scheduler } = this.#ports
-    if (clock.nowMs() - (this.#relayedSinceMs ?? Number.POSITIVE_INFINITY) >= WARN_AFTER_MS)
-      this.#context.warn(
-        `this client has not reached ${target.nodeId} at ${this.#address} for a minute, so the node at ${this.#relayAddress} relays its calls. That costs a hop: for full speed, make the address of every node reachable from this machine`,
-      )
+    const { dialer, scheduler } = this.#ports
     let successor: FrameHandler | undefined
     let hasEnded = false
     const handOver = (handler: FrameHandler): FrameStream => {
@@ -142,7 +162,7 @@ export class DirectReturn {
       },
     )
     this.#probe = stream
-    this.#isProven = false
+    this.#dialledMs = this.#ports.clock.nowMs()
     this.#timer = scheduler.after(PROBE_MS, () => this.#planProbe())
     stream.send(encodeLocate({ ...target, question: 0 }))
   }

@@ -20,7 +20,7 @@ export interface RelaysOptions extends Pick<ConnectionPorts, 'clock' | 'schedule
   readonly links: LinkTable
   topology(): Topology
   /** Whether a call may have been made that `watch` was not told of. */
-  hasRecentCalls(): boolean
+  readonly hasRecentCalls: () => boolean
 }
 
 interface Question {
@@ -30,7 +30,9 @@ interface Question {
 }
 
 const WATCH_MS = 200
-/** A question is forgotten after this time. A node answers within half a second, also about a node that hangs. */
+/** A node answers within half a second, also about a node that hangs. */
+const ANSWER_MS = 600
+/** A question is forgotten after this time. */
 const QUESTION_MS = 2000
 
 export class Relays {
@@ -62,12 +64,17 @@ export class Relays {
     return {
       target: () => this.#targetOf(link),
       canAsk: () => this.#candidates(link, lane).length > 0,
-      ask: (target, answered) => {
-        const candidates = this.#candidates(link, lane)
-        turn = (turn ?? random.uint32()) + 1
-        const relay = candidates[turn % candidates.length]
-        if (relay !== undefined) this.#ask(relay, target, answered)
+      ask: (target, { preferred, avoided, count }, answered) => {
+        const usable = this.#candidates(link, lane)
+        if (usable.every(({ operations }) => operations.route.isSilent)) this.#findRelays()
+        const untried = usable.filter(({ address }) => !avoided.has(address))
+        const chosen = usable.filter(({ address }) => address === preferred)
+        const candidates = [chosen, untried].find(({ length }) => length > 0) ?? usable
+        turn ??= random.uint32()
+        for (let i = 0; i < Math.min(count, candidates.length); i++)
+          this.#ask(candidates[turn++ % candidates.length] as NodeLink, target, answered)
       },
+      hasRecentCalls: this.#options.hasRecentCalls,
       inheritedRelay: () => (lane === 'bulk' ? link.operations.route.relayAddress : undefined),
       isIdentified: () => lane === 'bulk' || link.connectedNodeId !== undefined,
       hasDirectLink: (nodeId) =>
@@ -126,11 +133,20 @@ export class Relays {
     this.watch()
   }
 
+  /** A node that is reached through a relay may be reachable again by now, and could then be a relay itself. */
+  #findRelays(): void {
+    for (const { operations } of this.#options.links.all) operations.route.hurryBack()
+  }
+
   /** @returns whether to check again */
   #check(): boolean {
     const { clock, links } = this.#options
-    for (const [number, { askedMs }] of this.#questions)
+    let isAnswerLate = false
+    for (const [number, { askedMs }] of this.#questions) {
+      isAnswerLate ||= clock.nowMs() - askedMs > ANSWER_MS
       if (clock.nowMs() - askedMs > QUESTION_MS) this.#questions.delete(number)
+    }
+    if (isAnswerLate) this.#findRelays()
     let isWaiting = this.#questions.size > 0
     for (const { operations, bulk } of links.all) {
       if (operations.route.watch()) isWaiting = true

@@ -37,13 +37,24 @@ export interface Answer extends Sighting {
   readonly handshakeMs: number
 }
 
+/** Which nodes to ask, by the addresses at which the client reaches them. */
+export interface RelayChoice {
+  /** The node to ask alone, if it is still usable. */
+  readonly preferred: string | undefined
+  /** The nodes to ask only if there are no others. */
+  readonly avoided: ReadonlySet<string>
+  readonly count: number
+}
+
 export interface RouteContext {
   /** The node of the connection and its advertised address. Undefined unless the topology lists the node as running. */
   target(): (Target & { readonly address: string }) | undefined
   /** Whether the client reaches any node that can relay. */
   canAsk(): boolean
-  /** Asks the next such node about the target. The answer may never come. */
-  ask(target: Target, answered: (answer: Answer) => void): void
+  /** Asks some of these nodes about the target. An answer may never come. */
+  ask(target: Target, choice: RelayChoice, answered: (answer: Answer) => void): void
+  /** Whether the application is making calls, which a delay would affect. */
+  hasRecentCalls(): boolean
   /** The relay of the node's operations stream, which its bulk stream tries first. */
   inheritedRelay(): string | undefined
   /** Whether the process on the open stream has shown that it belongs to the client's cluster. */
@@ -53,8 +64,15 @@ export interface RouteContext {
   warn(message: string): void
 }
 
-/** The pause between questions. It grows while the answers are negative, and while relays fail. */
-const QUESTION_PAUSE: Backoff = { firstMs: 100, maxMs: 1000 }
+/**
+ * The pause between questions while calls may be waiting, which grows while the answers are negative. It is longer once
+ * the trouble has lasted for EAGER_MS, or if a relay is unlikely to help.
+ */
+const QUESTION_PAUSE: Backoff = { firstMs: 100, maxMs: 250 }
+const LONG_PAUSE_MS = 1000
+const EAGER_MS = 60_000
+/** After a negative answer, this many nodes are asked at a time, because perhaps only one of them reaches the node. */
+const ASKED_MAX = 3
 /** A node does not count as down for this long after the trouble began, unless a relay says that it is silent. */
 const HOPE_MS = 1500
 /** An open stream is pinged once an answer has been due for this long. */
@@ -70,12 +88,15 @@ const PATIENCE_ROUND_TRIPS = 8
 const ANSWERS_OF_NODE: readonly ErrorCode[] = ['OVERLOADED', 'NOT_READY', 'CLOSED']
 
 interface Trouble {
-  sinceMs: number
-  /** When the first question of the present series of positive answers was asked. */
-  reachedSinceMs: number | undefined
-  /** The number of negative answers and failed relays. */
+  readonly sinceMs: number
+  /** The relay whose last answer was positive, and when the first question of that series was asked. */
+  reached: { readonly relayAddress: string; readonly sinceMs: number } | undefined
+  /** The number of negative answers. */
   setbacks: number
-  /** Whether a relay is known not to help, so that the node's own refusals are final. */
+  /** The relays through which a tunnel has failed since all were last tried. */
+  readonly failedRelays: Set<string>
+  failedTunnels: number
+  /** Whether the last experience says that a relay does not help, so that the node's own refusals are final. */
   isFinal: boolean
   timer: Timer | undefined
 }
@@ -110,7 +131,7 @@ export class Route {
   get isHopeful(): boolean {
     const trouble = this.#trouble
     if (trouble === undefined || this.#ports.clock.nowMs() - trouble.sinceMs >= HOPE_MS) return false
-    return this.#mayRelay() && (trouble.setbacks === 0 || trouble.reachedSinceMs !== undefined)
+    return this.#mayRelay() && (trouble.setbacks === 0 || trouble.reached !== undefined)
   }
 
   /** Whether the open stream has a ping without an answer. */
@@ -147,7 +168,7 @@ export class Route {
    */
   onLost(error: CacheError): CacheError {
     const [attempt, trouble] = [this.#attempt, this.#trouble]
-    const wasRelayed = this.relayAddress !== undefined
+    const { relayAddress } = this
     this.relayAddress = undefined
     this.#pingedMs = undefined
     this.#return.stop()
@@ -156,9 +177,12 @@ export class Route {
       return error
     }
     attempt.failure = error
-    if (wasRelayed) {
-      trouble.setbacks++
-      trouble.reachedSinceMs = undefined
+    if (relayAddress !== undefined) {
+      // The list starts over if its relay was chosen again, which happens only when all relays have failed.
+      if (trouble.failedRelays.has(relayAddress)) trouble.failedRelays.clear()
+      trouble.failedRelays.add(relayAddress)
+      trouble.failedTunnels++
+      trouble.reached = undefined
       trouble.isFinal = !error.retryable
     }
     if (error.retryable || !this.#mayRelay()) return error
@@ -181,9 +205,13 @@ export class Route {
     const { stream, unansweredSinceMs } = this.#connection
     if (stream === undefined || unansweredSinceMs === Number.POSITIVE_INFINITY) return false
     const silentMs = this.#ports.clock.nowMs() - Math.max(unansweredSinceMs, this.#pongMs)
-    if (silentMs >= PING_AFTER_MS && this.#pingedMs === undefined && this.#context.canAsk())
-      this.#ping(stream)
+    if (silentMs >= PING_AFTER_MS && this.#pingedMs === undefined) this.#ping(stream)
     return true
+  }
+
+  /** Looks for the direct way at once, if the open stream is relayed. */
+  hurryBack(): void {
+    if (this.relayAddress !== undefined && this.#connection.stream !== undefined) this.#return.hurry()
   }
 
   /** Ends the present stream or attempt, and connects through this relay. */
@@ -214,8 +242,15 @@ export class Route {
 
   #beginTrouble(): void {
     if (this.#trouble !== undefined || this.#ports.dialer.hasTunnels !== true) return
-    const sinceMs = this.#ports.clock.nowMs()
-    this.#trouble = { sinceMs, reachedSinceMs: undefined, setbacks: 0, isFinal: false, timer: undefined }
+    this.#trouble = {
+      sinceMs: this.#ports.clock.nowMs(),
+      reached: undefined,
+      setbacks: 0,
+      failedRelays: new Set(),
+      failedTunnels: 0,
+      isFinal: false,
+      timer: undefined,
+    }
     this.#planQuestion(this.#trouble)
   }
 
@@ -226,45 +261,69 @@ export class Route {
     this.#pingedMs = undefined
   }
 
+  /** A tunnel that is being opened is given its whole time limit, because the relay is already dialling for it. */
+  get #isTunnelling(): boolean {
+    return this.relayAddress !== undefined && this.#connection.isReconnecting
+  }
+
+  #pauseMs({ sinceMs, reached, setbacks, failedTunnels }: Trouble): number {
+    if (failedTunnels > ASKED_MAX) return LONG_PAUSE_MS
+    const ageMs = this.#ports.clock.nowMs() - sinceMs
+    if (reached !== undefined || (ageMs < HOPE_MS && setbacks === 0)) return QUESTION_PAUSE.firstMs
+    const isEager =
+      ageMs < EAGER_MS &&
+      this.#trouble?.isFinal === false &&
+      this.#context.target() !== undefined &&
+      this.#context.hasRecentCalls() &&
+      !this.#isAnswered
+    return isEager ? backoffMs(QUESTION_PAUSE, Math.max(0, setbacks - ASKED_MAX)) : LONG_PAUSE_MS
+  }
+
+  /** Whether the node itself has refused the last attempt, so that it has been reached. */
+  get #isAnswered(): boolean {
+    const code = this.#attempt?.failure?.code
+    return code !== undefined && ANSWERS_OF_NODE.includes(code)
+  }
+
   #planQuestion(trouble: Trouble): void {
-    const isIdle = this.#ports.clock.nowMs() - trouble.sinceMs >= HOPE_MS && !this.#mayRelay()
-    const setbacks = trouble.reachedSinceMs === undefined ? trouble.setbacks : 0
-    const pauseMs = isIdle ? QUESTION_PAUSE.maxMs : backoffMs(QUESTION_PAUSE, Math.max(0, setbacks - 2))
-    trouble.timer = this.#ports.scheduler.after(pauseMs, () => {
+    trouble.timer = this.#ports.scheduler.after(this.#pauseMs(trouble), () => {
       if (this.#connection.stream !== undefined && !this.isSilent && this.#context.isIdentified()) {
         this.#endTrouble()
         return
       }
       this.#planQuestion(trouble)
       const target = this.#context.target()
-      // A tunnel that is being opened is given its whole time limit, because the relay is already dialling for it.
-      const isTunnelling = this.relayAddress !== undefined && this.#connection.isReconnecting
-      if (target !== undefined && !isTunnelling && !trouble.isFinal)
-        this.#context.ask(target, (answer) => this.#onAnswer(trouble, answer))
+      const { reached, failedRelays, setbacks } = trouble
+      const choice = {
+        preferred: reached?.relayAddress,
+        avoided: failedRelays,
+        count: setbacks > 0 ? ASKED_MAX : 1,
+      }
+      if (target !== undefined && !this.#isTunnelling)
+        this.#context.ask(target, choice, (answer) => this.#onAnswer(trouble, answer))
       this.#connection.failUnsentIfDown()
     })
   }
 
   #onAnswer(trouble: Trouble, answer: Answer): void {
-    const isTunnelling = this.relayAddress !== undefined && this.#connection.isReconnecting
-    if (trouble !== this.#trouble || isTunnelling) return
-    if (answer.reach !== 'reached') {
+    const { reach, relayAddress, askedMs } = answer
+    const { reached } = trouble
+    if (trouble !== this.#trouble || this.#isTunnelling) return
+    // While one relay gives positive answers, the late answers of the others do not count.
+    if (reached !== undefined && reached.relayAddress !== relayAddress && askedMs <= reached.sinceMs) return
+    if (reach !== 'reached' || this.#isAnswered) {
       trouble.setbacks++
-      trouble.reachedSinceMs = undefined
-      trouble.isFinal = answer.reach === 'unsupported'
+      trouble.reached = undefined
+      if (reach === 'unsupported') trouble.isFinal = true
       return
     }
-    const isConfirmed = trouble.reachedSinceMs !== undefined
-    trouble.reachedSinceMs ??= answer.askedMs
+    trouble.reached = { relayAddress, sinceMs: reached?.sinceMs ?? askedMs }
     const attempt = this.#attempt
     if (attempt?.failure === undefined) {
-      if (isConfirmed && this.#hasWaitedEnough(answer)) this.turnTo(answer.relayAddress)
-    } else if (ANSWERS_OF_NODE.includes(attempt.failure.code)) {
-      trouble.setbacks++
-      trouble.reachedSinceMs = undefined
+      if (askedMs > trouble.reached.sinceMs && this.#hasWaitedEnough(answer)) this.turnTo(relayAddress)
     }
     // An earlier failure proves nothing, because the node may have started since.
-    else if (attempt.sinceMs >= trouble.reachedSinceMs) this.turnTo(answer.relayAddress)
+    else if (attempt.sinceMs >= trouble.reached.sinceMs) this.turnTo(relayAddress)
     else this.#connection.skipReconnectDelay()
   }
 

@@ -10,6 +10,7 @@ import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import type { PeerIps } from '../../membership/peer-ips.ts'
 import { LogReceiver } from '../../replication/followers/log-receiver.ts'
 import type { Audit } from '../../security/audit.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
@@ -56,6 +57,7 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   /** Takes over a stream of the lane `gossip` after its PEER_HELLO was accepted. */
   gossip(stream: FrameStream, hello: PeerHello, prove: Prove | undefined): FrameHandler
   readonly acceptTunnel?: AcceptTunnel
+  readonly peerIps?: PeerIps
 }
 
 const HELLO_TIMEOUT_MS = 5000
@@ -240,6 +242,7 @@ export class PeerSession implements FrameHandler {
       this.#sendWelcome(version, diskId, prove)
       return
     }
+    this.#ports.peerIps?.learn(hello, this.#remote.address)
     this.#ports.onAdmitted(this, hello)
     if (hello.lane === 'gossip') {
       this.#laneHandler = this.#ports.gossip(this.#stream, hello, prove)

@@ -22,6 +22,8 @@ import { hashOfToken, newToken } from '../../../src/security/tokens.ts'
 import { direct, synchronizer } from '../../../src/sites/index.ts'
 import { CertificateFolder, TestAuthority } from '../../harness/certificates.ts'
 import { HiddenNodes } from '../../harness/network/hidden-nodes.ts'
+import { LinkRate } from '../../harness/network/link-rate.ts'
+import type { PairProxy } from '../../harness/network/pair-proxy.ts'
 import { serving } from '../../harness/node-processes.ts'
 import { primaryOf } from '../../harness/primary-of.ts'
 import { outputOf } from '../../harness/run-command.ts'
@@ -214,4 +216,18 @@ it('a synchronizer carries all keys between two clusters of which it reaches onl
   keep(await synchronizer(eu.cache, { bus: direct({ us: { ...PATIENT, nodes: [us.address] } }) }))
   await eu.cache.mset(KEYS.map((key) => [key, key] as const))
   await expect.poll(() => us.cache.mget(KEYS), { interval: 100 }).toEqual(KEYS)
+})
+
+it('a slow upload is not restarted through a relay', async () => {
+  await using nodes = new HiddenNodes(PORT + 30, { replication: { partitions: 16, ...PATIENT_REPLICATION } })
+  for (const { id } of nodes.nodes) nodes.start(id)
+  for (const proxy of nodes.advertised) proxy.nodeIsUp(true)
+  await serving(nodes.addresses, {})
+  await using cache = await connect({ ...PATIENT, nodes: nodes.addresses })
+  const slow = nodes.advertised[1] as PairProxy
+  slow.setRate('forth', new LinkRate(200_000))
+  const value = randomBytes(900_000)
+  await cache.set(KEYS.find((key) => primaryOf(cache, key) === 'node2') as string, value)
+  const others = nodes.advertised.filter((proxy) => proxy !== slow)
+  expect(others.reduce((sum, proxy) => sum + proxy.bytes('forth'), 0)).toBeLessThan(value.length / 2)
 })

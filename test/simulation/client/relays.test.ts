@@ -9,7 +9,7 @@ import { createTestCluster, type TestClusterOptions, type TestNode } from '../..
 import { FrameType } from '../../../src/wire/frames.ts'
 import { decodeError, encodeHello } from '../../../src/wire/handshake.ts'
 import { encodePeerHello } from '../../../src/wire/peer-frames.ts'
-import type { DialOptions } from '../../../src/wire/transport.ts'
+import type { DialOptions, Remote } from '../../../src/wire/transport.ts'
 import { encodeLocate, encodeRelay, encodeTunnelCaller } from '../../../src/wire/tunnel.ts'
 import { primaryOf } from '../../harness/primary-of.ts'
 
@@ -146,6 +146,52 @@ describe('a client that cannot reach a healthy node', () => {
     await count(4000)
     await cluster.time.advance(1000)
     expect([relays(), relays(relay)]).toEqual([[other.nodeId], [other.nodeId]])
+  })
+
+  it.for([1, 2, 3, 4])(
+    'avoids a relay that answers questions but takes no new connections (seed %i)',
+    async (seed) => {
+      const { cluster, count, third, relays } = await start({ seed })
+      cluster.network.resolve = (from, address) =>
+        from === 'app' && address !== third.address ? 'closed:1' : address
+      cluster.network.reset('app', 'node-2')
+      await count(2000)
+      expect(relays()).toEqual([third.nodeId])
+    },
+  )
+
+  it('finds the only node that can relay', async () => {
+    const { cluster, count, cut, relays, target } = await start({ nodes: 5 })
+    const silent = () => Promise.reject(new CacheError('UNAVAILABLE', 'no stream'))
+    for (const { core, nodeId } of cluster.nodes) {
+      if (core === undefined || nodeId === 'node-4' || nodeId === target.nodeId) continue
+      const call = core.control.calls.call.bind(core.control.calls)
+      vi.spyOn(core.control.calls, 'call').mockImplementation((...args) =>
+        args[1] === 'reach' ? silent() : call(...args),
+      )
+    }
+    cut()
+    await count(3000)
+    expect(relays()).toEqual(['node-4'])
+  })
+
+  it('tries again after the node has refused its token inside the tunnel for a while', async () => {
+    let refusalsLeft = 0
+    const identify = ({ relay }: Remote) => {
+      if (relay !== undefined && refusalsLeft-- > 0)
+        throw new CacheError('UNAUTHENTICATED', 'the key is unknown')
+      return { name: 'shop', roles: ['admin'], proof: 'token' } as const
+    }
+    const { cluster, cache, key, count, cut } = await start(
+      { authenticator: { identify } },
+      { auth: { token: 'right' } },
+    )
+    refusalsLeft = 2
+    cut()
+    void cache.get(key).catch(() => {})
+    await cluster.time.advance(8000)
+    expect(refusalsLeft).toBeLessThan(0)
+    await count(500)
   })
 
   it('keeps its lock, receives messages, and has its near cache invalidated', async () => {

@@ -36,6 +36,8 @@ export interface AddressParts {
   readonly random: Random
   /** The longest time for which a node caches an address. Each node draws its own time. */
   readonly nodeTtlMsMax: number
+  /** Whether a node can dial a peer at the IP address from which that peer has connected. A service mesh prevents that. */
+  readonly hasDirectIps: boolean
   /** Returns whether a node whose process has just ended gives up its IP address. */
   moves(): boolean
   say(line: string): void
@@ -72,7 +74,8 @@ export class Addresses {
 
   constructor(parts: AddressParts) {
     this.#parts = parts
-    parts.cluster.network.resolve = (host, address) => this.#resolve(host, address)
+    parts.cluster.network.resolve = (host, address, ip) =>
+      ip !== undefined && parts.hasDirectIps ? address : this.#resolve(host, address)
   }
 
   /**

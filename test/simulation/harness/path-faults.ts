@@ -43,6 +43,7 @@ export class PathFaults {
     this.#parts = parts
     this.#random = random
     this.#addresses = new Addresses({
+      hasDirectIps: uniform(random) < 0.5,
       cluster,
       random,
       nodeTtlMsMax: [0, 3000, DNS_TTL_MS_MAX][integerBetween(random, 0, 2)] ?? 0,

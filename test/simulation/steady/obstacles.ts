@@ -48,7 +48,14 @@ export class Obstacles {
     this.#plan = plan
     this.#coverage = coverage
     this.#random = random
-    this.#addresses = new Addresses({ cluster, random, nodeTtlMsMax, moves: () => plan.movesNodes, say })
+    this.#addresses = new Addresses({
+      cluster,
+      random,
+      nodeTtlMsMax,
+      hasDirectIps: true,
+      moves: () => plan.movesNodes,
+      say,
+    })
     this.#cuts = new ClientCuts(cluster, random, say)
     this.#relays = new RelayWatch(cluster, coverage, say)
     this.forwarded = entrances.includes('forwarded port') ? pick(random, cluster.nodes) : undefined

@@ -20,6 +20,7 @@ import {
   HEADER_BYTES,
   PING,
   PING_ACK,
+  SIGN_OF_LIFE,
   STREAM,
   Type,
   windowUpdates,
@@ -56,7 +57,8 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     super()
     this.socket = socket
     this.#lastFrame = lastFrame
-    this.#pings = new DirectPings(socket, () => this.sendControl(PING))
+    const sendSign = (): void => this.sendControl(SIGN_OF_LIFE)
+    this.#pings = new DirectPings(socket, () => this.sendControl(PING), isAccepted ? sendSign : undefined)
     this.#outflow = new Outflow(socket, () => this.#events?.drained(), isAccepted)
     this.inflow = new Inflow(
       (bytes) => this.sendControl(windowUpdates(bytes)),

@@ -16,6 +16,11 @@ const CHECK_MS = 1000
  * acknowledgements are waiting in its send queue.
  */
 const UNANSWERED_MAX = 56
+/**
+ * A node also shows at this shorter interval that data keeps arriving, with a frame that needs no answer. A client whose
+ * ping waits behind a slow upload would otherwise turn to a relay (client/connection/route.ts).
+ */
+const SIGN_MS = 150
 
 export interface PingedSocket {
   /** The total number of bytes passed to the socket, including bytes that are still queued. */
@@ -30,11 +35,18 @@ export class DirectPings {
   readonly #unanswered: ((() => void) | undefined)[] = []
   /** The callbacks to run as soon as any bytes arrive. */
   #listeners: (() => void)[] | undefined
+  readonly #sendSign: (() => void) | undefined
+  #signCheckedMs = 0
+  #writtenAtSignCheck = 0
   #checkedMs = 0
   #writtenAtCheck = 0
 
-  /** @param send writes a PING */
-  constructor(socket: PingedSocket, send: () => void) {
+  /**
+   * @param send writes a PING
+   * @param sendSign writes a frame without effect. Only the accepting end has it.
+   */
+  constructor(socket: PingedSocket, send: () => void, sendSign?: () => void) {
+    this.#sendSign = sendSign
     this.#socket = socket
     this.#send = send
   }
@@ -74,11 +86,20 @@ export class DirectPings {
     this.#listeners = undefined
     if (listeners !== undefined) for (const onActivity of listeners) onActivity()
     const nowMs = performance.now()
+    if (nowMs - this.#signCheckedMs >= SIGN_MS) this.#checkSign(nowMs)
     if (nowMs - this.#checkedMs < CHECK_MS) return
     const { bytesWritten, writableLength } = this.#socket
     const isQuiet = bytesWritten === this.#writtenAtCheck && writableLength === 0
     this.#checkedMs = Math.floor(nowMs)
     this.#writtenAtCheck = bytesWritten
     if (isQuiet && this.#unanswered.length < UNANSWERED_MAX) this.ping(undefined)
+  }
+
+  #checkSign(nowMs: number): void {
+    const socket = this.#socket
+    const isQuiet = socket.bytesWritten === this.#writtenAtSignCheck && socket.writableLength === 0
+    if (isQuiet && nowMs - this.#signCheckedMs < CHECK_MS) this.#sendSign?.()
+    this.#signCheckedMs = Math.floor(nowMs)
+    this.#writtenAtSignCheck = socket.bytesWritten
   }
 }

@@ -49,6 +49,8 @@ export const RESPONSE: Buffer = headers(0, { ':status': '200', 'content-type': '
 /** The frames that finish a stream. The accepting end sends TRAILERS, and the dialling end sends END_OF_DATA. */
 export const TRAILERS: Buffer = headers(Flag.endStream, { 'grpc-status': '0' })
 export const END_OF_DATA: Buffer = frame(Type.data, Flag.endStream, STREAM)
+/** Widens only the window of the connection, by one byte. ringcache ignores that, and nobody has to answer. */
+export const SIGN_OF_LIFE: Buffer = frame(Type.windowUpdate, 0, CONNECTION, Uint8Array.of(0, 0, 0, 1))
 export const PING: Buffer = frame(Type.ping, 0, CONNECTION, Buffer.alloc(8))
 export const PING_ACK: Buffer = frame(Type.ping, Flag.ack, CONNECTION, Buffer.alloc(8))
 
