@@ -71,7 +71,10 @@ export interface RouteContext {
 const QUESTION_PAUSE: Backoff = { firstMs: 100, maxMs: 250 }
 const LONG_PAUSE_MS = 1000
 const EAGER_MS = 60_000
-/** After a negative answer, this many nodes are asked at a time, because perhaps only one of them reaches the node. */
+/**
+ * After a negative or missing answer, this many nodes are asked at a time, because perhaps only one of them is
+ * reachable and reaches the node.
+ */
 const ASKED_MAX = 3
 /** A node does not count as down for this long after the trouble began, unless a relay says that it is silent. */
 const HOPE_MS = 1500
@@ -91,6 +94,7 @@ interface Trouble {
   readonly sinceMs: number
   /** The relay whose last answer was positive, and when the first question of that series was asked. */
   reached: { readonly relayAddress: string; readonly sinceMs: number } | undefined
+  hasAsked: boolean
   /** The number of negative answers. */
   setbacks: number
   /** The relays through which a tunnel has failed since all were last tried. */
@@ -245,6 +249,7 @@ export class Route {
     this.#trouble = {
       sinceMs: this.#ports.clock.nowMs(),
       reached: undefined,
+      hasAsked: false,
       setbacks: 0,
       failedRelays: new Set(),
       failedTunnels: 0,
@@ -293,14 +298,16 @@ export class Route {
       }
       this.#planQuestion(trouble)
       const target = this.#context.target()
-      const { reached, failedRelays, setbacks } = trouble
+      const { reached, failedRelays } = trouble
       const choice = {
         preferred: reached?.relayAddress,
         avoided: failedRelays,
-        count: setbacks > 0 ? ASKED_MAX : 1,
+        count: trouble.hasAsked ? ASKED_MAX : 1,
       }
-      if (target !== undefined && !this.#isTunnelling)
+      if (target !== undefined && !this.#isTunnelling) {
+        trouble.hasAsked = true
         this.#context.ask(target, choice, (answer) => this.#onAnswer(trouble, answer))
+      }
       this.#connection.failUnsentIfDown()
     })
   }

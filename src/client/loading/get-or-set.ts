@@ -87,6 +87,8 @@ export class GetOrSet {
 
   /** Numbers the FETCH requests. Unlike the clock, the numbers also order requests within one millisecond. */
   #requestCount = 0
+  /** The names of the write-behind regions, and the list of regions from which they were taken. */
+  #writeBehind: { readonly regions: unknown; readonly names: ReadonlySet<string> } | undefined
   readonly #lastRequestNumber = (): number => this.#requestCount
 
   constructor(services: LoadServices) {
@@ -107,7 +109,7 @@ export class GetOrSet {
       const value = this.#readNearCache(cache, call, hasRefreshOption)
       if (value !== MISS) return this.#services.core.turns.answer(value, cache.lastHitMs)
     }
-    const pendingFetch = this.#fetch(call, modeOf(call), settings.cacheTimeoutMs)
+    const pendingFetch = this.#fetch(call, modeOf(call), this.#clusterWaitMs(call))
     const firstRequestNumber = this.#requestCount
     const busy = this.#busyKeys.enter(call.key)
     return pendingFetch.then(
@@ -227,8 +229,8 @@ export class GetOrSet {
         const end = await this.#joinLocalLoad(miss, waitDeadlineMs, callDeadlineMs)
         if (end !== undefined) return this.#resultForCaller(call, end, undefined)
         const nowMs = clock.monotonicMs()
-        // The node may hold the next request for half of `cacheTimeoutMs`, which would exceed the call's limit.
-        if (waitDeadlineMs - nowMs < settings.cacheTimeoutMs / 2)
+        // The node may hold the next request for half of its timeout, which would exceed the call's limit.
+        if (waitDeadlineMs - nowMs < this.#clusterWaitMs(call) / 2)
           return this.#resultForCaller(call, timeoutOutcome(key), undefined)
         if (answer.hasWaited !== true && nowMs - sentMs < RETRY_PAUSE_MS && nowMs - startMs > RETRY_PAUSE_MS)
           await sleep(scheduler, RETRY_PAUSE_MS * (1 + uniform(random)))
@@ -239,7 +241,7 @@ export class GetOrSet {
       const pendingFetch = this.#fetchOrError(
         call,
         mode,
-        Math.min(settings.cacheTimeoutMs, waitDeadlineMs - sentMs),
+        Math.min(this.#clusterWaitMs(call), waitDeadlineMs - sentMs),
         ticket,
       )
       request = this.#requestCount
@@ -472,7 +474,20 @@ export class GetOrSet {
     const { router, brokenRules } = this.#services.core
     if (!isRuleEnabled(brokenRules, 'behind-needs-cluster')) return false
     if (!router.hasTopology) return isBehind
-    return router.topology.regions.some(({ name, write }) => name === region.name && write === 'behind')
+    const { regions } = router.topology
+    if (this.#writeBehind?.regions !== regions)
+      this.#writeBehind = {
+        regions,
+        names: new Set(regions.flatMap(({ name, write }) => (write === 'behind' ? name : []))),
+      }
+    return this.#writeBehind.names.size > 0 && this.#writeBehind.names.has(region.name)
+  }
+
+  /** A call that can neither load without the cluster nor return a stale value gains nothing by giving up early. */
+  #clusterWaitMs(call: LoadCall): number {
+    const { cacheTimeoutMs, timeoutMs, acceptsStale, options } = call.settings
+    const hasFallback = acceptsStale || !this.#isWriteBehind(call)
+    return hasFallback || options.cacheTimeout !== undefined ? cacheTimeoutMs : timeoutMs
   }
 
   #startOffline(call: LoadCall, error: CacheError): JoinableLoad {

@@ -160,6 +160,35 @@ describe('a client that cannot reach a healthy node', () => {
     },
   )
 
+  it.for([1, 2, 3, 4])('switches in time although most nodes have fallen silent (seed %i)', async (seed) => {
+    const { cluster, cache, cut, key, target } = await start({ nodes: 7, seed })
+    await cluster.run(Promise.all(Array.from({ length: 200 }, (_, i) => cache.get(`w${i}`))))
+    for (const node of cluster.nodes.slice(0, 5)) cut(node)
+    const startMs = cluster.time.monotonicMs()
+    await cluster.run(cache.set(key, 1))
+    expect(target.core?.clients()).toMatchObject([{ relay: expect.stringMatching(/node-[67]/) }])
+    expect(cluster.time.monotonicMs() - startMs).toBeLessThan(1100)
+  })
+
+  it('lets getOrSet wait for the cluster in a write-behind region, where it must not load by itself', async () => {
+    const { cluster, cache } = await start({ regions: [{}, { name: 'rows', write: 'behind' }] })
+    const release = cluster.network.hold(({ from }) => from === 'app')
+    cluster.time.after(1400, release)
+    expect(await cluster.run(cache.region('rows').getOrSet('k', () => 'loaded'))).toBe('loaded')
+  })
+
+  it('takes a node that is reachable again as its relay without waiting for the next regular try', async () => {
+    const { cluster, count, cut, first, target, third, relays } = await start()
+    cut(target)
+    cut(third)
+    await count(20_000)
+    cluster.network.healAll()
+    cut(first)
+    cut(third)
+    await count(2000)
+    expect(relays(first)).toContain(target.nodeId)
+  })
+
   it('finds the only node that can relay', async () => {
     const { cluster, count, cut, relays, target } = await start({ nodes: 5 })
     const silent = () => Promise.reject(new CacheError('UNAVAILABLE', 'no stream'))
@@ -233,6 +262,19 @@ describe('a client that cannot reach a healthy node', () => {
       [expect.stringContaining(`node-2 at ${target.address}`), 'CacheWarning'],
     ])
     expect([total('ringcache_relayed_clients'), total('ringcache_relay_tunnels')]).toEqual([1, 1])
+  })
+})
+
+describe('a node that returns at a new IP address', () => {
+  it('is dialled there by its peers, while their DNS caches still hold the old address', async () => {
+    const { cluster, count, target, relays } = await start()
+    await cluster.run(cluster.stopNode(target))
+    cluster.network.resolve = (from, address, ip) =>
+      address === target.address && ip === undefined && from !== target.nodeId ? undefined : address
+    void cluster.startNode(target)
+    await count(5000)
+    expect(target.core?.status().state).toBe('serving')
+    expect(relays()).toEqual([expect.stringMatching(/^node-/)])
   })
 })
 
