@@ -34,6 +34,8 @@ export class ClusterSwitch {
   readonly #links: LinkTable
   /** Links that last led to another cluster. */
   readonly #foreignLinks = new WeakSet<NodeLink>()
+  /** Links that last led to a cluster of another name. */
+  readonly #strangerLinks = new WeakSet<NodeLink>()
   /** When the client last began to probe the old cluster's nodes, after seeing a new cluster. */
   #probedAtMs = Number.NEGATIVE_INFINITY
 
@@ -61,6 +63,7 @@ export class ClusterSwitch {
   /** The node belongs to the client's cluster. */
   onOwnCluster(link: NodeLink): void {
     this.#foreignLinks.delete(link)
+    this.#strangerLinks.delete(link)
     this.#probedAtMs = Number.NEGATIVE_INFINITY
   }
 
@@ -82,10 +85,9 @@ export class ClusterSwitch {
       const advice = adoptsNewCluster
         ? 'correct the address'
         : 'if it was created anew, close this client and connect again'
-      throw new CacheError(
-        'WRONG_CLUSTER',
-        `belongs to the cluster ${otherTopology.clusterName} (${otherTopology.clusterId}), this client to ${ownTopology.clusterName} (${ownTopology.clusterId}): ${advice}`,
-      )
+      const finding = `belongs to the cluster ${otherTopology.clusterName} (${otherTopology.clusterId}), this client to ${ownTopology.clusterName} (${ownTopology.clusterId})`
+      if (adoptsNewCluster && this.#mayBeStaleAddress(link)) throw new CacheError('UNAVAILABLE', finding)
+      throw new CacheError('WRONG_CLUSTER', `${finding}: ${advice}`)
     }
     this.#foreignLinks.add(link)
     const { all, seedAddresses, byNodeIndex } = this.#links
@@ -100,6 +102,18 @@ export class ClusterSwitch {
       scheduler.endOfTurn(() => link.retryNow())
     } else if (others.every((otherLink) => otherLink.isDown || otherLink.operations.isReady)) return
     throw notYetAdoptedError('no node of its present cluster answers')
+  }
+
+  /**
+   * Records that a cluster of another name answers on the link. A member that has moved may have left its IP address to
+   * that cluster, so the client is wrong about its cluster only if this holds for all members.
+   */
+  #mayBeStaleAddress(link: NodeLink): boolean {
+    const members = this.#links.byNodeIndex
+    const others = members.filter((other) => other !== link && !this.#strangerLinks.has(other))
+    if (!this.#strangerLinks.has(link)) for (const other of others) other.retryNow()
+    this.#strangerLinks.add(link)
+    return members.includes(link) && others.length > 0
   }
 }
 

@@ -80,6 +80,30 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     })
   })
 
+  it('treats a member as unavailable if only its address has passed to a cluster of another name', async () => {
+    const changed: Record<string, Partial<NodeOptions>> = {}
+    const { cluster, cache, time } = await openReconfigurableCluster(changed)
+    const stray = cluster.nodes[0] as TestNode
+    // The client cannot learn of a failover, and has no relay.
+    cluster.killNode(stray)
+    for (const { nodeId } of cluster.nodes.slice(1)) cluster.network.cut(nodeId, 'app')
+    cluster.network.reset('app', 'node-2')
+    cluster.network.reset('app', 'node-3')
+    changed[stray.nodeId] = {
+      clusterName: 'staging',
+      nodes: [{ nodeId: stray.nodeId, address: stray.address, zone: '' }],
+      replicationFactor: 1,
+    }
+    cluster.startNode(stray, { disk: 'empty' })
+    const codes = new Set<string>()
+    for (let i = 0; i < 100; i++) {
+      cache.get(`k${i}`).catch((error) => codes.add(error.code))
+      await time.advance(50)
+    }
+    expect(codes).toContain('UNAVAILABLE')
+    expect(codes).not.toContain('WRONG_CLUSTER')
+  })
+
   it.runIf(isFull)(
     'does not switch while the old cluster still runs, even if a node of another cluster answers first',
     async () => {
