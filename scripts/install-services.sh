@@ -13,7 +13,7 @@
 #     kafka              fetched with Maven into .ringcache/services; runs on Java 17 or later
 #     prometheus         the distribution's package, with promtool; only by name
 #     dashboard          the distribution's Chromium; only by name
-#     kubernetes         kube-apiserver, etcd and Helm, fetched from conda-forge with micromamba; only by name
+#     kubernetes         Kubernetes, CoreDNS and Helm from conda-forge, and the distribution's containerd; only by name
 #     podman             the distribution's Podman, and a minimal Debian for a base image; on Debian 12, only by name
 #     python             grpcio-tools and msgpack, installed with pip into a virtual environment in .ringcache/services
 #     s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
@@ -60,12 +60,13 @@ install_collector() {
 
 install_kubernetes() {
   local folder=$services/kubernetes
-  [ ! -x "$folder/bin/kube-apiserver" ] || return 0
-  has micromamba || fail "missing kube-apiserver, etcd and helm; install micromamba, or put them into $folder/bin"
+  [ ! -x "$folder/bin/coredns" ] || return 0
+  has micromamba || fail "missing Kubernetes, etcd, CoreDNS and Helm; install micromamba, or put them into $folder/bin"
+  rm -rf "$folder"
   mkdir -p "$services"
   timeout 900 micromamba create --yes --prefix "$folder" --override-channels --channel conda-forge \
-    kubernetes-server kubernetes-helm etcd >"$folder.log" 2>&1 || fail "micromamba could not fetch Kubernetes; see $folder.log"
-  echo "services: fetched kube-apiserver, etcd and Helm (at $SECONDS s)"
+    kubernetes-server kubernetes-client kubernetes-helm etcd coredns >"$folder.log" 2>&1 || fail "micromamba could not fetch Kubernetes; see $folder.log"
+  echo "services: fetched Kubernetes and Helm (at $SECONDS s)"
 }
 
 install_python() {
@@ -155,11 +156,17 @@ for name in "$@"; do
         dpkg --status "$package" >/dev/null 2>&1 || packages+=("$package")
       done
       ;;
+    kubernetes)
+      for package in containerd runc containernetworking-plugins catatonit iproute2 openssl; do
+        dpkg --status "$package" >/dev/null 2>&1 || packages+=("$package")
+      done
+      steps+=(install_kubernetes)
+      ;;
     postgres)
       has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
       has pgbouncer || packages+=(pgbouncer)
       ;;
-    cassandra | collector | kafka | kubernetes | python | s3) steps+=("install_$name") ;;
+    cassandra | collector | kafka | python | s3) steps+=("install_$name") ;;
     *)
       echo "services: unknown name $name; choose from redis, memcached, nginx, postgres, cassandra, kafka, prometheus, dashboard, collector, kubernetes, podman, python and s3" >&2
       exit 2

@@ -1,12 +1,13 @@
 # docs/guide/kubernetes.md explains how to install, scale and upgrade.
 
-# The number of nodes. Before you lower it, decommission the nodes with the highest numbers.
+# The number of nodes. An upgrade that lowers it first moves the entries off the pods that go.
 replicas: '' # default: 3, or `replicaCount` if that is higher
 
 # No image is published: build the Dockerfile and push it to your registry.
 image:
   repository: ''
   tag: '' # default: the chart's appVersion
+  version: '' # the version of ringcache in the image, which decides the startup probe; default: the tag
   pullPolicy: IfNotPresent
   pullSecrets: [] # such as [{ name: registry }]
 
@@ -34,10 +35,10 @@ config:
     - { pattern: '*', channels: ['*'], permissions: [read, write, delete], roles: [app] }
     - { permissions: [monitor], roles: [monitor] }
 
-# Names of your own Secrets. By default the chart generates both, and keeps them across upgrades.
+# Names of your own Secrets. By default the chart generates both, and keeps them like the volumes.
 secrets:
   # A Secret with the keys ca.crt, tls.crt and tls.key. The certificate must cover
-  # *.<service>.<namespace>.svc.<clusterDomain>.
+  # <service>.<namespace>.svc.<clusterDomain>, and the same name with `*.` in front.
   tls: ''
   # A Secret with the keys node-secret, admin-token, app-token and monitor-token, and with the tokens' hashes in
   # admin-hash, app-hash and monitor-hash.
@@ -88,7 +89,7 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
 
-# Whether Istio or Linkerd may add its proxy to the job that runs before an upgrade. Set this to false if your mesh or
+# Whether Istio or Linkerd may add its proxy to the chart's job and to its test. Set this to false if your mesh or
 # your Kubernetes version has no native sidecars. The proxy would otherwise keep the job from ever ending.
 jobSidecar: true
 

@@ -235,9 +235,9 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'kubernetes',
-    minutes: 5,
+    minutes: 25,
     files: ['test/services/kubernetes'],
-    servers: ['kubernetes'],
+    servers: ['kubernetes', 'podman'],
     byName: true,
   },
   { name: 'image', minutes: 7, files: testsIn('test/services', 'image'), servers: ['podman'], byName: true },

@@ -151,7 +151,7 @@ const node = section({
   }),
   http: inherited(address, {
     description:
-      'The address of the HTTP port, with the dashboard, `/metrics`, `/healthz` and `/readyz`. A non-loopback address has the same requirements as `address`.',
+      'The address of the HTTP port, with the dashboard, `/metrics`, `/healthz`, `/readyz` and `/startupz`. A non-loopback address has the same requirements as `address`.',
     otherwise: 'no HTTP port',
   }),
   httpUrl: inherited(urlWithPath, {

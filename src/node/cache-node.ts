@@ -118,10 +118,7 @@ const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => No
 
 /** The parts that outlive the modules, because the core uses them until it is closed. */
 interface NodeParts
-  extends Pick<
-    ProcessContext,
-    'config' | 'configWatch' | 'tls' | 'compression' | 'isLossless' | 'readiness'
-  > {
+  extends Pick<ProcessContext, 'config' | 'configWatch' | 'tls' | 'compression' | 'lastStop' | 'readiness'> {
   readonly core: NodeCore
   readonly dialer: GrpcDialer
   readonly audit: NodeAudit
@@ -383,7 +380,7 @@ async function createParts(
   })
   const configWatch =
     typeof source === 'string' ? new ConfigWatch(core, config, resolvePath(source), surroundings) : undefined
-  const isLossless = await readLastStop(basePorts.store, core)
+  const lastStop = await readLastStop(basePorts.store, core)
   return {
     config,
     configWatch,
@@ -393,7 +390,7 @@ async function createParts(
     port,
     tls,
     compression,
-    isLossless,
+    lastStop,
     readiness: new Readiness(core),
   }
 }
@@ -447,7 +444,7 @@ function processContext(parts: NodeParts, services: LateService[]): ProcessConte
     configWatch: parts.configWatch,
     tls,
     compression,
-    isLossless: parts.isLossless,
+    lastStop: parts.lastStop,
     readiness: parts.readiness,
     transfers,
     admin,

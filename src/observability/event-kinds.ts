@@ -87,7 +87,8 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
   },
   'cluster.resumed': {
     severity: 'info',
-    meaning: 'the only node of a cluster has restarted in order, and has loaded the snapshot of its stop',
+    meaning:
+      'all copies of some partitions were stopped in order, and continue from the snapshots of that stop',
     advice: 'nothing',
   },
   'replicas.differed': {

@@ -1,14 +1,15 @@
 /** Tests the manifests that the Helm chart renders from typical user values. These tests need only Helm. */
 
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
 import { parse, parseAllDocuments } from 'yaml'
-import { type ApiObject, HELM } from '../support/kubernetes/api-server.ts'
+import { type ApiObject, HELM } from '../support/kubernetes/cluster.ts'
 
 const CHART = resolve(import.meta.dirname, '../../deploy/helm')
+const CLI = resolve(import.meta.dirname, '../../dist/cli/main.js')
 
 describe.skipIf(!existsSync(HELM))('the Helm chart', () => {
   let home: string | undefined
@@ -27,7 +28,7 @@ describe.skipIf(!existsSync(HELM))('the Helm chart', () => {
     const find = (kind: string): ApiObject => all.find((one) => one?.kind === kind)
     const { metadata, spec: pod } = find('StatefulSet').spec.template
     const config = parse(find('ConfigMap').data['cluster.yaml'])
-    return { find, metadata, pod, node: pod.containers[0], config, job: find('Job').spec.template }
+    return { all, find, metadata, pod, node: pod.containers[0], config, job: find('Job').spec.template }
   }
 
   const warningsOf = (values: string): string[] =>
@@ -69,10 +70,59 @@ describe.skipIf(!existsSync(HELM))('the Helm chart', () => {
   })
 
   it.each([
+    ['{}', true],
+    ['{ tag: v1.10.2-patched }', true],
+    ['{ tag: 5f3a9c1, version: 1.3 }', true],
+    ['{ tag: 1.2.0 }', false],
+    ['{ tag: 20261228 }', false],
+    ['{ tag: 2.5.0, version: 1.2.0 }', false],
+  ])('uses the HTTP startup probe only if the image %s is known to have it', (image, hasRoute) => {
+    expect(render(`image: ${image}`).node.startupProbe).toHaveProperty(hasRoute ? 'httpGet' : 'exec')
+  })
+
+  it.each([
+    ['{ factor: 2 }', true],
+    ['{ factor: 1 }', false],
+    ['{ nodes: [ringcache-0] }', false],
+  ])('lets an earlier image wait for a safe cluster only if the group %s has copies', (group, waits) => {
+    const { node } = render(`{ image: { tag: 1.2.0 }, config: { groups: { pages: ${group} } } }`)
+    expect(node.startupProbe.exec.command.join().includes('cluster safe')).toBe(waits)
+  })
+
+  it('checks a configuration although the Secret of one of its variables does not exist yet', () => {
+    const check = (config: string): string => {
+      const { all, job } = render(`
+        env: [{ name: HOOK, valueFrom: { secretKeyRef: { name: later, key: url } } }]
+        config: ${config}`)
+      const cwd = mkdtempSync(join(folder(), 'job-'))
+      const { data } = all.find((one) => one.kind === 'ConfigMap' && one.metadata.name === 'ringcache-apply')
+      for (const [name, text] of Object.entries(data)) writeFileSync(join(cwd, name), String(text))
+      writeFileSync(join(cwd, 'ringcache'), `#!/bin/sh\nexec ${process.execPath} ${CLI} "$@"`, {
+        mode: 0o755,
+      })
+      const { env } = job.spec.containers[0]
+      expect(env.at(-1).valueFrom.secretKeyRef.optional).toBe(true)
+      const variables = Object.fromEntries(env.map(({ name, value }: ApiObject) => [name, value]))
+      return spawnSync(process.execPath, ['apply.mjs'], {
+        cwd,
+        env: { ...variables, PATH: cwd },
+      }).stderr.toString()
+    }
+    expect(check(`{ alerts: { webhook: '\${HOOK}' } }`)).toBe('')
+    expect(check(`{ alerts: { webhook: '\${HOOK}', rule: 1 } }`)).toMatch(
+      /changed:\nalerts.rule is not an option[^\n]*\n$/,
+    )
+    expect(check(`{ alerts: { webhook: '\${OTHER}' } }`)).toContain('OTHER is not set')
+  })
+
+  it.each([
     ['memoryMiB: lots', 'memoryMiB'],
     ['memoryMiB: 2', 'at least 128'],
     ['replicas: 0', 'from 1 to 100'],
     ['stopTimeoutSeconds: 2m', 'stopTimeoutSeconds'],
+    ['storage: null', 'storage cannot be null'],
+    ['ports: null', 'ports cannot be null'],
+    ['config: { insecure: true }', 'config.insecure cannot be set'],
   ])('refuses %s', (values, reason) => {
     expect(() => render(values)).toThrow(reason)
   })

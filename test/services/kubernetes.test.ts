@@ -1,269 +1,311 @@
 /**
- * Installs the Helm chart into a real kube-apiserver. No real pods run. Instead, the tests read the pod specifications
- * from the API server and run their commands as local processes.
+ * Follows docs/guide/kubernetes.md in a real Kubernetes, with the image of the Dockerfile, while an application makes
+ * calls. The commands come from the guide. The tests of one `describe` build on each other.
  */
 
-import { execFile } from 'node:child_process'
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
-import { promisify } from 'node:util'
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
-import { buildStages, type Stage } from '../support/image/dockerfile.ts'
-import { type ApiObject, ApiServer, hasKubernetes } from '../support/kubernetes/api-server.ts'
-import { Pod, podNetwork, type Site, secretOf, statusOf } from '../support/kubernetes/pod.ts'
-import { PATIENT, PATIENT_COMMAND } from '../support/runner/patience.ts'
+import { execSync } from 'node:child_process'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
+import { parse } from 'yaml'
+import { THIS_BUILD } from '../harness/processes.ts'
+import { hasPodman } from '../support/image/podman.ts'
+import { Application, restrictedPod } from '../support/kubernetes/application.ts'
+import { type ApiObject, hasKubernetes, Kubernetes } from '../support/kubernetes/cluster.ts'
+import { imageOf, REPOSITORY } from '../support/kubernetes/images.ts'
+import { RELEASES } from '../support/processes/earlier-release.ts'
 
-const ROOT = resolve(import.meta.dirname, '../..')
-const CHART = join(ROOT, 'deploy/helm')
-const PORTS = { grpc: 22_450, http: 22_451 }
-const SET = 'ringcache'
+const GUIDE = readFileSync(join(THIS_BUILD, 'docs/guide/kubernetes.md'), 'utf8')
+const BLOCKS = [...GUIDE.matchAll(/```\w+\n([^`]+)```/g)].map(([, block = '']) => block)
+const { version: VERSION } = JSON.parse(readFileSync(join(THIS_BUILD, 'package.json'), 'utf8'))
+const IMAGE = `${REPOSITORY}:${VERSION}`
+const UPGRADE = 'helm upgrade ringcache deploy/helm --reuse-values'
+const NODES = '--selector app.kubernetes.io/name=ringcache'
+const SLOWLY = { interval: 2000 }
 
-/**
- * The chart values for these tests. All simulated pods share one machine, so each pod listens on its own IP address.
- */
-const VALUES = {
-  image: { repository: 'registry.test/ringcache' },
-  ports: PORTS,
-  // biome-ignore lint/suspicious/noTemplateCurlyInString: this is a variable reference for cluster.yaml
-  listenHost: '${POD_IP}',
-  env: [{ name: 'POD_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } }],
-  config: { replication: { partitions: 64 } },
-}
+const blockWith = (text: string): string => BLOCKS.find((block) => block.includes(text)) ?? expect.fail(text)
+const APPLICATION_ENV = parse(blockWith('RINGCACHE_TOKEN')).env
 
-describe.skipIf(!hasKubernetes)('the Helm chart', () => {
-  let api: ApiServer
-  let folder: string
-  let image: Stage
+describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', () => {
+  let kubernetes: Kubernetes
+  let application: Application
+  const untried = new Set(BLOCKS.flatMap((block) => block.match(/^(helm|kubectl) .*/gm) ?? []))
+
+  const run = (line: string): Promise<string> => kubernetes.run(line)
+  const ringcache = (words: string): Promise<string> =>
+    run(`kubectl exec ringcache-0 --container ringcache -- ringcache ${words} --timeout 30s`)
+  const status = async (): Promise<ApiObject> => JSON.parse(await ringcache('status --output json'))
+  const podIds = async (): Promise<string[]> =>
+    (await kubernetes.get(`pods ${NODES}`)).items.map(({ metadata }: ApiObject) => metadata.uid)
+  const jobLog = (): Promise<string> => run('kubectl logs job/ringcache-apply')
+
+  /** Runs the commands in the guide's block that contains `text`, and returns their output. */
+  async function follow(text: string): Promise<string> {
+    let output = ''
+    for (const line of blockWith(text).match(/^(helm|kubectl) .*/gm) ?? []) {
+      output += `${await run(line)}\n`
+      untried.delete(line)
+    }
+    return output
+  }
+
+  async function untilReady(replicas = 3): Promise<void> {
+    const areReady = async (): Promise<boolean[]> =>
+      (await kubernetes.get(`pods ${NODES}`)).items.map(
+        ({ metadata, status }: ApiObject) =>
+          !metadata.deletionTimestamp && status.containerStatuses?.[0].ready,
+      )
+    await expect.poll(areReady, SLOWLY).toEqual(Array(replicas).fill(true))
+  }
 
   beforeAll(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'ringcache-chart-'))
-    writeFileSync(join(folder, 'values.json'), JSON.stringify(VALUES))
-    image = buildStages(ROOT, join(folder, 'image'), ROOT)
-    api = new ApiServer(22_452)
-    await api.start()
-  })
-  afterAll(async () => {
-    await api.stop()
-    rmSync(folder, { recursive: true, force: true })
-  })
-
-  /** Creates a namespace that admits only pods which meet the "restricted" Pod Security Standard. */
-  async function createNamespace(namespace: string): Promise<Site> {
-    const labels = { 'pod-security.kubernetes.io/enforce': 'restricted' }
-    await api.call('/api/v1/namespaces', { metadata: { name: namespace, labels } })
-    const path = `/api/v1/namespaces/${namespace}`
-    // Create the service account and the CA ConfigMap that the controllers of a real cluster would add.
-    await api.call(`${path}/serviceaccounts`, { metadata: { name: 'default' } })
-    await api.call(`${path}/configmaps`, {
-      metadata: { name: 'kube-root-ca.crt' },
-      data: { 'ca.crt': api.certificate },
-    })
-    return { api, image, namespace, set: SET, folder: join(folder, namespace) }
-  }
-
-  function upgrade(...settings: string[]): string[] {
-    const values = ['-f', join(folder, 'values.json'), ...settings.flatMap((one) => ['--set', one])]
-    return ['upgrade', '--install', SET, CHART, ...values]
-  }
-
-  function install({ namespace }: Site, ...settings: string[]): Promise<string> {
-    return api.helm(...upgrade(...settings), '-n', namespace, '--no-hooks')
-  }
-
-  /** Runs a Helm command together with the hook job that Helm waits for. */
-  async function withJob(site: Site, args: string[]): Promise<{ isDone: boolean; printed: string }> {
-    const [[helm], printed] = await Promise.all([
-      Promise.allSettled([api.helm(...args, '-n', site.namespace)]),
-      new Pod(site, 99).runJob(`${SET}-apply`),
-    ])
-    return { isDone: helm.status === 'fulfilled', printed }
-  }
-
-  const templateOf = async ({ namespace }: Site): Promise<ApiObject> =>
-    (await api.call(`/apis/apps/v1/namespaces/${namespace}/statefulsets/${SET}`)).spec.template
-
-  it('runs a secured cluster that keeps its entries through a rolling update, a scale-up and a scale-down', async () => {
-    const site = await createNamespace('life')
-    const notes = await install(site)
-    const [first, second, third, fourth] = podsOf(site, 4) as [Pod, Pod, Pod, Pod]
-    const three = [first, second, third]
-    for (const pod of three) await pod.schedule('machine')
-    await first.start()
-    await expect.poll(() => first.passes('liveness')).toBe(true)
-    expect([await first.passes('startup'), await first.passes('readiness')]).toEqual([false, false])
-    await run([second, third])
-    await first.untilReady()
-
-    const { nodes, env, count } = await fill(site, notes)
-    await expect(application(site, nodes, { RINGCACHE_CA: env.RINGCACHE_CA })).rejects.toThrow(
-      'UNAUTHENTICATED',
+    kubernetes = new Kubernetes()
+    const released = join(kubernetes.folder, 'released')
+    mkdirSync(released)
+    execSync(`git archive ${RELEASES.last} | tar -x -C ${released}`, { cwd: THIS_BUILD })
+    await kubernetes.start([await imageOf(THIS_BUILD), await imageOf(released)])
+  }, 1_800_000)
+  afterAll(() => kubernetes.stop())
+  afterEach(async ({ task }) => {
+    if (task.result?.state !== 'fail') return
+    const state = await run(
+      `kubectl get pods --output wide; kubectl logs ${NODES} --prefix --tail 15 || true`,
     )
-    await expect(application(site, nodes, {})).rejects.toThrow('UNAUTHENTICATED')
-    const asApplication = ['env', '-u', 'RINGCACHE_TOKEN_FILE', `RINGCACHE_TOKEN=${env.RINGCACHE_TOKEN}`]
-    await expect(first.exec(...asApplication, 'ringcache', 'cluster', 'pause')).rejects.toThrow(
-      'needs one of the roles admin',
-    )
-
-    // Perform a rolling update with snapshots disabled. The data then survives only if the Kubernetes probes delay the
-    // stop of each pod until the cluster can safely lose that pod.
-    const before = await templateOf(site)
-    await install(site, 'config.snapshots=null')
-    const updated = await templateOf(site)
-    expect(updated).not.toEqual(before)
-    for (const pod of three.toReversed()) {
-      expect(await pod.stop()).toBe(0)
-      await run([pod])
-      expect(await statusAt(pod)).toMatchObject({ nodesUp: 3, partitionsFull: 64 })
-    }
-    expect(await count()).toBe('200')
-
-    await install(site, 'config.snapshots=null', 'replicas=4')
-    expect(await templateOf(site)).toEqual(updated)
-    await run([fourth])
-    await expect
-      .poll(async () => (await statusAt(first)).members[3]?.primaries, { interval: 500 })
-      .toBeGreaterThan(0)
-
-    await command(first, `kubectl exec ${first.name} -- ringcache node decommission ${fourth.name} --wait`)
-    await install(site, 'config.snapshots=null', 'replicas=3')
-    expect(await fourth.stop()).toBe(0)
-    await first.exec('ringcache', 'cluster', 'safe', '--wait', ...PATIENT_COMMAND)
-    expect(await statusAt(first)).toMatchObject({ nodes: 3, nodesUp: 3 })
-    expect(await count()).toBe('200')
+    process.stderr.write(`${task.result.errors?.[0]?.message}\n${state}\n`)
   })
 
-  it('applies changes to access rules and regions during `helm upgrade` and `helm rollback`', async () => {
-    const site = await createNamespace('edits')
-    const notes = await install(site, 'replicas=1')
-    const [pod] = podsOf(site, 1) as [Pod]
-    await run([pod])
-    const { nodes, env, count } = await fill(site, notes)
-    const write = (): Promise<string> => application(site, nodes, env, "await cache.set('other', 1)")
-    await pod.exec(...'ringcache access allow * --role batch --may read'.split(' '), ...PATIENT_COMMAND)
-    expect(await withJob(site, upgrade('replicas=1', 'memoryMiB=2Gi'))).toEqual({ isDone: true, printed: '' })
+  describe('a new release', () => {
+    beforeAll(() => kubernetes.enter('default'))
 
-    const rule = 'config.access[0]'
-    const readOnly = ['replicas=1', `${rule}.pattern=*`, `${rule}.roles={app}`, `${rule}.permissions={read}`]
-    const before = await templateOf(site)
-    expect(await withJob(site, upgrade(...readOnly, 'config.regions.default.coherent=true'))).toEqual({
-      isDone: false,
-      printed: expect.stringContaining('is fixed at its creation'),
+    it('is not installed if a value is wrong', async () => {
+      const values = `image.repository=${REPOSITORY},config.snapshots.intervall=1m`
+      await expect(run(`helm install ringcache deploy/helm --set ${values}`)).rejects.toThrow()
+      expect(await jobLog()).toContain('snapshots.intervall is not an option. Did you mean interval?')
+      expect((await kubernetes.get('statefulsets,secrets --selector owner!=helm')).items).toEqual([])
+      await run('helm uninstall ringcache')
     })
-    expect(await templateOf(site)).toEqual(before)
-    await write()
 
-    expect(await withJob(site, upgrade(...readOnly, 'config.regions.pages.ttl=1h'))).toMatchObject({
-      isDone: true,
+    it('serves applications with a token at the name of its Service', async () => {
+      const notes = await follow('helm test')
+      expect(notes).toContain('\n  ringcache.default.svc.cluster.local:7401\n')
+      application = await Application.start(kubernetes, IMAGE, notes, APPLICATION_ENV)
+      expect(await status()).toMatchObject({ nodesUp: 3, partitionsFull: 64 })
+      await expect(run('kubectl exec app -- ringcache region create other')).rejects.toThrow('roles admin')
+      await expect(run('kubectl exec app -- env RINGCACHE_TOKEN= ringcache key get fixed:1')).rejects.toThrow(
+        'token',
+      )
     })
-    await expect(write()).rejects.toThrow('PERMISSION_DENIED')
-    expect(await count()).toBe('200')
-    expect((await statusAt(pod)).regions).toContain('pages')
-    expect(await pod.exec('ringcache', 'access', 'list', ...PATIENT_COMMAND)).toContain('batch')
 
-    expect(await withJob(site, ['rollback', SET, '2'])).toMatchObject({ isDone: true })
-    await write()
-  })
+    it('serves Redis clients through the sidecar', async () => {
+      const spec = parse(blockWith('initContainers'))
+      Object.assign(spec.containers[0], { image: IMAGE, command: ['sleep', '600'] })
+      await follow('region create redis-0')
+      await kubernetes.create(restrictedPod('redis', spec))
+      await run('kubectl wait pod/redis --for=condition=Ready --timeout=5m')
+      writeFileSync(
+        join(kubernetes.folder, 'redis.sh'),
+        `exec 3<>/dev/tcp/127.0.0.1/6379; printf 'AUTH %s\\r\\nSET a hello\\r\\nGET a\\r\\n' $TOKEN >&3; head -n 4 <&3`,
+      )
+      expect(await run('kubectl exec --stdin redis --container app -- bash <redis.sh')).toContain('hello')
+      await run('kubectl delete pod redis')
+    })
 
-  it('recovers after all pods have stopped, and after two of three volumes are lost', async () => {
-    const site = await createNamespace('loss')
-    const notes = await install(site)
-    const pods = podsOf(site, 3)
-    const [first, ...others] = pods as [Pod, Pod, Pod]
-    await run(pods)
-    const { count } = await fill(site, notes)
-    expect(await Promise.all(pods.map((pod) => pod.stop()))).toEqual([0, 0, 0])
-    await run(pods)
+    it('serves commands and the dashboard through the forwarded ports of one pod', async () => {
+      const secret = (name: string, key: string): string =>
+        `"$(kubectl get secret ringcache-${name} --output jsonpath='{.data.${key}}' | base64 -d)"`
+      const output =
+        await run(`kubectl port-forward ringcache-0 7401 7501 >forward.log 2>&1 & trap "kill $!" EXIT
+        until grep -q 7501 forward.log; do sleep 0.2; done
+        export RINGCACHE_CA=${secret('tls', 'ca\\.crt')} RINGCACHE_TOKEN=${secret('auth', 'admin-token')}
+        curl -sS --cacert <(echo "$RINGCACHE_CA") https://localhost:7501/
+        for i in 1 2 3 4 5 6; do
+          ${process.execPath} ${THIS_BUILD}/dist/cli/main.js key get fixed:$i --address localhost:7401 --timeout 30s
+        done`)
+      expect(output).toContain('<title>')
+      expect(output.match(/fixed:\d/g)).toHaveLength(6)
+    })
 
-    await Promise.all(others.map((pod) => pod.stop('SIGKILL')))
-    // Restart the pods with empty volumes, as Kubernetes would do before an operator notices the loss.
-    for (const pod of others) {
-      pod.loseVolume()
-      await pod.start()
-    }
-    for (const pod of others) await expect.poll(() => pod.passes('liveness')).toBe(true)
-    // The surviving pod fails its readiness probe but passes its liveness probe, so Kubernetes would not restart it.
-    await expect.poll(() => first.passes('readiness')).toBe(false)
-    expect(await first.passes('liveness')).toBe(true)
-    await command(first, `kubectl exec ${first.name} -- ringcache cluster recover --force --accept-loss`)
-    for (const pod of pods) await pod.untilReady()
-    expect(await count()).toBe('200')
-  })
+    it('changes nothing in an upgrade with a wrong value', async () => {
+      const before = await kubernetes.get('configmap ringcache')
+      await expect(run(`${UPGRADE} --set config.limits.stream=5`)).rejects.toThrow(
+        'limits.stream is not an option',
+      )
+      await expect(run(`${UPGRADE} --set config.regions.default.coherent=true`)).rejects.toThrow('is fixed')
+      await expect(run(`${UPGRADE} --set replicas=2`)).rejects.toThrow('keeps 3 copies')
+      expect(await kubernetes.get('configmap ringcache')).toEqual(before)
+    })
 
-  it.each([
-    ['config.groups.pages.factor=2', true],
-    ['config.groups.pages.factor=1', false],
-    ['config.groups.pages.nodes={ringcache-0}', false],
-  ])(
-    'makes pods wait for `ringcache cluster safe` only if all data is replicated (%s, waits: %s)',
-    async (setting, waits) => {
-      const values = ['-f', join(folder, 'values.json'), '--set', setting]
-      const rendered = await api.helm('template', SET, CHART, ...values)
-      expect(rendered.includes('ringcache cluster safe')).toBe(waits)
-    },
-  )
+    it('replaces all pods in a rolling restart that nobody notices', async () => {
+      const before = await podIds()
+      await application.unnoticed(() => follow('rollout restart'))
+      expect((await podIds()).filter((id) => before.includes(id))).toEqual([])
+    })
 
-  it("gives each node its machine's zone, and creates a ServiceMonitor with working scrape credentials", async () => {
-    const site = await createNamespace('zones')
-    await api.call('/apis/apiextensions.k8s.io/v1/customresourcedefinitions', SERVICE_MONITORS)
-    const monitors = '/apis/monitoring.coreos.com/v1/namespaces/zones/servicemonitors'
-    await expect.poll(() => api.call(monitors)).toBeDefined()
-    await install(site, 'zones.enabled=true', 'serviceMonitor.enabled=true')
-    const pods = podsOf(site, 3)
-    const [first] = pods as [Pod]
-    const zones = ['north', 'south', '3']
-    // Start the first pod before any pod is scheduled to a machine. This pod creates the cluster, so it must wait until
-    // the other pods are scheduled and their zones are known.
-    const founder = first.start()
-    for (const [i, zone] of zones.entries()) {
-      await api.call('/api/v1/nodes', {
-        metadata: { name: `m${i}`, labels: { 'topology.kubernetes.io/zone': zone } },
+    it('lets Kubernetes evict only one pod at a time', () =>
+      application.unnoticed(async () => {
+        const evict = (name: string): Promise<string> =>
+          run(`echo '{ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "name": "${name}" } }' |
+            kubectl create --raw /api/v1/namespaces/default/pods/${name}/eviction --filename -`)
+        await untilReady()
+        await evict('ringcache-1')
+        await expect(evict('ringcache-2')).rejects.toThrow('disruption budget')
+        await untilReady()
+      }))
+
+    it('applies edits of regions and rules, and keeps changes by commands', () =>
+      application.unnoticed(async () => {
+        await ringcache("access allow '*' --role batch --may read")
+        await follow('config.regions.sessions')
+        expect((await status()).regions).toContain('sessions')
+        expect(await ringcache('access list')).toContain('batch')
+      }))
+
+    it('grows without a restart, and shrinks by an upgrade, by a rollback, and after a decommission', () =>
+      application.unnoticed(async () => {
+        const before = await podIds()
+        await follow('replicas=4')
+        await follow('replicas=3')
+        expect(await status()).toMatchObject({ nodes: 3, nodesUp: 3 })
+        await run(`${UPGRADE} --set replicas=5 --wait`)
+        await ringcache('node decommission ringcache-4 --wait')
+        await run('helm rollback ringcache --wait')
+        expect(await jobLog()).toMatch(/^(?!.*ringcache-4).*ringcache-3 has left the cluster/s)
+        await run('kubectl delete pvc data-ringcache-3 data-ringcache-4')
+        expect(await status()).toMatchObject({ nodes: 3, nodesUp: 3, partitionsFull: 64 })
+        expect(await podIds()).toEqual(before)
+      }))
+
+    it('gets larger volumes', () =>
+      application.unnoticed(async () => {
+        await follow('--cascade=orphan')
+        await follow('kubectl wait pod/ringcache-1')
+        expect((await kubernetes.get('pvc data-ringcache-1')).spec.resources.requests.storage).toBe('8Gi')
+      }))
+
+    it('writes a backup into a shared volume', async () => {
+      const { spec } = await kubernetes.get('pv volume1')
+      const shared = { storageClassName: 'shared', accessModes: ['ReadWriteMany'] }
+      const path = join(kubernetes.folder, 'backups')
+      const named = { apiVersion: 'v1', metadata: { name: 'backups' } }
+      mkdirSync(path)
+      const { capacity, nodeAffinity } = spec
+      await kubernetes.create({
+        ...named,
+        kind: 'PersistentVolume',
+        spec: { ...shared, capacity, nodeAffinity, local: { path } },
       })
-      await pods[i]?.schedule(`m${i}`)
-    }
-    await founder
-    await run(pods.slice(1))
-    expect((await statusAt(first)).members.map(({ zone }: ApiObject) => zone)).toEqual(zones)
+      await kubernetes.create({
+        ...named,
+        kind: 'PersistentVolumeClaim',
+        spec: { ...shared, resources: { requests: capacity } },
+      })
+      writeFileSync(join(kubernetes.folder, 'backups.yaml'), blockWith('extraVolumes'))
+      await application.unnoticed(() => follow('backup create'))
+    })
 
-    const [{ port, scheme, tlsConfig, authorization }] = (await api.call(`${monitors}/${SET}`)).spec.endpoints
-    const { ports } = (await api.call(`/api/v1/namespaces/zones/services/${SET}`)).spec
-    const selected = async ({ name, key }: ApiObject) => (await secretOf(site, name))[key]
-    const url = `${scheme}://${first.ip}:${ports.find(({ name }: ApiObject) => name === port).port}/metrics`
-    const tls = { ca: await selected(tlsConfig.ca.secret), servername: tlsConfig.serverName }
-    const headers = { authorization: `Bearer ${await selected(authorization.credentials)}` }
-    expect([await statusOf(url, { ...tls, headers }), await statusOf(url, tls)]).toEqual([200, 401])
+    it('survives the loss of two volumes, and meanwhile refuses only the changes that need the cluster', async () => {
+      await application.problemsDuring(async () => {
+        // A crash leaves the pods no time to hand anything over.
+        await run('kubectl delete pvc/data-ringcache-{1,2} pod/ringcache-{1,2} --grace-period=0 --force')
+        await expect.poll(() => ringcache('health').catch(String), SLOWLY).toContain('not serving')
+        await expect(run(`${UPGRADE} --set replicas=1`)).rejects.toThrow('error: ')
+        await follow('cluster recover')
+        await untilReady()
+      })
+    })
+
+    it('is installed again with its entries and Secrets, and reports no loss', async () => {
+      await application.problemsDuring(async () => {
+        await run('helm get values ringcache --output yaml >values.yaml; helm uninstall ringcache --wait')
+        await untilReady(0)
+        await run('helm install ringcache deploy/helm --values values.yaml --wait')
+      })
+      const events = await ringcache('events tail --kind cluster')
+      expect(events).toContain('cluster.resumed')
+      expect(events).not.toContain('cluster.reset')
+    })
+
+    it('is removed completely', async () => {
+      await follow('helm uninstall')
+      const { items } = await kubernetes.get('all,pvc,secrets,configmaps')
+      expect(items.filter(({ metadata }: ApiObject) => metadata.name.includes('ringcache'))).toEqual([])
+      await run('kubectl delete pod app')
+    })
+
+    it('has run every command of the guide', () => expect([...untried]).toEqual([]))
   })
 
-  it('runs a single node with Secrets that the user supplies', async () => {
-    const site = await createNamespace('own')
-    await install(site)
-    for (const kind of ['tls', 'auth']) {
-      const stringData = await secretOf(site, `${SET}-${kind}`)
-      await api.call('/api/v1/namespaces/own/secrets', { metadata: { name: `my-${kind}` }, stringData })
-    }
-    await install(site, 'replicas=1', 'secrets.tls=my-tls', 'secrets.auth=my-auth')
-    await expect(secretOf(site, `${SET}-auth`)).rejects.toThrow('not found')
-    const [pod] = podsOf(site, 1) as [Pod]
-    await run([pod])
-    expect(await statusAt(pod)).toMatchObject({ nodesUp: 1 })
+  describe('a release of the previous version', () => {
+    beforeAll(() => kubernetes.enter('released'))
+    afterAll(() => run('kubectl delete namespace released --wait=false'))
+
+    it('keeps its entries, Secrets and addresses under the new chart, and then with the new image', async () => {
+      const values = `image.repository=${REPOSITORY},image.tag=1.2.0,config.replication.partitions=64`
+      const notes = await run(`helm install ringcache released/deploy/helm --set ${values} --wait`)
+      application = await Application.start(kubernetes, IMAGE, notes, APPLICATION_ENV)
+      await expect(run(`${UPGRADE} --set image.version=${VERSION}`)).rejects.toThrow(
+        'set image.version=1.2.0',
+      )
+      // Nodes of that version do not relay, so calls can fail while DNS lags.
+      await application.problemsDuring(async () => {
+        expect(await run(`${UPGRADE} --set image.version= --wait --timeout 10m`)).toContain(
+          'ringcache-2.ringcache.released',
+        )
+        await run('helm test ringcache')
+        await run(`${UPGRADE} --set image.tag=${VERSION} --wait --timeout 10m`)
+      })
+    })
   })
 
-  it.each([
-    ['image.repository=', 'set image.repository'],
-    ['replicas=0', 'replicas must be from 1 to 100'],
-    ['config.insecure=true', 'config.insecure cannot be set'],
-    ['ports.grpc=99999', 'must be between 1 and 65535'],
-  ])('refuses %s', async (setting, reason) => {
-    const site = await createNamespace(setting.replace(/\W.*/, ''))
-    await expect(install(site, setting)).rejects.toThrow(reason)
+  describe('a release with further values', () => {
+    beforeAll(() => kubernetes.enter('values'))
+
+    it("uses the user's Secrets and the zones of its machines, and gives Prometheus working credentials", async () => {
+      await kubernetes.create(SERVICE_MONITORS)
+      await run(`kubectl wait crd/${SERVICE_MONITORS.metadata.name} --for=condition=Established
+        helm template ringcache deploy/helm --set image.repository=none --show-only templates/secrets.yaml |
+          sed -E 's/name: ringcache-(tls|auth)/name: my-\\1/' | kubectl create --filename -`)
+      const values = 'secrets.tls=my-tls,secrets.auth=my-auth,zones.enabled=true,serviceMonitor.enabled=true'
+      const notes = await run(
+        `helm install ringcache deploy/helm --set image.repository=${REPOSITORY},config.replication.partitions=64,${values} --wait`,
+      )
+      expect(notes).toContain('\n  ringcache.values.svc.cluster.local:7401\n')
+      expect((await status()).members.map(({ zone }: ApiObject) => zone).sort()).toEqual([
+        'zone1',
+        'zone2',
+        'zone3',
+      ])
+
+      const [{ scheme, tlsConfig, authorization }] = (await kubernetes.get('servicemonitor ringcache')).spec
+        .endpoints
+      const secret = async ({ name, key }: ApiObject): Promise<string> =>
+        atob((await kubernetes.get(`secret ${name}`)).data[key])
+      writeFileSync(join(kubernetes.folder, 'ca.crt'), await secret(tlsConfig.ca.secret))
+      const target = `${tlsConfig.serverName}:7501`
+      const { podIP } = (await kubernetes.get('pod ringcache-0')).status
+      const scrape = `curl -sS --fail --cacert ca.crt --resolve ${target}:${podIP} ${scheme}://${target}/metrics`
+      expect(await run(`${scrape} --oauth2-bearer ${await secret(authorization.credentials)}`)).toContain(
+        'ringcache_',
+      )
+      await expect(run(scrape)).rejects.toThrow('401')
+    })
+
+    it('can be repaired while no node runs, although the repair also edits a region', async () => {
+      await run(`${UPGRADE} --set config.regions.pages.ttl=1h --set env[0].name=NODE_OPTIONS,env[0].value=--broken
+        kubectl delete pods ${NODES}`)
+      await expect(run(`${UPGRADE} --set config.regions.pages.ttl=2h`)).rejects.toThrow('error: ')
+      await run('helm rollback ringcache 1')
+      expect(await jobLog()).toContain('warning: the edits of rules and regions were not applied')
+      await run(`kubectl delete pods ${NODES}`)
+      await untilReady()
+    })
   })
 })
 
-/**
- * A stand-in definition of the ServiceMonitor resource that accepts any fields, because the Prometheus Operator's real
- * definition is not available here.
- */
+/** A stand-in for the Prometheus Operator's definition of this resource. It accepts any fields. */
 const SERVICE_MONITORS = {
+  apiVersion: 'apiextensions.k8s.io/v1',
+  kind: 'CustomResourceDefinition',
   metadata: { name: 'servicemonitors.monitoring.coreos.com' },
   spec: {
     group: 'monitoring.coreos.com',
@@ -278,54 +320,4 @@ const SERVICE_MONITORS = {
       },
     ],
   },
-}
-
-function podsOf(site: Site, count: number): Pod[] {
-  const pods = Array.from({ length: count }, (_, ordinal) => new Pod(site, ordinal))
-  onTestFinished(async () => void (await Promise.all(pods.map((pod) => pod.stop('SIGKILL')))))
-  return pods
-}
-
-async function run(pods: readonly Pod[]): Promise<void> {
-  for (const pod of pods) await pod.start()
-  for (const pod of pods) await pod.untilReady()
-}
-
-async function statusAt(pod: Pod): Promise<ApiObject> {
-  return JSON.parse(await pod.exec('ringcache', 'status', '-o', 'json', ...PATIENT_COMMAND))
-}
-
-/** Asserts that the guide contains this `kubectl exec` line, and runs its command in the pod. */
-function command(pod: Pod, line: string): Promise<string> {
-  expect(readFileSync(join(ROOT, 'docs/guide/kubernetes.md'), 'utf8')).toContain(line)
-  return pod.exec(...(line.split(' -- ')[1] ?? '').split(' '), ...PATIENT_COMMAND)
-}
-
-/** Writes 200 entries from an application that connects as the chart's installation notes describe. */
-async function fill(site: Site, notes: string) {
-  const nodes = notes.match(/\S+\.svc\.cluster\.local:\d+/g) ?? []
-  const env = {
-    RINGCACHE_CA: (await secretOf(site, `${SET}-tls`))['ca.crt'],
-    RINGCACHE_TOKEN: (await secretOf(site, `${SET}-auth`))['app-token'],
-  }
-  await application(site, nodes, env, 'await cache.mset(keys.map((key) => [key, key]))')
-  const count = (): Promise<string> =>
-    application(site, nodes, env, 'console.log((await cache.mget(keys)).filter(Boolean).length)')
-  return { nodes, env, count }
-}
-
-/** Runs `code` in a separate process, where `cache` is a connected client and `keys` is an array of 200 keys. */
-async function application(site: Site, nodes: readonly string[], env: object, code = ''): Promise<string> {
-  const program = `import { connect } from 'ringcache'
-    const cache = await connect(${JSON.stringify({ nodes, ...PATIENT })})
-    const keys = Array.from({ length: 200 }, (_, i) => 'key:' + i)
-    ${code}
-    await cache.close()`
-  const options = { cwd: ROOT, env: { ...env, ...podNetwork(site) } }
-  const { stdout } = await promisify(execFile)(
-    process.execPath,
-    ['--input-type=module', '-e', program],
-    options,
-  )
-  return stdout.trim()
 }

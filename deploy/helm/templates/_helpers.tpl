@@ -95,3 +95,95 @@ securityContext:
 {{- end -}}
 {{- mergeOverwrite (dict "name" (include "ringcache.name" .)) $config $own | toYaml -}}
 {{- end }}
+
+{{/* Renders the whole cluster.yaml. */}}
+{{- define "ringcache.clusterYaml" -}}
+{{- $name := include "ringcache.name" . -}}
+{{ include "ringcache.settings" . }}
+nodes:
+{{- range until (int (include "ringcache.replicas" .)) }}
+- id: {{ $name }}-{{ . }}
+  address: {{ $name }}-{{ . }}.{{ include "ringcache.domain" $ }}:{{ $.Values.ports.grpc }}
+  listen: '{{ $.Values.listenHost }}:{{ $.Values.ports.grpc }}'
+  http: '{{ $.Values.listenHost }}:{{ $.Values.ports.http }}'
+  dataDir: /var/lib/ringcache/data
+  {{- if $.Values.zones.enabled }}
+  zone: ZONE_OF({{ $name }}-{{ . }})
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* A checksum of everything in the release except its rules, regions and groups. */}}
+{{- define "ringcache.otherValues" -}}
+{{- list .Chart.Version (omit .Values "config") (omit (.Values.config | default dict) "access" "regions" "groups") | toJson | sha256sum -}}
+{{- end }}
+
+{{/* Renders "true" if the cluster can lose a node, and otherwise nothing. */}}
+{{- define "ringcache.isRedundant" -}}
+{{- $config := .Values.config | default dict -}}
+{{- $isRedundant := and (ge (int (include "ringcache.replicas" .)) 3) (ge (int (dig "replication" "factor" 3 $config)) 2) -}}
+{{- range dig "groups" dict $config -}}
+  {{- $group := . | default dict -}}
+  {{- if or (eq (int $group.factor) 1) (eq (len ($group.nodes | default list)) 1) }}{{ $isRedundant = false }}{{ end -}}
+{{- end -}}
+{{- if $isRedundant }}true{{ end -}}
+{{- end }}
+
+{{/* The version of ringcache in the image. Nothing is rendered if the tag does not tell it. */}}
+{{- define "ringcache.imageVersion" -}}
+{{- $given := .Values.image.version | default .Values.image.tag | default .Chart.AppVersion | toJson | trimAll "\"" -}}
+{{- regexFind "^v?[0-9]{1,2}[.][0-9]{1,3}([.][0-9]{1,3})?($|[-+@])" $given | trimPrefix "v" | trimAll "-+@" -}}
+{{- end }}
+
+{{/* Renders the image's version if that has the route /startupz, and otherwise nothing. */}}
+{{- define "ringcache.probedVersion" -}}
+{{- with include "ringcache.imageVersion" . -}}
+  {{- $parts := splitList "." . -}}
+  {{- if ge (add (mul (atoi (index $parts 0)) 1000) (atoi (index $parts 1))) 1003 }}{{ . }}{{ end -}}
+{{- end -}}
+{{- end }}
+
+{{/* The addresses for applications, separated by commas. They name the Service if the certificate covers it, and otherwise up to three pods. */}}
+{{- define "ringcache.addresses" -}}
+{{- $domain := include "ringcache.domain" . -}}
+{{- $secret := (lookup "v1" "Secret" .Release.Namespace (include "ringcache.tlsSecret" .)).data | default dict -}}
+{{- $isCovered := not (or $secret .Values.secrets.tls) -}}
+{{- $pem := get $secret "tls.crt" | b64dec | regexFind "BEGIN CERTIFICATE-----[^-]*" | trimPrefix "BEGIN CERTIFICATE-----" -}}
+{{- $certificate := $pem | nospace | b64dec -}}
+{{- range list $domain (regexReplaceAll "^[^.]+" $domain "*") -}}
+  {{- /* In a certificate, a DNS name is the byte 0x82, followed by the name's length and the name. */ -}}
+  {{- if contains (printf "\x82%c%s" (len .) .) $certificate }}{{ $isCovered = true }}{{ end -}}
+{{- end -}}
+{{- if $isCovered -}}
+  {{ $domain }}:{{ .Values.ports.grpc }}
+{{- else -}}
+  {{- range until (int (min 3 (include "ringcache.replicas" .))) -}}
+    {{ if . }},{{ end }}{{ include "ringcache.name" $ }}-{{ . }}.{{ $domain }}:{{ $.Values.ports.grpc }}
+  {{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* The labels and annotations of a pod that runs to its end. The arguments are the chart's context and the pod's name label, which keeps the Service from selecting it. */}}
+{{- define "ringcache.taskMetadata" -}}
+{{- $values := (first .).Values -}}
+{{- $labels := dict "app.kubernetes.io/name" (last .) "app.kubernetes.io/instance" (first .).Release.Name -}}
+{{- /* In a service mesh with strict mTLS, the pod needs the mesh's proxy. As a native sidecar, the proxy starts before the task and ends with it. */ -}}
+{{- $annotations := dict "sidecar.istio.io/nativeSidecar" "true" "config.alpha.linkerd.io/proxy-enable-native-sidecar" "true" -}}
+{{- range $key, $value := $values.podAnnotations -}}
+  {{- if regexMatch "(istio|linkerd)[.]io/" $key }}{{ $_ := merge $annotations (dict $key $value) }}{{ end -}}
+{{- end -}}
+{{- if eq (toString $values.jobSidecar) "false" -}}
+  {{- $_ := set $labels "sidecar.istio.io/inject" "false" -}}
+  {{- $annotations = dict "linkerd.io/inject" "disabled" -}}
+{{- end -}}
+{{- dict "labels" (merge $labels ($values.podLabels | default dict)) "annotations" $annotations | toYaml -}}
+{{- end }}
+
+{{/* Refuses a section of the values that was set to null, which also removes its defaults. Every template includes this first, because Helm reports only the first error. */}}
+{{- define "ringcache.checkSections" -}}
+{{- range list "image" "storage" "secrets" "zones" "serviceMonitor" "ports" -}}
+  {{- if not (kindIs "map" (get $.Values .)) -}}
+    {{- fail (printf "%s cannot be null: leave it out to get its defaults%s" . (ternary ". Every node needs a volume for its identity and its votes. To write no snapshots, set config.snapshots to null" "" (eq . "storage"))) -}}
+  {{- end -}}
+{{- end -}}
+{{- end }}

@@ -1,72 +1,65 @@
-{{- /* This job applies changed access rules and regions. The cluster stores these settings, so a restart alone would not update them. The job runs before the upgrade, and finds the changes by comparing with the installed ConfigMap. If the job fails, that ConfigMap stays unchanged, so a retry finds the same changes. */ -}}
+{{- /* The job that runs before any change of the release. apply.mjs describes what it does. */ -}}
+{{- include "ringcache.checkSections" . -}}
 {{- $name := include "ringcache.name" . -}}
-{{- $config := pick (include "ringcache.settings" . | fromYaml) "name" "tls" "replication" "memory" "limits" "groups" "regions" "access" -}}
-{{- $nodes := list -}}
-{{- range until (int (include "ringcache.replicas" .)) -}}
-  {{- $id := printf "%s-%d" $name . -}}
-  {{- $nodes = append $nodes (dict "id" $id "address" (printf "%s.%s:%v" $id (include "ringcache.domain" $) $.Values.ports.grpc)) -}}
+{{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade,pre-rollback" -}}
+{{- /* The job gets the value `env` only if cluster.yaml uses variables, and it starts even if their sources are missing. */ -}}
+{{- $env := list -}}
+{{- $variables := list -}}
+{{- if contains "${" (toJson (list .Values.config .Values.listenHost)) -}}
+  {{- range deepCopy (.Values.env | default list) -}}
+    {{- with (.valueFrom).secretKeyRef | default (.valueFrom).configMapKeyRef }}{{ $_ := set . "optional" true }}{{ end -}}
+    {{- $env = append $env . -}}
+    {{- $variables = append $variables .name -}}
+  {{- end -}}
 {{- end -}}
-{{- $text := set $config "nodes" $nodes | toYaml -}}
-{{- $hook := dict "helm.sh/hook" "pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-apply
   labels: {{- include "ringcache.labels" . | nindent 4 }}
-  annotations: {{ merge (dict "helm.sh/hook-weight" "-1") $hook | toJson }}
+  annotations: {{ merge (dict "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded") $hook | toJson }}
 data:
   cluster.yaml: |
-    {{- $text | nindent 4 }}
+    {{- regexReplaceAll "zone: ZONE_OF.*" (include "ringcache.clusterYaml" .) "zone: unknown" | nindent 4 }}
+  other-values: {{ include "ringcache.otherValues" . | quote }}
+  apply.mjs: |
+    {{- .Files.Get "apply.mjs" | nindent 4 }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-apply
   labels: {{- include "ringcache.labels" . | nindent 4 }}
-  annotations: {{ toJson $hook }}
+  annotations: {{ merge (dict "helm.sh/hook-delete-policy" "before-hook-creation" "helm.sh/hook-output-log-policy" "hook-succeeded,hook-failed") $hook | toJson }}
 spec:
-  backoffLimit: 1
+  backoffLimit: 0
+  # The job stays for a day, so that its log can be read.
+  ttlSecondsAfterFinished: 86400
   template:
-    metadata:
-      # This pod gets a different name label, so that the Service does not select it.
-      {{- $labels := dict "app.kubernetes.io/name" "ringcache-apply" "app.kubernetes.io/instance" .Release.Name }}
-      {{- /* In a service mesh with strict mTLS, the job needs the mesh's proxy. Run the proxy as a native sidecar, so that it starts before the job and ends with the job. */}}
-      {{- $annotations := dict "sidecar.istio.io/nativeSidecar" "true" "config.alpha.linkerd.io/proxy-enable-native-sidecar" "true" }}
-      {{- range $key, $value := .Values.podAnnotations }}
-        {{- if regexMatch "(istio|linkerd)[.]io/" $key }}{{ $_ := merge $annotations (dict $key $value) }}{{ end }}
-      {{- end }}
-      {{- if eq (toString .Values.jobSidecar) "false" }}
-        {{- $_ := set $labels "sidecar.istio.io/inject" "false" }}
-        {{- $annotations = dict "linkerd.io/inject" "disabled" }}
-      {{- end }}
-      labels: {{ merge $labels (.Values.podLabels | default dict) | toJson }}
-      annotations: {{ toJson $annotations }}
+    metadata: {{- include "ringcache.taskMetadata" (list . "ringcache-apply") | nindent 6 }}
     spec:
       restartPolicy: Never
-      {{- /* The job uses only an existing service account, because an account that the chart creates may not exist yet. */}}
-      {{- if and (.Values.serviceAccount).name (not .Values.serviceAccount.create) }}
-      serviceAccountName: {{ quote .Values.serviceAccount.name }}
+      {{- /* The job uses only an existing service account, because one that this release creates may not exist yet. A lookup finds nothing at all under `helm template`. */}}
+      {{- with and (not (.Values.serviceAccount).create) (.Values.serviceAccount).name }}
+      {{- if not (and $.Release.IsInstall (lookup "v1" "ServiceAccount" $.Release.Namespace "default") (not (lookup "v1" "ServiceAccount" $.Release.Namespace .))) }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       {{- end }}
       {{- include "ringcache.pod" . | nindent 6 }}
       containers:
         - name: apply
           {{- include "ringcache.container" . | nindent 10 }}
-          command:
-            - sh
-            - -ec
-            - |
-              installed=../installed/cluster.yaml
-              # Exit if nothing is installed yet, because Argo CD also runs this job before the first installation.
-              [ -e $installed ] || exit 0
-              # Skip `cluster apply` if the sections access, groups, regions and replication are unchanged. This keeps
-              # the job working with older images that lack the command.
-              stored() { awk '/^[a-z]/ { on = /^(access|groups|regions|replication):/ } on { print }' "$1"; }
-              [ "$(stored $installed)" = "$(stored cluster.yaml)" ] || ringcache cluster apply --since $installed --timeout 30s
+          command: [node, apply.mjs]
           workingDir: /etc/ringcache/apply
           env:
             - { name: RINGCACHE_CA, value: /etc/ringcache/tls/ca.crt }
             - { name: RINGCACHE_TOKEN_FILE, value: /etc/ringcache/auth/admin-token }
-            {{- if contains "${" $text }}{{ with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}{{ end }}
+            - { name: POD_NAME, value: {{ $name }}-0 }
+            - { name: PODS, value: {{ $name }} }
+            - { name: REPLICAS, value: {{ include "ringcache.replicas" . | quote }} }
+            - { name: PROBED_VERSION, value: {{ include "ringcache.probedVersion" . | quote }} }
+            - { name: OWN_VARIABLES, value: {{ join " " $variables | quote }} }
+            {{- with $env }}{{ toYaml . | nindent 12 }}{{ end }}
           resources:
             requests: { cpu: 100m, memory: 256Mi }
             limits: { memory: 256Mi }

@@ -1,9 +1,6 @@
+{{- include "ringcache.checkSections" . -}}
 {{- $name := include "ringcache.name" . -}}
-{{- $isRedundant := and (ge (int (include "ringcache.replicas" .)) 3) (ge (int (dig "replication" "factor" 3 (.Values.config | default dict))) 2) -}}
-{{- range dig "groups" dict (.Values.config | default dict) -}}
-  {{- $group := . | default dict -}}
-  {{- if or (eq (int $group.factor) 1) (eq (len ($group.nodes | default list)) 1) }}{{ $isRedundant = false }}{{ end -}}
-{{- end -}}
+{{- $isRedundant := include "ringcache.isRedundant" . -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -111,10 +108,21 @@ spec:
           # A pod counts as started only once its replicas are restored, so that an update or an eviction does not take
           # down the next pod too early. The node serves meanwhile, and this probe never causes a restart.
           startupProbe:
+            {{- if include "ringcache.probedVersion" . }}
+            httpGet: { path: /startupz, port: http, scheme: HTTPS }
+            periodSeconds: 1
+            timeoutSeconds: 10
+            {{- else }}
             exec:
-              command: [sh, -c, 'ringcache health --member{{ if $isRedundant }} && ringcache cluster safe{{ end }}']
+              command: [sh, -c, 'ringcache health --member --timeout 3s{{ if $isRedundant }} && ringcache cluster safe --timeout 5s{{ end }}']
             periodSeconds: 5
-            timeoutSeconds: 15
+            timeoutSeconds: 30
+            {{- end }}
+            {{- if $isRedundant }}
+            # DNS caches keep the address of a replaced pod for 30 s. With this delay, an update takes that long from the
+            # first new pod to the last old one, so that every client always knows the address of a running node.
+            initialDelaySeconds: 14
+            {{- end }}
             failureThreshold: 10000000
           readinessProbe:
             httpGet: { path: /readyz, port: http, scheme: HTTPS }

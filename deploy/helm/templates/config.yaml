@@ -1,3 +1,4 @@
+{{- include "ringcache.checkSections" . -}}
 {{- $name := include "ringcache.name" . -}}
 apiVersion: v1
 kind: ConfigMap
@@ -6,18 +7,8 @@ metadata:
   labels: {{- include "ringcache.labels" . | nindent 4 }}
 data:
   cluster.yaml: |
-    {{- include "ringcache.settings" . | nindent 4 }}
-    nodes:
-    {{- range until (int (include "ringcache.replicas" .)) }}
-    - id: {{ $name }}-{{ . }}
-      address: {{ $name }}-{{ . }}.{{ include "ringcache.domain" $ }}:{{ $.Values.ports.grpc }}
-      listen: '{{ $.Values.listenHost }}:{{ $.Values.ports.grpc }}'
-      http: '{{ $.Values.listenHost }}:{{ $.Values.ports.http }}'
-      dataDir: /var/lib/ringcache/data
-      {{- if $.Values.zones.enabled }}
-      zone: ZONE_OF({{ $name }}-{{ . }})
-      {{- end }}
-    {{- end }}
+    {{- include "ringcache.clusterYaml" . | nindent 4 }}
+  other-values: {{ include "ringcache.otherValues" . | quote }}
   {{- if .Values.zones.enabled }}
   zones.mjs: |
     {{- .Files.Get "zones.mjs" | nindent 4 }}

@@ -1,3 +1,4 @@
+{{- include "ringcache.checkSections" . -}}
 {{- if include "ringcache.createsAccount" . }}
 apiVersion: v1
 kind: ServiceAccount

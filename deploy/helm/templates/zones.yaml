@@ -1,3 +1,4 @@
+{{- include "ringcache.checkSections" . -}}
 {{- if .Values.zones.enabled }}
 {{- $name := include "ringcache.name" . }}
 {{- /* The ClusterRole's name includes the release's namespace, because a ClusterRole has no namespace of its own. */}}

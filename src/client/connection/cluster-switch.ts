@@ -109,7 +109,7 @@ export class ClusterSwitch {
    * that cluster, so the client is wrong about its cluster only if this holds for all members.
    */
   #mayBeStaleAddress(link: NodeLink): boolean {
-    const members = this.#links.byNodeIndex
+    const members = this.#links.byNodeIndex.filter((other) => other !== undefined)
     const others = members.filter((other) => other !== link && !this.#strangerLinks.has(other))
     if (!this.#strangerLinks.has(link)) for (const other of others) other.retryNow()
     this.#strangerLinks.add(link)

@@ -2,6 +2,7 @@
 
 import { postJson } from '../../adapters/http/post-json.ts'
 import { everyAligned, type Timer } from '../../kernel/scheduler.ts'
+import { LAST_STOP_TOPIC, orderlyStops } from '../events/last-stop.ts'
 import { TopologyEvents } from '../events/topology-events.ts'
 import { VITALS_MS, VitalSigns } from '../events/vital-signs.ts'
 import type { NodeContext } from '../node-context.ts'
@@ -10,13 +11,10 @@ import type { ProcessContext } from '../process/process-context.ts'
 import { ALERTS_MS, ClusterAlerts } from './cluster-alerts.ts'
 import { Webhook } from './webhook.ts'
 
-export function monitoringModule(
-  node: NodeContext,
-  { config, admin, isLossless }: ProcessContext,
-): NodeModule {
+export function monitoringModule(node: NodeContext, { config, admin, lastStop }: ProcessContext): NodeModule {
   const { webhook: url, rules } = config.alerts
   const vitals = new VitalSigns(node)
-  const events = new TopologyEvents(node.ports, isLossless)
+  const events = new TopologyEvents(node.ports, () => orderlyStops(node))
   const webhook = url === undefined ? undefined : new Webhook(url, { ...node.ports, post: postJson })
   const alerts = new ClusterAlerts(node, vitals, rules, webhook)
   let timer: Timer | undefined
@@ -24,6 +22,7 @@ export function monitoringModule(
   return {
     start() {
       admin.register(alerts)
+      node.control.calls.serve(LAST_STOP_TOPIC, async () => lastStop())
       timer = everyAligned(node.ports.scheduler, VITALS_MS, () => {
         ticks++
         if (ticks % (1000 / VITALS_MS) === 0) events.tick()

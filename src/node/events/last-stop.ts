@@ -1,36 +1,51 @@
 /**
- * In a cluster of one node, every restart resets the partitions, which is normally reported as data loss. Nothing is
- * lost, however, if the old process saved a snapshot when it stopped and the new process loaded that same snapshot.
+ * A restart of all copies of a partition resets it, which is normally reported as data loss. Nothing is lost, however,
+ * if each process with a copy saved a snapshot when it stopped, and its successor loaded that same snapshot.
  *
- * To recognize this case, a stopping process stores a note that identifies the process and its snapshot. The note
- * decides only which event is raised. Without a note, a loss is reported.
+ * To recognize this case, a stopping process stores a note that identifies the process and its snapshot. The notes
+ * decide only which event is raised. Without a note, a loss is reported.
  */
 
 import type { DurableStore } from '../../kernel/durable-store.ts'
+import { isUp } from '../../topology/topology.ts'
+import type { NodeContext } from '../node-context.ts'
 import type { NodeCore } from '../node-core.ts'
-import { isAlone, type LosslessCheck } from './topology-events.ts'
 
 const NOTE_KEY = 'node/last-stop'
+/** The call between nodes that asks for a `LastStop`. */
+export const LAST_STOP_TOPIC: string = 'lastStop'
+const CALL_TIMEOUT_MS = 5000
+
+export interface LastStop {
+  /** The earlier process of the node whose final snapshot the present one has loaded, if there is one. */
+  readonly incarnation?: string
+}
 
 /** Writes the note. Call it after the final snapshot of a stop was saved. Never rejects. */
 export async function writeStopNote(store: DurableStore, core: NodeCore): Promise<void> {
-  const { topology } = core.control
-  const savesOnStop = core.options.snapshots?.onStop === true && core.snapshots?.status.state === 'running'
-  if (!savesOnStop || topology === undefined || !isAlone(topology)) return
-  const value = new TextEncoder().encode(noteOf(core.incarnation, core))
+  if (core.options.snapshots?.onStop !== true || core.snapshots?.status.state !== 'running') return
+  const note = { incarnation: core.incarnation, snapshotMs: core.snapshots.status.lastMs }
+  const value = new TextEncoder().encode(JSON.stringify(note))
   await store.write([{ key: NOTE_KEY, value }], { sync: false }).catch(() => {})
 }
 
-/** Reads the note, and returns a check of whether a partition survived the restart without loss. Never rejects. */
-export async function readLastStop(store: DurableStore, core: NodeCore): Promise<LosslessCheck> {
-  const note = new TextDecoder().decode(await store.get(NOTE_KEY).catch(() => undefined))
-  return (partition, incarnation) =>
-    note === noteOf(incarnation, core) &&
-    core.dataPlane?.replicator.replica(partition)?.restartedAt !== undefined &&
-    // After any damage, a partition may have been loaded from an older snapshot and lack writes.
+/** Reads the note, and returns a function that compares it with the loaded snapshot. Never rejects. */
+export async function readLastStop(store: DurableStore, core: NodeCore): Promise<() => LastStop> {
+  const note: LastStop & { readonly snapshotMs?: number } = await store
+    .get(NOTE_KEY)
+    .then((bytes) => JSON.parse(new TextDecoder().decode(bytes)))
+    .catch(() => ({}))
+  // After any damage, a partition may have been loaded from an older snapshot and lack writes.
+  const isIntact = (): boolean =>
     core.ports.observer.events.list({ kinds: ['snapshot.unusable'] }).length === 0
+  return () => (note.snapshotMs === core.snapshots?.status.lastMs && isIntact() ? note : {})
 }
 
-function noteOf(incarnation: string, { snapshots }: NodeCore): string {
-  return JSON.stringify({ incarnation, snapshotMs: snapshots?.status.lastMs })
+/** Asks all running nodes for the processes whose final snapshots they have loaded. Never rejects. */
+export async function orderlyStops({ control }: NodeContext): Promise<ReadonlySet<string | undefined>> {
+  const running = control.topology?.nodes.filter(({ state }) => isUp(state)) ?? []
+  const ask = (nodeId: string): Promise<LastStop> =>
+    control.calls.call(nodeId, LAST_STOP_TOPIC, {}, { timeoutMs: CALL_TIMEOUT_MS }).catch(() => ({}))
+  const stops = await Promise.all(running.map(({ nodeId }) => ask(nodeId)))
+  return new Set(stops.map(({ incarnation }) => incarnation))
 }

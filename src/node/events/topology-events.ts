@@ -8,14 +8,15 @@ import { progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../../topology/topology.ts'
+import { setsToHold } from '../../topology/validity.ts'
 import { type ReportPorts, reportEvent } from './report.ts'
 
-/** Whether a partition that was just reset still holds every write of its former primary, given by `incarnation`. */
-export type LosslessCheck = (partition: number, incarnation: string) => boolean
+/** Finds the incarnations of the processes that stopped in order, and whose final snapshots were loaded. */
+type OrderlyStops = () => Promise<ReadonlySet<string | undefined>>
 
 export class TopologyEvents {
   readonly #ports: ReportPorts
-  readonly #isLossless: LosslessCheck
+  readonly #orderlyStops: OrderlyStops | undefined
   /** The last adopted topology. Undefined while this process is not a member. */
   #topology: Topology | undefined
   #rebalanceSteps = 0
@@ -25,12 +26,12 @@ export class TopologyEvents {
    * a whole tick without a further change.
    */
   readonly #failovers = new Map<string, { partitions: number; hasJustChanged: boolean }>()
-  #resetPartitionCount = 0
-  #resumedPartitionCount = 0
+  /** For each partition that was reset since the last tick, the incarnations of the processes that had its copies. */
+  #resets: string[][] = []
 
-  constructor(ports: ReportPorts, isLossless: LosslessCheck = () => false) {
+  constructor(ports: ReportPorts, orderlyStops?: OrderlyStops) {
     this.#ports = ports
-    this.#isLossless = isLossless
+    this.#orderlyStops = orderlyStops
   }
 
   adopted(topology: Topology, self: NodeIndex): void {
@@ -57,31 +58,33 @@ export class TopologyEvents {
         cause: nodeId,
       })
     }
-    if (this.#resetPartitionCount > 0) {
-      const message =
-        this.#topology !== undefined && isAlone(this.#topology)
-          ? `${this.#resetPartitionCount} partitions have no other node, and continue with what this one holds: after a restart, its last snapshot or nothing`
-          : `${this.#resetPartitionCount} partitions lost a majority of their copies, and continue with what is left`
-      reportEvent(this.#ports, 'cluster.reset', {
-        message,
-        details: { partitions: this.#resetPartitionCount },
-        cause: 'copies',
-      })
-      this.#resetPartitionCount = 0
-    }
-    if (this.#resumedPartitionCount > 0) {
-      reportEvent(this.#ports, 'cluster.resumed', {
-        message: `${this.#resumedPartitionCount} partitions continue from the snapshot of an orderly stop, and have lost no write`,
-        details: { partitions: this.#resumedPartitionCount },
-        cause: 'copies',
-      })
-      this.#resumedPartitionCount = 0
-    }
+    if (this.#resets.length > 0) void this.#reportResets()
     this.#checkRebalance()
   }
 
   metrics(families: FamilyBuilder): void {
     families.set('ringcache_moves_pending', this.#rebalanceSteps)
+  }
+
+  async #reportResets(): Promise<void> {
+    const resets = this.#resets
+    this.#resets = []
+    const stopped = this.#orderlyStops && (await this.#orderlyStops())
+    const resumed = resets.filter((holders) => holders.every((one) => stopped?.has(one))).length
+    const lost = resets.length - resumed
+    if (lost > 0) {
+      const message =
+        this.#topology !== undefined && isAlone(this.#topology)
+          ? `${lost} partitions have no other node, and continue with what this one holds: after a restart, its last snapshot or nothing`
+          : `${lost} partitions lost a majority of their copies, and continue with what is left`
+      reportEvent(this.#ports, 'cluster.reset', { message, details: { partitions: lost }, cause: 'copies' })
+    }
+    if (resumed > 0)
+      reportEvent(this.#ports, 'cluster.resumed', {
+        message: `${resumed} partitions continue from the snapshot of an orderly stop, and have lost no write`,
+        details: { partitions: resumed },
+        cause: 'copies',
+      })
   }
 
   #checkRebalance(): void {
@@ -123,9 +126,8 @@ export class TopologyEvents {
       if (previous === undefined || previous === current) return
       const formerPrimary = before.nodes[previous.primary]
       if (current.recoveredAt > previous.recoveredAt) {
-        if (formerPrimary !== undefined && this.#isLossless(partition, formerPrimary.incarnation))
-          this.#resumedPartitionCount++
-        else this.#resetPartitionCount++
+        const holders = setsToHold(previous).flatMap(({ primary, members }) => [primary, ...members])
+        this.#resets.push(holders.map((node) => before.nodes[node]?.incarnation ?? ''))
       }
       // A restarted node that leads its own partitions again counts as neither a failover nor a move.
       if (
@@ -151,7 +153,7 @@ export class TopologyEvents {
 }
 
 /** Whether the cluster has one node. Ids are counted, because a restarted node is listed once per process. */
-export function isAlone({ nodes }: Topology): boolean {
+function isAlone({ nodes }: Topology): boolean {
   return new Set(nodes.flatMap(({ nodeId, state }) => (state === 'gone' ? [] : nodeId))).size === 1
 }
 

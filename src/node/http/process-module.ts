@@ -8,6 +8,7 @@ import type { NodeModule } from '../node-module.ts'
 import { findNode } from '../process/node-setup.ts'
 import type { ProcessContext } from '../process/process-context.ts'
 import { answerHttp } from './http-router.ts'
+import { StartupProbe } from './startup-probe.ts'
 
 const PROMETHEUS_CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8'
 
@@ -28,11 +29,17 @@ export function httpModule(node: NodeContext, host: ProcessContext): NodeModule 
   // A node without a majority still counts as alive, because a restart would lose the entries that a recovery needs.
   const whyDead = (): string | undefined => node.failure && 'the node cannot continue; see its log'
   const whyUnready = (): string | undefined => (isStopping ? 'the node is stopping' : host.readiness.obstacle)
+  const startup = new StartupProbe(node, host)
   return {
     async start() {
       host.serveHttp([
         { path: '/healthz', access: 'probe', answer: () => probeReply(whyDead()) },
         { path: '/readyz', access: 'probe', answer: () => probeReply(whyDead() ?? whyUnready()) },
+        {
+          path: '/startupz',
+          access: 'probe',
+          answer: async () => probeReply(whyDead() ?? (await startup.obstacle())),
+        },
         {
           path: '/metrics',
           access: 'monitor',

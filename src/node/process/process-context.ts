@@ -8,7 +8,7 @@ import type { CalledAdmin } from '../../security/audited-admin.ts'
 import type { VouchedToken } from '../../security/callers.ts'
 import type { Compression } from '../../snapshot/compression.ts'
 import type { AdminRouter } from '../admin/admin-router.ts'
-import type { LosslessCheck } from '../events/topology-events.ts'
+import type { LastStop } from '../events/last-stop.ts'
 import type { GatewayClient, GatewayClientOptions } from '../gateway/gateway-client.ts'
 import type { HttpRoute } from '../http/http-route.ts'
 import type { Readiness } from '../readiness.ts'
@@ -23,8 +23,7 @@ export interface ProcessContext {
   readonly compression: Compression
   /** Undefined in an embedded node. */
   readonly transfers: TransferBudget | undefined
-  /** Whether a partition has come through the last restart without a loss. */
-  readonly isLossless: LosslessCheck
+  readonly lastStop: () => LastStop
   readonly readiness: Readiness
   /** Modules register their calls of the admin API here. */
   readonly admin: AdminRouter

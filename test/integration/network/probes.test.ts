@@ -38,6 +38,7 @@ it("when one of two nodes stops, the other node's probes report it as alive but 
   await using b = await CacheNode.start({ config, nodeId: 'b', log: silentLog })
   expect(warnings.join()).toContain('cannot survive the loss of either')
   await until(async () => (await health('')) === 'SERVING', 20)
+  await until(async () => (await fetch(`http://${HTTP}/startupz`)).ok, 20)
 
   await b.close()
   await until(async () => (await health('')) === 'NOT_SERVING', 50)
@@ -45,6 +46,31 @@ it("when one of two nodes stops, the other node's probes report it as alive but 
   expect([ready.status, await ready.text()]).toEqual([503, expect.stringContaining('no majority')])
   expect((await fetch(`http://${HTTP}/healthz`)).status).toBe(200)
   expect(await health('ringcache.liveness')).toBe('SERVING')
+})
+
+it('the startup probe succeeds only once another node could be stopped, and from then on', async () => {
+  const nodes = [
+    { id: 'a', address: ADDRESS, http: HTTP, dataDir: folderForTest() },
+    { id: 'b', address: '127.0.0.1:22012', dataDir: folderForTest() },
+    { id: 'c', address: '127.0.0.1:22014', dataDir: folderForTest() },
+  ]
+  const config = { nodes, replication: { partitions: 8 } }
+  const start = (nodeId: string) => CacheNode.start({ config, nodeId, log: silentLog })
+  const probe = async (path: string) => (await fetch(`http://${HTTP}${path}`)).text()
+  await using a = await start('a')
+  expect(await probe('/startupz')).toContain('waiting for its cluster')
+  await using _b = await start('b')
+  await using c = await start('c')
+  await expect.poll(() => probe('/startupz')).toBe('ok\n')
+  await c.close()
+  expect(await probe('/startupz')).toBe('ok\n')
+
+  await a.close()
+  await using _restarted = await start('a')
+  await expect.poll(() => probe('/readyz')).toBe('ok\n')
+  await expect.poll(() => probe('/startupz')).toContain('not safe yet')
+  await using _returned = await start('c')
+  await expect.poll(() => probe('/startupz')).toBe('ok\n')
 })
 
 it('closing a node fails with STORAGE_FAILED if its shutdown snapshot cannot be written', async () => {

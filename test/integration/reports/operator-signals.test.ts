@@ -1,7 +1,7 @@
 /**
  * Triggers each log line, event and metric that operators should watch according to the docs. The nodes use real
  * sockets. The remaining signals are covered by the test files alerts, cluster-backup, events, limit-refusals,
- * log-faults, redis-proxy, single-node-restart, snapshot-faults and snapshot-full-disk.
+ * log-faults, redis-proxy, restart-events, snapshot-faults and snapshot-full-disk.
  */
 
 import { randomBytes } from 'node:crypto'

@@ -6,7 +6,7 @@
  */
 
 import { execFileSync } from 'node:child_process'
-import { cpSync, existsSync, mkdirSync, readFileSync, statSync, symlinkSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readFileSync, statSync } from 'node:fs'
 import path from 'node:path'
 
 export interface Stage {
@@ -44,13 +44,8 @@ function parseDockerfile(text: string): Step[] {
   })
 }
 
-/**
- * Builds the stages in the folder `into`, and returns the last stage.
- *
- * @param built an already built checkout, whose `node_modules` and `dist` are linked instead of running the npm and npx
- * steps
- */
-export function buildStages(context: string, into: string, built?: string): Stage {
+/** Builds the stages in the folder `into`, and returns the last stage. */
+export function buildStages(context: string, into: string): Stage {
   const included = ignoreRules(path.join(context, '.dockerignore'))
   const stages: Stage[] = []
   for (const { keyword, rest } of parseDockerfile(readFileSync(path.join(context, 'Dockerfile'), 'utf8'))) {
@@ -73,7 +68,7 @@ export function buildStages(context: string, into: string, built?: string): Stag
     }
     const stage = stages.at(-1)
     if (stage === undefined) throw new Error(`${keyword} before FROM`)
-    perform(stage, keyword, rest, { context, included, stages, built })
+    perform(stage, keyword, rest, { context, included, stages })
   }
   return stages.at(-1) as Stage
 }
@@ -90,7 +85,6 @@ interface Surroundings {
   readonly context: string
   readonly included: (file: string) => boolean
   readonly stages: readonly Stage[]
-  readonly built: string | undefined
 }
 
 function perform(stage: Stage, keyword: string, rest: string, around: Surroundings): void {
@@ -108,10 +102,6 @@ function perform(stage: Stage, keyword: string, rest: string, around: Surroundin
       copy(stage, rest, around)
       return
     case 'RUN':
-      if (around.built !== undefined && /^np[mx] /.test(rest)) {
-        link(stage, around.built)
-        return
-      }
       execFileSync('sh', ['-c', rest], {
         cwd: inside(stage, '.'),
         env: { ...process.env, ...stage.env },
@@ -154,13 +144,6 @@ function copy(stage: Stage, rest: string, { context, included, stages }: Surroun
     const intoFolder = target.endsWith('/') && !statSync(file).isDirectory()
     const destination = inside(stage, intoFolder ? path.join(target, path.basename(word)) : target)
     cpSync(file, destination, { recursive: true, verbatimSymlinks: true })
-  }
-}
-
-function link(stage: Stage, built: string): void {
-  for (const name of ['node_modules', 'dist']) {
-    const target = inside(stage, name)
-    if (!existsSync(target)) symlinkSync(path.join(built, name), target, 'junction')
   }
 }
 

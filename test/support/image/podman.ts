@@ -44,15 +44,15 @@ export class Podman {
     ...['sh', '-c', 'ip link set lo up && echo ready && exec catatonit -P'],
   ])
 
-  /** Builds the Dockerfile. This is the only step that uses the machine's network and npm settings. */
-  async build(tag: string): Promise<void> {
+  /** Builds the Dockerfile of a checkout. This is the only step that uses the machine's network and npm settings. */
+  async build(tag: string, checkout = '.'): Promise<void> {
     await this.#namespaces.printed(/ready/)
     const variables = ['PATH=/usr/local/bin:/usr/sbin:/usr/bin', `NPM_CONFIG_USERCONFIG=${NPM_SETTINGS}`]
     if (EXTRA_AUTHORITIES !== undefined) variables.push(`NPM_CONFIG_CAFILE=${EXTRA_AUTHORITIES}`)
     const changes = variables.map((one) => `--change=ENV ${one}`)
     await this.call('import', ...changes, writeBaseImage(this.#folder), BASE_IMAGE)
     const flags = ['--pull=never', '--format=docker', '--layers=false', '--network=host', this.#cgroupFlag]
-    await this.#enter(['podman', 'build', ...flags, ...npmMounts(), '--tag', tag, '.'], 'machine')
+    await this.#enter(['podman', 'build', ...flags, ...npmMounts(), '--tag', tag, checkout], 'machine')
   }
 
   /**

@@ -1,0 +1,129 @@
+/**
+ * The job that runs before an installation, an upgrade or a rollback. If it fails, Helm changes nothing.
+ *
+ * 1. It checks the new cluster.yaml, for which it needs neither Secrets nor a cluster.
+ * 2. It applies the edits of rules and regions. The cluster stores these, so a restart alone would not update them.
+ * 3. It decommissions the nodes whose pods are about to be removed.
+ *
+ * The job finds the changes by comparing with the installed ConfigMap, so a retry finds the same changes. It uses only
+ * commands, because it also has to work with the images of earlier releases.
+ */
+
+import { spawnSync } from 'node:child_process'
+import { existsSync, readFileSync } from 'node:fs'
+
+const { PODS, REPLICAS, PROBED_VERSION, OWN_VARIABLES, RINGCACHE_TOKEN_FILE } = process.env
+const INSTALLED = '../installed/cluster.yaml'
+const EXIT_USAGE = 1
+const PLACEHOLDERS = {
+  NODE_SECRET: '0123456789abcdef'.repeat(4),
+  ADMIN_HASH: `sha256:${'a'.repeat(64)}`,
+  APP_HASH: `sha256:${'b'.repeat(64)}`,
+  MONITOR_HASH: `sha256:${'c'.repeat(64)}`,
+}
+
+const read = (file) => (existsSync(file) ? readFileSync(file, 'utf8') : undefined)
+const wanted = read('cluster.yaml')
+const installed = read(INSTALLED)
+/** The variables of the value `env` whose Secret or ConfigMap does not exist yet. */
+const unknownVariables = OWN_VARIABLES.split(' ').filter((name) => name !== '' && !(name in process.env))
+
+function fail(message) {
+  console.error(`error: ${message.trim()}`)
+  process.exit(1)
+}
+
+/** Runs a command. Its output is returned, unless `stdio` is `inherit`. */
+function ringcache(words, stdio = 'pipe') {
+  const unknown = Object.fromEntries(unknownVariables.map((name) => [name, 'unknown']))
+  const env = { ...unknown, ...process.env, ...PLACEHOLDERS }
+  const { status, stdout, stderr, error } = spawnSync('ringcache', words, { env, stdio, encoding: 'utf8' })
+  if (error !== undefined) fail(`the command ringcache cannot be run in this image: ${error.message}`)
+  return { status, stdout, stderr }
+}
+
+function checkImage() {
+  if (PROBED_VERSION === '') return
+  const version = ringcache(['--version']).stdout.trim()
+  if (version.localeCompare('1.3', 'en', { numeric: true }) < 0)
+    fail(`the image holds ringcache ${version}, not ${PROBED_VERSION}: set image.version=${version}`)
+}
+
+function checkConfiguration() {
+  // A comparison of the file with itself reads all of it, but does not contact the cluster.
+  const { status, stderr } = ringcache(['cluster', 'apply', '--since', 'cluster.yaml'])
+  if (status === 0) return
+  if (/unknown (command|option)/.test(stderr)) return console.log('this image cannot check the configuration')
+  const lines = wanted.split('\n')
+  const mistakes = stderr
+    .trim()
+    .split('\n')
+    .filter((message) => {
+      const line = lines[Number(/cluster\.yaml:(\d+)/.exec(message)?.[1]) - 1] ?? message
+      return !unknownVariables.some((name) => line.includes(`\${${name}`))
+    })
+    .map((message) => message.replace(/^cluster\.yaml:\d+:\d+: /, ''))
+  if (mistakes.length > 0)
+    fail(`the value \`config\` is wrong, so nothing was changed:\n${mistakes.join('\n')}`)
+}
+
+/** Returns the members whose pods the release removes, with the highest number first. */
+function leavingNodes() {
+  const { status, stdout, stderr } = ringcache(['node', 'list', '--output', 'json', '--timeout', '30s'])
+  if (status !== 0) fail(`replicas can be lowered only while the cluster works: ${stderr}`)
+  const numberOf = ({ nodeId }) =>
+    nodeId.startsWith(`${PODS}-`) ? Number(nodeId.slice(PODS.length + 1)) : -1
+  return JSON.parse(stdout)
+    .filter((node) => numberOf(node) >= Number(REPLICAS))
+    .sort((a, b) => numberOf(b) - numberOf(a))
+}
+
+/** Fails before the first node leaves if a later one could not. */
+function checkRemovals(nodes) {
+  const ids = nodes.map(({ nodeId }) => nodeId)
+  for (const { nodeId, state } of nodes)
+    if (state === 'failed')
+      fail(`${nodeId} is down. Start it, or give up its copies with \`ringcache node remove ${nodeId}\``)
+  if (ids.length === 0) return
+  const { status, stdout, stderr } = ringcache(['group', 'list', '--output', 'json', '--timeout', '30s'])
+  if (status !== 0) fail(stderr)
+  for (const { name, factor, nodes: own } of JSON.parse(stdout)) {
+    const left = own.length === 0 ? Number(REPLICAS) : own.filter((id) => !ids.includes(id)).length
+    if (left < factor)
+      fail(
+        `the group ${name} keeps ${factor} copies, but would be left with ${left} of its nodes: change it first, with \`ringcache group alter\``,
+      )
+  }
+}
+
+function applyEdits() {
+  const stored = (text) => text.match(/^(access|groups|regions|replication):.*\n([ -].*\n)*/gm)?.join('')
+  if (stored(installed) === stored(wanted)) return
+  const { status, stdout, stderr } = ringcache(['cluster', 'apply', '--since', INSTALLED, '--timeout', '20s'])
+  if (status === 0) return console.log(`${stdout}${stderr}`.trim())
+  const isEditRefused =
+    status === EXIT_USAGE && existsSync(RINGCACHE_TOKEN_FILE) && !stderr.includes('the earlier configuration')
+  // A release that changes more than these edits may be the repair of a broken cluster, so it must not depend on that.
+  const mayRepair = read('../installed/other-values') !== read('other-values')
+  if (isEditRefused || !mayRepair) fail(stderr)
+  console.log(
+    `warning: the edits of rules and regions were not applied: ${stderr.trim()}\nOnce the cluster works, run \`ringcache cluster apply\` in one of its pods.`,
+  )
+}
+
+function decommission() {
+  // The list is read again each time, because a pod that was still starting may have joined meanwhile.
+  for (let [node] = leavingNodes(); node !== undefined; [node] = leavingNodes()) {
+    const words = ['node', 'decommission', node.nodeId, '--wait', '--timeout', '30s']
+    if (ringcache(words, 'inherit').status !== 0) fail(`${node.nodeId} has not left, so no pod was stopped`)
+  }
+}
+
+checkImage()
+checkConfiguration()
+if (installed !== undefined) {
+  const isShrinking = installed.includes(`id: ${PODS}-${REPLICAS}\n`)
+  if (isShrinking) checkRemovals(leavingNodes())
+  applyEdits()
+  if (isShrinking) decommission()
+}
