@@ -1,5 +1,5 @@
 /**
- * The job that runs before an installation, an upgrade or a rollback. If it fails, Helm changes nothing.
+ * The job that runs before an installation, an upgrade or a rollback. If it fails, Helm touches no pod.
  *
  * 1. It checks the new cluster.yaml, for which it needs neither Secrets nor a cluster.
  * 2. It applies the edits of rules and regions. The cluster stores these, so a restart alone would not update them.
@@ -12,7 +12,6 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 
-const { PODS, REPLICAS, PROBED_VERSION, OWN_VARIABLES, RINGCACHE_TOKEN_FILE } = process.env
 const INSTALLED = '../installed/cluster.yaml'
 const EXIT_USAGE = 1
 const PLACEHOLDERS = {
@@ -23,10 +22,11 @@ const PLACEHOLDERS = {
 }
 
 const read = (file) => (existsSync(file) ? readFileSync(file, 'utf8') : undefined)
+const { name: release, replicas, probedVersion, variables } = JSON.parse(read('release.json'))
 const wanted = read('cluster.yaml')
 const installed = read(INSTALLED)
 /** The variables of the value `env` whose Secret or ConfigMap does not exist yet. */
-const unknownVariables = OWN_VARIABLES.split(' ').filter((name) => name !== '' && !(name in process.env))
+const unknownVariables = variables.filter((name) => !(name in process.env))
 
 function fail(message) {
   console.error(`error: ${message.trim()}`)
@@ -43,10 +43,10 @@ function ringcache(words, stdio = 'pipe') {
 }
 
 function checkImage() {
-  if (PROBED_VERSION === '') return
+  if (probedVersion === '') return
   const version = ringcache(['--version']).stdout.trim()
   if (version.localeCompare('1.3', 'en', { numeric: true }) < 0)
-    fail(`the image holds ringcache ${version}, not ${PROBED_VERSION}: set image.version=${version}`)
+    fail(`the image holds ringcache ${version}, not ${probedVersion}: set image.version=${version}`)
 }
 
 function checkConfiguration() {
@@ -67,14 +67,30 @@ function checkConfiguration() {
     fail(`the value \`config\` is wrong, so nothing was changed:\n${mistakes.join('\n')}`)
 }
 
+/** Nodes refuse a peer whose cluster has another name. A return to the cluster's real name is allowed. */
+function checkName() {
+  const nameIn = (text) => /^name: ["']?(.*?)["']?$/m.exec(text)?.[1]
+  if (nameIn(installed) === nameIn(wanted) || nameIn(wanted).includes('$')) return
+  const { stdout } = ringcache(['status', '--output', 'json'])
+  const { clusterName = nameIn(wanted) } = JSON.parse(stdout || '{}')
+  if (clusterName !== nameIn(wanted))
+    fail(`config.name cannot be changed: the cluster is named ${clusterName}`)
+}
+
+function isClusterServing() {
+  const addresses = installed.match(/(?<=^ {2}address: ).*/gm)
+  const { stdout } = ringcache(['health', '--output', 'json', '--address', addresses.join()])
+  return JSON.parse(stdout || '[]').every(({ health }) => health === 'serving')
+}
+
 /** Returns the members whose pods the release removes, with the highest number first. */
 function leavingNodes() {
   const { status, stdout, stderr } = ringcache(['node', 'list', '--output', 'json', '--timeout', '30s'])
   if (status !== 0) fail(`replicas can be lowered only while the cluster works: ${stderr}`)
   const numberOf = ({ nodeId }) =>
-    nodeId.startsWith(`${PODS}-`) ? Number(nodeId.slice(PODS.length + 1)) : -1
+    nodeId.startsWith(`${release}-`) ? Number(nodeId.slice(release.length + 1)) : -1
   return JSON.parse(stdout)
-    .filter((node) => numberOf(node) >= Number(REPLICAS))
+    .filter((node) => numberOf(node) >= replicas)
     .sort((a, b) => numberOf(b) - numberOf(a))
 }
 
@@ -88,7 +104,7 @@ function checkRemovals(nodes) {
   const { status, stdout, stderr } = ringcache(['group', 'list', '--output', 'json', '--timeout', '30s'])
   if (status !== 0) fail(stderr)
   for (const { name, factor, nodes: own } of JSON.parse(stdout)) {
-    const left = own.length === 0 ? Number(REPLICAS) : own.filter((id) => !ids.includes(id)).length
+    const left = own.length === 0 ? replicas : own.filter((id) => !ids.includes(id)).length
     if (left < factor)
       fail(
         `the group ${name} keeps ${factor} copies, but would be left with ${left} of its nodes: change it first, with \`ringcache group alter\``,
@@ -101,11 +117,11 @@ function applyEdits() {
   if (stored(installed) === stored(wanted)) return
   const { status, stdout, stderr } = ringcache(['cluster', 'apply', '--since', INSTALLED, '--timeout', '20s'])
   if (status === 0) return console.log(`${stdout}${stderr}`.trim())
-  const isEditRefused =
-    status === EXIT_USAGE && existsSync(RINGCACHE_TOKEN_FILE) && !stderr.includes('the earlier configuration')
+  const isEarlierBroken = stderr.includes('the earlier configuration')
   // A release that changes more than these edits may be the repair of a broken cluster, so it must not depend on that.
   const mayRepair = read('../installed/other-values') !== read('other-values')
-  if (isEditRefused || !mayRepair) fail(stderr)
+  const isEditRefused = status === EXIT_USAGE && existsSync(process.env.RINGCACHE_TOKEN_FILE)
+  if (!isEarlierBroken && (isEditRefused || !mayRepair || isClusterServing())) fail(stderr)
   console.log(
     `warning: the edits of rules and regions were not applied: ${stderr.trim()}\nOnce the cluster works, run \`ringcache cluster apply\` in one of its pods.`,
   )
@@ -115,14 +131,22 @@ function decommission() {
   // The list is read again each time, because a pod that was still starting may have joined meanwhile.
   for (let [node] = leavingNodes(); node !== undefined; [node] = leavingNodes()) {
     const words = ['node', 'decommission', node.nodeId, '--wait', '--timeout', '30s']
-    if (ringcache(words, 'inherit').status !== 0) fail(`${node.nodeId} has not left, so no pod was stopped`)
+    if (ringcache(words, 'inherit').status !== 0)
+      fail(
+        `${node.nodeId} has not left, so no pod was stopped. Remove the cause and try again. To keep the nodes instead, run \`ringcache node decommission ${node.nodeId} --undo\`, and delete the pods with higher numbers, which then join again`,
+      )
   }
 }
 
 checkImage()
 checkConfiguration()
+if (unknownVariables.length > 0)
+  console.log(
+    `warning: the check is incomplete, because the sources of ${unknownVariables.join(', ')} do not exist yet`,
+  )
 if (installed !== undefined) {
-  const isShrinking = installed.includes(`id: ${PODS}-${REPLICAS}\n`)
+  checkName()
+  const isShrinking = installed.includes(`id: ${release}-${replicas}\n`)
   if (isShrinking) checkRemovals(leavingNodes())
   applyEdits()
   if (isShrinking) decommission()

@@ -121,6 +121,7 @@ describe.skipIf(!existsSync(HELM))('the Helm chart', () => {
     ['replicas: 0', 'from 1 to 100'],
     ['stopTimeoutSeconds: 2m', 'stopTimeoutSeconds'],
     ['storage: null', 'storage cannot be null'],
+    ['config: { encryption: { variable: KEYS } }', 'KEYS, which is missing in env'],
     ['ports: null', 'ports cannot be null'],
     ['config: { insecure: true }', 'config.insecure cannot be set'],
   ])('refuses %s', (values, reason) => {

@@ -131,6 +131,7 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
         'limits.stream is not an option',
       )
       await expect(run(`${UPGRADE} --set config.regions.default.coherent=true`)).rejects.toThrow('is fixed')
+      await expect(run(`${UPGRADE} --set config.name=other`)).rejects.toThrow('cannot be changed')
       await expect(run(`${UPGRADE} --set replicas=2`)).rejects.toThrow('keeps 3 copies')
       expect(await kubernetes.get('configmap ringcache')).toEqual(before)
     })
@@ -178,7 +179,8 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
     it('gets larger volumes', () =>
       application.unnoticed(async () => {
         await follow('--cascade=orphan')
-        await follow('kubectl wait pod/ringcache-1')
+        await follow('cluster safe --wait')
+        await untilReady()
         expect((await kubernetes.get('pvc data-ringcache-1')).spec.resources.requests.storage).toBe('8Gi')
       }))
 
@@ -283,7 +285,7 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
       writeFileSync(join(kubernetes.folder, 'ca.crt'), await secret(tlsConfig.ca.secret))
       const target = `${tlsConfig.serverName}:7501`
       const { podIP } = (await kubernetes.get('pod ringcache-0')).status
-      const scrape = `curl -sS --fail --cacert ca.crt --resolve ${target}:${podIP} ${scheme}://${target}/metrics`
+      const scrape = `curl -sS --fail --cacert ca.crt --resolve ${target}:${podIP} --header Host:${podIP} ${scheme}://${target}/metrics`
       expect(await run(`${scrape} --oauth2-bearer ${await secret(authorization.credentials)}`)).toContain(
         'ringcache_',
       )

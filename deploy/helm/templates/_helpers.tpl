@@ -179,6 +179,13 @@ nodes:
 {{- dict "labels" (merge $labels ($values.podLabels | default dict)) "annotations" $annotations | toYaml -}}
 {{- end }}
 
+{{/* The resources of such a pod. It has a CPU limit if the nodes have one, because a quota may require that. */}}
+{{- define "ringcache.taskResources" -}}
+{{- $limits := dict "memory" "256Mi" -}}
+{{- if ((.Values.resources | default dict).limits).cpu }}{{ $_ := set $limits "cpu" "1" }}{{ end -}}
+{{- dict "requests" (dict "cpu" "100m" "memory" "256Mi") "limits" $limits | toJson -}}
+{{- end }}
+
 {{/* Refuses a section of the values that was set to null, which also removes its defaults. Every template includes this first, because Helm reports only the first error. */}}
 {{- define "ringcache.checkSections" -}}
 {{- range list "image" "storage" "secrets" "zones" "serviceMonitor" "ports" -}}

@@ -8,9 +8,14 @@
 {{- if contains "${" (toJson (list .Values.config .Values.listenHost)) -}}
   {{- range deepCopy (.Values.env | default list) -}}
     {{- with (.valueFrom).secretKeyRef | default (.valueFrom).configMapKeyRef }}{{ $_ := set . "optional" true }}{{ end -}}
-    {{- $env = append $env . -}}
-    {{- $variables = append $variables .name -}}
+    {{- if not (regexMatch "^(NODE_OPTIONS|POD_NAME|RINGCACHE_(ADDRESS|CA|TOKEN|TOKEN_FILE))$" .name) -}}
+      {{- $env = append $env . -}}
+      {{- $variables = append $variables .name -}}
+    {{- end -}}
   {{- end -}}
+{{- end -}}
+{{- with dig "encryption" "variable" "" (dict "encryption" ((.Values.config | default dict).encryption | default dict)) -}}
+  {{- if not (or (contains "${" .) (contains (printf "\"name\":%q" .) (toJson $.Values.env))) }}{{ fail (printf "config.encryption.variable names %s, which is missing in env" .) }}{{ end -}}
 {{- end -}}
 apiVersion: v1
 kind: ConfigMap
@@ -22,6 +27,7 @@ data:
   cluster.yaml: |
     {{- regexReplaceAll "zone: ZONE_OF.*" (include "ringcache.clusterYaml" .) "zone: unknown" | nindent 4 }}
   other-values: {{ include "ringcache.otherValues" . | quote }}
+  release.json: {{ dict "name" $name "replicas" (int (include "ringcache.replicas" .)) "probedVersion" (include "ringcache.probedVersion" .) "variables" $variables | toJson | quote }}
   apply.mjs: |
     {{- .Files.Get "apply.mjs" | nindent 4 }}
 ---
@@ -41,11 +47,15 @@ spec:
       restartPolicy: Never
       {{- /* The job uses only an existing service account, because one that this release creates may not exist yet. A lookup finds nothing at all under `helm template`. */}}
       {{- with and (not (.Values.serviceAccount).create) (.Values.serviceAccount).name }}
-      {{- if not (and $.Release.IsInstall (lookup "v1" "ServiceAccount" $.Release.Namespace "default") (not (lookup "v1" "ServiceAccount" $.Release.Namespace .))) }}
+      {{- $isMissing := and $.Release.IsInstall (not (lookup "v1" "ServiceAccount" $.Release.Namespace .)) }}
+      {{- if not (and $isMissing (or (lookup "v1" "ServiceAccount" $.Release.Namespace "default") (lookup "v1" "Namespace" "" "kube-system"))) }}
       serviceAccountName: {{ quote . }}
       {{- end }}
       {{- end }}
       {{- include "ringcache.pod" . | nindent 6 }}
+      {{- with (.Values.affinity | default dict).nodeAffinity }}
+      affinity: { nodeAffinity: {{ toJson . }} }
+      {{- end }}
       containers:
         - name: apply
           {{- include "ringcache.container" . | nindent 10 }}
@@ -55,14 +65,8 @@ spec:
             - { name: RINGCACHE_CA, value: /etc/ringcache/tls/ca.crt }
             - { name: RINGCACHE_TOKEN_FILE, value: /etc/ringcache/auth/admin-token }
             - { name: POD_NAME, value: {{ $name }}-0 }
-            - { name: PODS, value: {{ $name }} }
-            - { name: REPLICAS, value: {{ include "ringcache.replicas" . | quote }} }
-            - { name: PROBED_VERSION, value: {{ include "ringcache.probedVersion" . | quote }} }
-            - { name: OWN_VARIABLES, value: {{ join " " $variables | quote }} }
             {{- with $env }}{{ toYaml . | nindent 12 }}{{ end }}
-          resources:
-            requests: { cpu: 100m, memory: 256Mi }
-            limits: { memory: 256Mi }
+          resources: {{ include "ringcache.taskResources" . }}
           volumeMounts:
             {{- range list "apply" "installed" "tls" "auth" }}
             - { name: {{ . }}, mountPath: /etc/ringcache/{{ . }}, readOnly: true }

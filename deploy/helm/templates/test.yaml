@@ -18,6 +18,9 @@ spec:
   serviceAccountName: {{ quote . }}
   {{- end }}
   {{- include "ringcache.pod" . | nindent 2 }}
+  {{- with (.Values.affinity | default dict).nodeAffinity }}
+  affinity: { nodeAffinity: {{ toJson . }} }
+  {{- end }}
   containers:
     - name: test
       {{- include "ringcache.container" . | nindent 6 }}
@@ -36,6 +39,4 @@ spec:
           valueFrom: { secretKeyRef: { name: {{ include "ringcache.tlsSecret" . | quote }}, key: ca.crt } }
         - name: RINGCACHE_TOKEN
           valueFrom: { secretKeyRef: { name: {{ include "ringcache.authSecret" . | quote }}, key: admin-token } }
-      resources:
-        requests: { cpu: 100m, memory: 256Mi }
-        limits: { memory: 256Mi }
+      resources: {{ include "ringcache.taskResources" . }}

@@ -93,6 +93,8 @@ export class ClusterSwitch {
     const { all, seedAddresses, byNodeIndex } = this.#links
     if (!seedAddresses.includes(link.address))
       throw notYetAdoptedError('it answers at an address that the client was given')
+    if (this.#hasOnlyInheritedAddress(link, otherTopology, ownTopology))
+      throw notYetAdoptedError('it has taken the place of the present cluster')
     const others = all.filter((otherLink) => otherLink !== link)
     if (others.some((otherLink) => otherLink.operations.isReady && byNodeIndex.includes(otherLink))) {
       this.#probedAtMs = Number.NEGATIVE_INFINITY
@@ -102,6 +104,20 @@ export class ClusterSwitch {
       scheduler.endOfTurn(() => link.retryNow())
     } else if (others.every((otherLink) => otherLink.isDown || otherLink.operations.isReady)) return
     throw notYetAdoptedError('no node of its present cluster answers')
+  }
+
+  /**
+   * Whether the other cluster may merely have got the IP address of a member that has moved. A successor advertises an
+   * address of its predecessor, or has at least as many nodes and answers at all their addresses.
+   */
+  #hasOnlyInheritedAddress(link: NodeLink, other: Topology, own: Topology): boolean {
+    const advertised = new Set(own.nodes.flatMap(({ address, state }) => (state === 'gone' ? [] : address)))
+    if (!advertised.has(link.address) || other.nodes.some(({ address }) => advertised.has(address)))
+      return false
+    const unseen = this.#links.byNodeIndex.filter((member) => member !== undefined && !this.isForeign(member))
+    if (other.nodes.length < advertised.size) return true
+    for (const member of unseen) member?.operations.connect()
+    return unseen.length > 0
   }
 
   /**

@@ -85,17 +85,25 @@ export class LinkTable {
       const isRelayed = link?.operations.route.relayAddress !== undefined
       return isUp(state) && (link?.connectedNodeId !== nodeId || isRelayed)
     })
-    const addressesToTry =
-      unconnectedNodes.length === 0
-        ? []
-        : [...this.seedAddresses, ...unconnectedNodes.map(({ address }) => address)]
+    const toTry = [
+      ...(unconnectedNodes.length === 0 ? [] : this.seedAddresses).map((address) => ({
+        address,
+        requiredNodeId: undefined,
+      })),
+      ...unconnectedNodes.map((node) => ({
+        address: node.address,
+        requiredNodeId: this.#isTaken(node) ? node.nodeId : undefined,
+      })),
+    ]
+    const keysToTry = toTry.map(keyOf)
     for (const link of this.all) {
-      if (this.byNodeIndex.includes(link) || addressesToTry.includes(keyOf(link))) continue
+      if (this.byNodeIndex.includes(link) || keysToTry.includes(keyOf(link))) continue
       this.#byAddress.delete(keyOf(link))
       link.close(new CacheError('UNAVAILABLE', `node ${link.name} left the cluster`, { node: link.name }))
     }
-    for (const address of addressesToTry)
-      if (!this.#byAddress.has(address)) this.getOrCreate(address).operations.connect()
+    for (const one of toTry)
+      if (!this.#byAddress.has(keyOf(one)))
+        this.getOrCreate(one.address, one.requiredNodeId).operations.connect()
   }
 
   /**
@@ -123,12 +131,19 @@ export class LinkTable {
     for (const link of all) link.close(error)
   }
 
-  #advertisedLink({ nodeId, address, state }: NodeRecord): NodeLink {
-    const ownLink = this.#byAddress.get(keyOf({ address, requiredNodeId: nodeId }))
-    if (ownLink !== undefined) return ownLink
-    const link = this.getOrCreate(address)
-    const isTaken = link.isBalanced || (link.connectedNodeId ?? nodeId) !== nodeId
-    return isTaken && state !== 'failed' ? this.getOrCreate(address, nodeId) : link
+  #advertisedLink(node: NodeRecord): NodeLink {
+    const { nodeId, address, state } = node
+    const hasOwnLink = this.#byAddress.has(keyOf({ address, requiredNodeId: nodeId }))
+    return this.getOrCreate(
+      address,
+      hasOwnLink || (this.#isTaken(node) && state !== 'failed') ? nodeId : undefined,
+    )
+  }
+
+  /** Whether the ordinary link to the node's advertised address leads to another node. */
+  #isTaken({ nodeId, address }: NodeRecord): boolean {
+    const link = this.#byAddress.get(address)
+    return link !== undefined && (link.isBalanced || (link.connectedNodeId ?? nodeId) !== nodeId)
   }
 }
 

@@ -4,12 +4,7 @@ import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Change } from '../../../src/client/watching/watch.ts'
 import type { NodeOptions } from '../../../src/control/node-options.ts'
 import { type CacheError, toCacheError } from '../../../src/kernel/errors.ts'
-import {
-  createTestCluster,
-  memoryStore,
-  type TestCluster,
-  type TestNode,
-} from '../../../src/testing/index.ts'
+import { createTestCluster, memoryStore, TestCluster, type TestNode } from '../../../src/testing/index.ts'
 import { foundedMsOf } from '../../../src/topology/cluster-id.ts'
 import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
 import { isFull, sized } from '../../support/runner/test-size.ts'
@@ -78,6 +73,29 @@ describe('a client whose cluster is replaced by a new cluster', () => {
       code: 'WRONG_CLUSTER',
       message: expect.stringMatching(/cluster staging .* this client to test .*correct the address/),
     })
+  })
+
+  it("does not adopt a cluster of the same name that has only inherited one member's IP address", async () => {
+    const { cluster, cache, time } = await openReconfigurableCluster({})
+    const other = new TestCluster({
+      beside: cluster,
+      site: 'other',
+      seed: 2,
+      nodes: 1,
+      node: { clusterName: 'test' },
+    })
+    const [stranger] = other.nodes as [TestNode]
+    other.startNode(stranger)
+    let adoptions = 0
+    cache.on('newCluster', () => adoptions++)
+    cluster.network.resolve = (from, address) =>
+      from !== 'app' ? address : address === cluster.nodes[0]?.address ? stranger.address : undefined
+    for (const { nodeId } of cluster.nodes) cluster.network.reset('app', nodeId)
+    for (let i = 0; i < 20; i++) {
+      cache.get(`k${i}`).catch(() => {})
+      await time.advance(1000)
+    }
+    expect([stranger.core?.status().state, adoptions]).toEqual(['serving', 0])
   })
 
   it('treats a member as unavailable if only its address has passed to a cluster of another name', async () => {

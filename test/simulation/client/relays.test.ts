@@ -189,6 +189,25 @@ describe('a client that cannot reach a healthy node', () => {
     expect(relays(first)).toContain(target.nodeId)
   })
 
+  it('returns from a relay although it first met the node at the address of another', async () => {
+    const { cluster, count, cut, first, target, third, relays } = await start()
+    const stale = new Map([
+      [first.address, target.address],
+      [target.address, third.address],
+      [third.address, first.address],
+    ])
+    cluster.network.resolve = (from, address) => (from === 'app' ? stale.get(address) : address)
+    for (const { nodeId } of cluster.nodes) cluster.network.reset('app', nodeId)
+    await count(2000)
+    cluster.network.resolve = (_, address) => address
+    cut(first)
+    cluster.network.reset('app', target.nodeId)
+    await count(3000)
+    cluster.network.healAll()
+    await count(15_000)
+    expect(cluster.nodes.flatMap((node) => relays(node))).toEqual(['', '', ''])
+  })
+
   it('finds the only node that can relay', async () => {
     const { cluster, count, cut, relays, target } = await start({ nodes: 5 })
     const silent = () => Promise.reject(new CacheError('UNAVAILABLE', 'no stream'))

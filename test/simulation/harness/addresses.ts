@@ -13,6 +13,7 @@ import { TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts
 export const DNS_TTL_MS_MAX = 30_000
 /** An address at which nobody listens, so that connections are refused. */
 const CLOSED_PORT = 'closed:1'
+const OWN_NAME = 'test'
 const ENTRANCE = 'entrance:7401'
 
 const OLD_ADDRESSES = [
@@ -134,7 +135,12 @@ export class Addresses {
       const { ttlMs, answers } = this.#cacheOf(host)
       answers.set(node, { ip: current, untilMs: cluster.time.monotonicMs() + ttlMs })
     } else if (cached !== current) this.staleAnswers++
-    return (cached ?? current).listener
+    const { listener } = cached ?? current
+    // A node that has no cluster yet cannot tell its own from another of the same name. Only credentials prevent that.
+    const isNew = cluster.nodes.some(
+      ({ nodeId, core }) => nodeId === host && core?.control.topology === undefined,
+    )
+    return isNew && listener?.startsWith(`${OWN_NAME}-`) ? CLOSED_PORT : listener
   }
 
   #cached(host: string, node: TestNode): IpAddress | undefined {
@@ -188,7 +194,7 @@ export class Addresses {
       case 'leads to another node':
         return this.#pick(cluster.nodes.filter((other) => other !== node))?.address
       case 'leads to a cluster of the same name':
-        return this.#stranger('test', node.nodeId)
+        return this.#stranger(OWN_NAME, node.nodeId)
       case 'leads to a cluster of another name':
         return this.#stranger('other', node.nodeId)
     }

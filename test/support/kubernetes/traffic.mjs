@@ -11,7 +11,7 @@ import { connect } from 'ringcache'
 
 const [mode] = process.argv.slice(2)
 // The timeout suits a busy machine, but is far below the 30 s for which DNS can hide a node.
-const timeout = mode === 'count' ? '5s' : '60s'
+const timeout = mode === 'count' ? '5s' : '30s'
 const cache = await connect({
   nodes: process.env.RINGCACHE_ADDRESS.split(','),
   timeout,
