@@ -25,6 +25,7 @@ const read = (file) => (existsSync(file) ? readFileSync(file, 'utf8') : undefine
 const { name: release, replicas, probedVersion, variables } = JSON.parse(read('release.json'))
 const wanted = read('cluster.yaml')
 const installed = read(INSTALLED)
+const installedAddresses = installed?.match(/(?<=^ {2}address: ).*/gm).join()
 /** The variables of the value `env` whose Secret or ConfigMap does not exist yet. */
 const unknownVariables = variables.filter((name) => !(name in process.env))
 
@@ -71,15 +72,14 @@ function checkConfiguration() {
 function checkName() {
   const nameIn = (text) => /^name: ["']?(.*?)["']?$/m.exec(text)?.[1]
   if (nameIn(installed) === nameIn(wanted) || nameIn(wanted).includes('$')) return
-  const { stdout } = ringcache(['status', '--output', 'json'])
+  const { stdout } = ringcache(['status', '--output', 'json', '--address', installedAddresses])
   const { clusterName = nameIn(wanted) } = JSON.parse(stdout || '{}')
   if (clusterName !== nameIn(wanted))
     fail(`config.name cannot be changed: the cluster is named ${clusterName}`)
 }
 
 function isClusterServing() {
-  const addresses = installed.match(/(?<=^ {2}address: ).*/gm)
-  const { stdout } = ringcache(['health', '--output', 'json', '--address', addresses.join()])
+  const { stdout } = ringcache(['health', '--output', 'json', '--address', installedAddresses])
   return JSON.parse(stdout || '[]').every(({ health }) => health === 'serving')
 }
 
