@@ -272,6 +272,8 @@ export class PeerStream {
       streamNumber: ++this.#streamNumber,
       lane: this.#policy.lane,
       nonce,
+      knownIps:
+        this.#policy.lane === 'control' ? this.#ports.peerIps?.proven(this.target.address) : undefined,
     })
   }
 

@@ -61,6 +61,15 @@ export interface PeerHello {
   readonly nonce?: Uint8Array | undefined
   /** The IP addresses at which the sender listens on the port of `address` (membership/peer-ips.ts). */
   readonly ipAddresses?: readonly string[] | undefined
+  /** The IP addresses at which the sender has lately reached other nodes. They are sent only with `ipAddresses`. */
+  readonly knownIps?: readonly KnownIp[] | undefined
+}
+
+export interface KnownIp {
+  /** The advertised address of a node. */
+  readonly address: string
+  readonly incarnation: string
+  readonly ip: string
 }
 
 export interface PeerWelcome {
@@ -91,6 +100,11 @@ const PEER_HELLO = struct<Omit<PeerHello, 'versionMin' | 'versionMax'>>({
 
 const IP_ADDRESSES_MAX = 16
 const IP_ADDRESSES = list(text(64), 'IP addresses', IP_ADDRESSES_MAX)
+const KNOWN_IPS = list(
+  struct<KnownIp>({ address: text(512), incarnation: text(64), ip: text(64) }),
+  'known IP addresses',
+  IP_ADDRESSES_MAX,
+)
 
 const PEER_WELCOME = struct<PeerWelcome>({
   version: uint16,
@@ -111,6 +125,8 @@ export function encodePeerHello(hello: PeerHello): Uint8Array {
   const ipAddresses = hello.ipAddresses?.slice(0, IP_ADDRESSES_MAX) ?? []
   if (hello.nonce !== undefined || ipAddresses.length > 0) w.blob(hello.nonce ?? new Uint8Array(0))
   if (ipAddresses.length > 0) IP_ADDRESSES.write(w, ipAddresses)
+  if (ipAddresses.length > 0 && hello.knownIps?.length)
+    KNOWN_IPS.write(w, hello.knownIps.slice(-IP_ADDRESSES_MAX))
   return finishFrame(w)
 }
 
@@ -125,7 +141,9 @@ export function decodePeerHello(r: ByteReader): PeerHello & { readonly levels: L
   const versionMax = r.uint16()
   negotiate(versionMin, versionMax)
   const hello = { versionMin, versionMax, ...PEER_HELLO.read(r), levels: readLevels(r), nonce: readProof(r) }
-  return r.remaining === 0 ? hello : { ...hello, ipAddresses: IP_ADDRESSES.read(r) }
+  if (r.remaining === 0) return hello
+  const located = { ...hello, ipAddresses: IP_ADDRESSES.read(r) }
+  return r.remaining === 0 ? located : { ...located, knownIps: KNOWN_IPS.read(r) }
 }
 
 /**

@@ -38,7 +38,7 @@ export class PeerSessions {
       },
       onAdmitted: (session, hello) => {
         if (hello.lane === 'control') node.conditions.processes.recordGreeting(hello)
-        control.peerIsReachable(hello.address)
+        for (const { address } of [hello, ...(hello.knownIps ?? [])]) control.peerIsReachable(address)
         gossip.peerIsReachable(hello.nodeId)
         links.peerIsReachable(hello)
         for (const other of this.all())

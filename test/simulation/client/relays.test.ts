@@ -285,6 +285,30 @@ describe('a client that cannot reach a healthy node', () => {
 })
 
 describe('a node that returns at a new IP address', () => {
+  it.for([4000, 13_000])(
+    'serves although it and another such node have only old addresses of each other for %i ms',
+    async (staleMs) => {
+      const { cluster, count, first, target, third } = await start()
+      const moved = new Map<string, number>()
+      cluster.network.resolve = (from, address, ip) =>
+        from !== 'app' && ip === undefined && (moved.get(address) ?? 0) > cluster.time.monotonicMs()
+          ? undefined
+          : address
+      // A simulated node states its IP address only if it starts in a network that resolves names.
+      await cluster.run(cluster.stopNode(first))
+      cluster.startNode(first)
+      await count(3000)
+      for (const node of [third, target, first]) {
+        await cluster.run(cluster.stopNode(node))
+        moved.set(node.address, cluster.time.monotonicMs() + (node === target ? 17_000 + staleMs : 30_000))
+        void cluster.startNode(node)
+        await count(node === first ? 1500 : 17_000)
+      }
+      expect(first.core?.control.linkTo(target.nodeId).linked).toBe(true)
+      await count(staleMs)
+    },
+  )
+
   it('is dialled there by its peers, while their DNS caches still hold the old address', async () => {
     const { cluster, count, target, relays } = await start()
     await cluster.run(cluster.stopNode(target))

@@ -254,7 +254,11 @@ function proofs(hello: PeerHello & { readonly levels: LevelRange }): Sample[] {
   const nonce = Uint8Array.from({ length: 32 }, (_, i) => i)
   const proof = nonce.map((byte) => 255 - byte)
   const greeting = { ...hello, nonce }
-  const located = { ...greeting, ipAddresses: ['10.0.0.1', 'fd00::1'] }
+  const located = {
+    ...greeting,
+    ipAddresses: ['10.0.0.1', 'fd00::1'],
+    knownIps: [{ address: 'c:7401', incarnation: '00', ip: '10.0.0.3' }],
+  }
   return [
     frame('PEER_HELLO with a nonce', encodePeerHello(greeting), decodePeerHello, greeting),
     frame('PEER_HELLO with IP addresses', encodePeerHello(located), decodePeerHello, located),
