@@ -337,7 +337,9 @@ export class PeerStream {
     const ip = this.#ip
     if (ip === undefined || error === undefined) return error
     const wasProven = ip.state === 'proven'
-    if (!wasProven || error.failure !== undefined || !error.retryable) ip.state = 'failed'
+    // A timeout may only mean that the peer is busy, and its name may still lead to its old address.
+    const isGone = error.failure === 'refused' || error.failure === 'reset' || !error.retryable
+    if (!wasProven || isGone) ip.state = 'failed'
     return wasProven ? error : new CacheError('UNAVAILABLE', error.message, { node: this.#name })
   }
 

@@ -207,6 +207,8 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
 
     it('survives the loss of two volumes, and meanwhile refuses only the changes that need the cluster', async () => {
       await application.problemsDuring(async () => {
+        // The next test needs these values. Later, Helm would print those of the refused upgrade.
+        await run('helm get values ringcache --output yaml >values.yaml')
         // A crash leaves the pods no time to hand anything over.
         await run('kubectl delete pvc/data-ringcache-{1,2} pod/ringcache-{1,2} --grace-period=0 --force')
         await expect.poll(() => ringcache('health').catch(String), SLOWLY).toContain('not serving')
@@ -218,7 +220,7 @@ describe.skipIf(!hasKubernetes || !hasPodman)('the Helm chart in Kubernetes', ()
 
     it('is installed again with its entries and Secrets, and reports no loss', async () => {
       await application.problemsDuring(async () => {
-        await run('helm get values ringcache --output yaml >values.yaml; helm uninstall ringcache --wait')
+        await run('helm uninstall ringcache --wait')
         await untilReady(0)
         await run('helm install ringcache deploy/helm --values values.yaml --wait')
       })

@@ -11,7 +11,7 @@ import type { Located } from '../../wire/tunnel.ts'
 import type { Call, FailureStage, PendingBudget, PendingRing } from '../calls/pending.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import type { CopyPool } from './copy-pool.ts'
-import type { RouteContext } from './route.ts'
+import type { RouteContext } from './route-context.ts'
 import type { TurnClock } from './turn-clock.ts'
 
 export interface ConnectionPorts {

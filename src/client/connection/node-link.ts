@@ -14,6 +14,7 @@ import {
   RELAY_VERSION,
 } from '../../wire/frames.ts'
 import { encodeHello, type Welcome } from '../../wire/handshake.ts'
+import type { Located } from '../../wire/tunnel.ts'
 import { OperationIds } from '../calls/operation-ids.ts'
 import { type Call, type FailureStage, type ReroutedOperation, reserve } from '../calls/pending.ts'
 import { NOTICES_VERSION } from '../calls/protocol-version.ts'
@@ -24,7 +25,7 @@ import { type BulkCall, type BulkHost, BulkTransfers } from './bulk.ts'
 import { Connection } from './connection.ts'
 import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
 import type { Credentials } from './credentials.ts'
-import type { Relays } from './relays.ts'
+import type { RouteContext } from './route-context.ts'
 import type { TurnClock } from './turn-clock.ts'
 
 /** UNAVAILABLE answers that are further apart than this count as separate outages. */
@@ -42,7 +43,11 @@ export interface LinkOptions {
 }
 
 export interface LinkEvents extends Pick<ConnectionEvents, 'answeredLate' | 'replaced'> {
-  readonly relays: Relays
+  readonly relays: {
+    readonly isEnabled: boolean
+    contextOf(link: NodeLink, lane: 'operations' | 'bulk'): RouteContext
+    onLocated(relay: NodeLink, located: Located): void
+  }
   /** The id of the cluster that the client expects on the next stream, or '' to accept any cluster. */
   clusterId(link: NodeLink, lane: 'operations' | 'bulk'): string
   /** The node belongs to another cluster. @returns the error with which the stream ends */

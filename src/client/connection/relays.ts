@@ -13,7 +13,7 @@ import type { ConnectionPorts } from './connection-ports.ts'
 import type { ConnectionStatus } from './connection-status.ts'
 import type { LinkTable } from './link-table.ts'
 import type { NodeLink } from './node-link.ts'
-import type { Answer, RouteContext } from './route.ts'
+import type { Answer, RouteContext } from './route-context.ts'
 
 export interface RelaysOptions extends Pick<ConnectionPorts, 'clock' | 'scheduler' | 'random' | 'dialer'> {
   readonly status: ConnectionStatus

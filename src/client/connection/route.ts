@@ -17,9 +17,10 @@ import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import type { FrameStream, RelayRoute } from '../../wire/transport.ts'
-import { encodeRelay, type Sighting, type Target } from '../../wire/tunnel.ts'
+import { encodeRelay } from '../../wire/tunnel.ts'
 import type { ConnectionPorts } from './connection-ports.ts'
 import { DirectReturn, type ReturningConnection } from './direct-return.ts'
+import type { Answer, RouteContext } from './route-context.ts'
 
 export interface RoutedConnection extends ReturningConnection {
   /** Whether an attempt to connect is running or planned. */
@@ -27,41 +28,6 @@ export interface RoutedConnection extends ReturningConnection {
   skipReconnectDelay(): void
   /** Fails the operations that wait for a stream, if the node counts as down. */
   failUnsentIfDown(): void
-}
-
-/** What a possible relay has said about the node. */
-export interface Answer extends Sighting {
-  readonly relayAddress: string
-  readonly askedMs: number
-  /** How long the client's connection to the relay took to open. */
-  readonly handshakeMs: number
-}
-
-/** Which nodes to ask, by the addresses at which the client reaches them. */
-export interface RelayChoice {
-  /** The node to ask alone, if it is still usable. */
-  readonly preferred: string | undefined
-  /** The nodes to ask only if there are no others. */
-  readonly avoided: ReadonlySet<string>
-  readonly count: number
-}
-
-export interface RouteContext {
-  /** The node of the connection and its advertised address. Undefined unless the topology lists the node as running. */
-  target(): (Target & { readonly address: string }) | undefined
-  /** Whether the client reaches any node that can relay. */
-  canAsk(): boolean
-  /** Asks some of these nodes about the target. An answer may never come. */
-  ask(target: Target, choice: RelayChoice, answered: (answer: Answer) => void): void
-  /** Whether the application is making calls, which a delay would affect. */
-  hasRecentCalls(): boolean
-  /** The relay of the node's operations stream, which its bulk stream tries first. */
-  inheritedRelay(): string | undefined
-  /** Whether the process on the open stream has shown that it belongs to the client's cluster. */
-  isIdentified(): boolean
-  /** Whether the client reaches the node without a relay at another of its addresses. */
-  hasDirectLink(nodeId: string): boolean
-  warn(message: string): void
 }
 
 /**

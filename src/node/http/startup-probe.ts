@@ -7,20 +7,26 @@
  */
 
 import { isUp } from '../../topology/topology.ts'
+import type { AdminApi } from '../../wire/admin.ts'
 import type { NodeContext } from '../node-context.ts'
-import type { ProcessContext } from '../process/process-context.ts'
+
+interface ProbedProcess {
+  readonly config: { readonly nodes: readonly unknown[] }
+  readonly readiness: { readonly obstacle: string | undefined }
+  readonly admin: { readonly api: Pick<AdminApi, 'clusterSafe'> }
+}
 
 const CHECK_PAUSE_MS = 500
 const UNSAFE = 'it is not safe yet to stop another node; run `ringcache cluster safe`'
 
 export class StartupProbe {
   readonly #node: NodeContext
-  readonly #host: ProcessContext
+  readonly #host: ProbedProcess
   #hasStarted = false
   #check: Promise<boolean> | undefined
   #nextCheckMs = Number.NEGATIVE_INFINITY
 
-  constructor(node: NodeContext, host: ProcessContext) {
+  constructor(node: NodeContext, host: ProbedProcess) {
     this.#node = node
     this.#host = host
   }

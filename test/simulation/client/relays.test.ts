@@ -309,6 +309,22 @@ describe('a node that returns at a new IP address', () => {
     },
   )
 
+  it('is still dialled there after an attempt has timed out, as on a busy machine', async () => {
+    const { cluster, first, target } = await start()
+    await cluster.run(cluster.stopNode(target))
+    let isSlow = false
+    cluster.network.resolve = (_, address, ip) =>
+      address === target.address && (ip === undefined || isSlow) ? undefined : address
+    cluster.startNode(target)
+    await cluster.time.advance(3000)
+    isSlow = true
+    cluster.network.reset(first.nodeId, target.nodeId, 'control')
+    await cluster.time.advance(1500)
+    isSlow = false
+    await cluster.time.advance(10_000)
+    expect(first.core?.control.linkTo(target.nodeId).linked).toBe(true)
+  })
+
   it('is dialled there by its peers, while their DNS caches still hold the old address', async () => {
     const { cluster, count, target, relays } = await start()
     await cluster.run(cluster.stopNode(target))
