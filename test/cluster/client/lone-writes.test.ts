@@ -63,7 +63,9 @@ describe('a write to a node that has no other pending requests', () => {
 
   it('makes the client report the status degraded if the node never answers', async () => {
     const { cluster, cache, time, failure, primary } = await openRecordingFrames()
-    cluster.network.cut('app', primary)
+    // The other nodes are cut off from it as well, so that none of them can relay.
+    for (const host of ['app', ...cluster.nodes.map(({ nodeId }) => nodeId)])
+      cluster.network.cut(host, primary)
     await failure(cache.set('key', 1))
     await time.advance(100)
     expect(cache.status).toBe('degraded')

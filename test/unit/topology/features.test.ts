@@ -168,7 +168,8 @@ describe('compatibility between nodes of different releases', () => {
 
   it('a later release can append handshake fields and offer more versions', () => {
     const hello = encodePeerHello({ ...HELLO, versionMax: 90, levels: { min: 1, max: 99 } })
-    expect(decodePeerHello(reader(hello, 0, [0, 1, 2, 3])).levels).toEqual({ min: 1, max: 99 })
+    // The three zeros are an empty nonce and two empty lists of IP addresses.
+    expect(decodePeerHello(reader(hello, 0, [0, 0, 0, 1, 2, 3])).levels).toEqual({ min: 1, max: 99 })
     expect(decodePeerWelcome(reader(encodePeerWelcome(WELCOME), 0, [0, 1, 2, 3])).levels).toEqual(
       SUPPORTED_LEVELS,
     )
