@@ -15,6 +15,7 @@ import {
   type TestCluster,
   type TestClusterOptions,
 } from '../../../src/testing/test-cluster.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
 import { openEmbedded } from '../../support/clients/embedded-client.ts'
 
 const ONE_WAY_MS = 10
@@ -289,6 +290,8 @@ describe('a background write that fails', () => {
   it('emits notStored, and blocks calls for the same key only until cacheTimeout', async () => {
     await start()
     holdLarge()
+    // A relay would carry the value around the stream that is held.
+    cluster.network.hold(({ type }) => type === FrameType.relay)
     await run(cache.getOrSet('k', () => LARGE, EARLY))
     expect(await run(cache.get('k'))).toBeUndefined()
     expect(notStored).toMatchObject([{ key: 'k', reason: 'unavailable' }])
