@@ -5,6 +5,7 @@ import type { Cache } from '../../../src/client/cache.ts'
 import type { Subscription } from '../../../src/client/messages/subscription.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 import type { RegionRecord } from '../../../src/topology/topology.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
 
 let cluster: TestCluster
 afterEach(() => cluster.close())
@@ -64,6 +65,11 @@ it('a subscription continues after a node dies, and reports that messages may ha
   expect(seen.sort()).toEqual(CHANNELS.map((channel) => `${channel} after`).sort())
 })
 
+/** Keeps a node unreachable for a client that is cut off from it. */
+function preventRelays(): void {
+  cluster.network.hold(({ type }) => type === FrameType.relay)
+}
+
 it('a pattern subscription reports missed messages even while some of its channels stay unreachable', async () => {
   const [publisher, subscriber] = await open(3)
   const [dead, ...others] = cluster.nodes as [TestNode, TestNode, TestNode]
@@ -75,6 +81,7 @@ it('a pattern subscription reports missed messages even while some of its channe
     }),
   )
   const cutOff = others[1]
+  preventRelays()
   cluster.network.cut('subscriber', cutOff.nodeId)
   cluster.network.cut(cutOff.nodeId, 'subscriber')
   cluster.killNode(dead)
@@ -99,6 +106,7 @@ async function subscribeSlowly(
   events: string[],
 ): Promise<{ goLive(): Promise<Subscription> }> {
   const slow = cluster.nodes[2] as TestNode
+  preventRelays()
   cluster.network.cut('subscriber', slow.nodeId)
   const subscribed = (async () => {
     const subscription = await subscriber.subscribe(
