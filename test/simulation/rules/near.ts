@@ -130,8 +130,8 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     async (bench) => {
       const { cluster, other } = bench
       await cluster.run(other.set('k', 'old'))
-      const primary = primaryOf(cluster)
-      cluster.network.delay(primary.nodeId, 'app', 1500)
+      // All nodes are slow, so that the client does not repeat the read through a relay.
+      for (const { nodeId } of cluster.nodes) cluster.network.delay(nodeId, 'app', 1500)
       const read = bench.near.get('k')
       await cluster.time.advance(200)
       await cluster.run(other.set('k', 'new'))
