@@ -199,7 +199,8 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
     'a client times a lock from its request, so a delayed grant does not extend the lock',
     ['lock-from-send'],
     async (cluster, one, other) => {
-      cluster.network.delay(primaryOf(cluster).nodeId, 'one', 1500)
+      // All nodes are slow, so that the client does not repeat the request through a relay.
+      for (const { nodeId } of cluster.nodes) cluster.network.delay(nodeId, 'one', 1500)
       let first: Lock | undefined
       void one.lock('k', { ttl: 2000 }).then((lock) => {
         first = lock
