@@ -5,7 +5,7 @@
 
 import type { Cache } from '../../../src/client/cache.ts'
 import type { Lock } from '../../../src/client/locks/lock.ts'
-import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
+import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import type { LockToken } from '../../../src/wire/locks.ts'
 import type { RawClient } from '../../support/protocol/raw-client.ts'
@@ -60,12 +60,6 @@ function clients(
       }
     },
   }
-}
-
-function primaryOf({ nodes }: TestCluster): TestNode {
-  const primary = nodes.find(({ core }) => (core?.dataPlane?.replicator.primaries.length ?? 0) > 0)
-  if (primary === undefined) throw new Error('no node is primary')
-  return primary
 }
 
 export const LOCK_SCHEDULES: readonly Schedule[] = [
