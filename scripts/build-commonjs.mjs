@@ -13,7 +13,7 @@
 import fs from 'node:fs'
 import path from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { build } from 'esbuild'
+import { build, transform } from 'esbuild'
 
 const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..')
 const dist = path.join(root, 'dist')
@@ -56,14 +56,15 @@ const originalPlaces = {
 }
 
 async function bundle() {
-  await build({
+  const { outputFiles } = await build({
     stdin: {
       contents: entries
         .map((entry) => `exports[${JSON.stringify(entry)}] = () => require('./${entry}.js')`)
         .join('\n'),
       resolveDir: dist,
     },
-    outfile: path.join(target, BUNDLE),
+    write: false,
+    minifyWhitespace: true,
     bundle: true,
     external: Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }),
     platform: 'node',
@@ -79,6 +80,10 @@ async function bundle() {
     },
     plugins: [originalPlaces],
   })
+  // The comments take an eighth of the bundle, and dist/lib has them too. esbuild drops them only together with the
+  // white space, so a second pass restores the layout.
+  const { code } = await transform(outputFiles[0].text, { charset: 'utf8' })
+  fs.writeFileSync(path.join(target, BUNDLE), code)
 }
 
 /** Returns the relative specifier with which the file `from` imports the file `to`, both in dist/commonjs. */

@@ -314,6 +314,7 @@ it('the client frees its cached "cluster unreachable" error once a node answers 
     wallMs: () => 0,
     timeoutMs: 1000,
     nodes: () => [],
+    onWatch() {},
   }
   const reachability = new Reachability(options as unknown as ReachabilityOptions)
   garbage.watch(reachability.error)

@@ -37,9 +37,16 @@ const SEED = Number(process.env['HOSTILE_SEED'] ?? 7)
 
 /**
  * The error codes with which the node may end a stream. The value 'none' stands for a stream that ended without an
- * error because a newer stream replaced it.
+ * error because a newer stream replaced it. NOT_READY answers a stranger that asks for a tunnel.
  */
-const REFUSALS = new Set(['PROTOCOL_ERROR', 'WRONG_CLUSTER', 'CONFIGURATION', 'VERSION_MISMATCH', 'none'])
+const REFUSALS = new Set([
+  'PROTOCOL_ERROR',
+  'WRONG_CLUSTER',
+  'CONFIGURATION',
+  'VERSION_MISMATCH',
+  'NOT_READY',
+  'none',
+])
 const encoder = new TextEncoder()
 
 describe('a node whose peers send hostile frames', () => {
