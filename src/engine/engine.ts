@@ -27,7 +27,7 @@ import type { EntryDraft } from './entry-draft.ts'
 import { EntryReader } from './entry-reader.ts'
 import { type EntryIndex, EntryTable, NIL, UNLINKED } from './entry-table.ts'
 import { EntryTags } from './entry-tags.ts'
-import { EntryWriter, type RemovalReason } from './entry-writer.ts'
+import { EntryWriter, RemovalReason } from './entry-writer.ts'
 import type { EvictionPolicyName } from './eviction/policy.ts'
 import { IndexBuilder, LINKED_PER_SLICE } from './index-builder.ts'
 import { InvalidationStamps } from './invalidation-stamps.ts'
@@ -35,7 +35,7 @@ import { invariant } from './invariant.ts'
 import { KeyIndex } from './key-index.ts'
 import { INLINE_VALUE_BYTES_MAX, type LargeValue, LargeValues } from './large-value.ts'
 import { MemoryLog } from './memory-log.ts'
-import type { Partition, PartitionWatcher } from './partition.ts'
+import type { NewestEviction, Partition, PartitionWatcher } from './partition.ts'
 import type { PartitionClock } from './partition-clock.ts'
 import { PartitionTags } from './partition-tags.ts'
 import { RECORD_SLOTS } from './record.ts'
@@ -52,7 +52,7 @@ export { Freshness } from './freshness.ts'
 export { type InvalidationStamps, STAMP_END, type StampScope, WHOLE_TABLE } from './invalidation-stamps.ts'
 export { HASH_END } from './key-index.ts'
 export { INLINE_VALUE_BYTES_MAX, type LargeValue } from './large-value.ts'
-export type { PartitionWatcher } from './partition.ts'
+export type { NewestEviction, PartitionWatcher } from './partition.ts'
 export type { RegionStats } from './region.ts'
 export {
   isClearedBy,
@@ -356,6 +356,7 @@ export class Engine extends EntryReader {
   }
 
   remove(e: EntryIndex, reason?: RemovalReason): void {
+    if (reason === RemovalReason.evicted) this.#noteEviction(e)
     this.#writer.remove(e, reason)
   }
 
@@ -376,6 +377,11 @@ export class Engine extends EntryReader {
     return this.catalog.region(regionId).overBudget
   }
 
+  /** Returns whether the region holds an entry that exceeds its limit for entries. That entry is the next victim. */
+  hasOversized(regionId: number): boolean {
+    return this.catalog.region(regionId).hasOversized
+  }
+
   /**
    * Returns the entry that the region's policy would evict next, or NO_ENTRY. The caller must remove the entry.
    * @param partitions the partitions that must shrink, by default all partitions. This is only a hint, and the entry
@@ -385,6 +391,19 @@ export class Engine extends EntryReader {
     const helps = partitions && ((e: EntryIndex): boolean => partitions.has(this.partition(e)))
     const e = this.#indexBuilder.victim(this.catalog.region(regionId), helps)
     return e === NIL ? NO_ENTRY : e
+  }
+
+  /** Returns what a copy or a snapshot of the partition must carry, so that its next primary keeps popular entries. */
+  newestEvictions(partition: number): NewestEviction[] {
+    const { newestEvictedMs } = this.catalog.partition(partition)
+    return [...newestEvictedMs].map(([regionId, createdAtMs]) => ({ regionId, createdAtMs }))
+  }
+
+  setNewestEvictions(partition: number, evictions: readonly NewestEviction[]): void {
+    const known = evictions.filter(({ regionId }) => this.hasRegion(regionId))
+    this.catalog.partition(partition).newestEvictedMs = new Map(
+      known.map(({ regionId, createdAtMs }) => [regionId, createdAtMs]),
+    )
   }
 
   /** Returns the entries that the region's eviction policy tracks. */
@@ -543,6 +562,8 @@ export class Engine extends EntryReader {
   /** Releases memory that has been unused for a while. Call this method every 50 ms. */
   trim(): void {
     this.#pool.trim()
+    this.table.trim()
+    this.index.trim()
   }
 
   /**
@@ -587,6 +608,15 @@ export class Engine extends EntryReader {
   }
 
   // The following methods are private helpers.
+
+  #noteEviction(e: EntryIndex): void {
+    const { id, entryBytesMax } = this.catalog.regionOf(e)
+    // An oversized entry is evicted at once, which says nothing about the use of older entries.
+    if (entryBytesMax > 0 && this.keyBytes(e) + this.valueBytes(e) > entryBytesMax) return
+    const { newestEvictedMs } = this.catalog.partitionOf(e)
+    const createdAtMs = this.createdAtMs(e)
+    if (createdAtMs > (newestEvictedMs.get(id) ?? 0)) newestEvictedMs.set(id, createdAtMs)
+  }
 
   /** Removes about `entriesMax` entries, and frees the partition if it is then empty. Returns whether it was freed. */
   #drain(p: Partition, entriesMax: number): boolean {

@@ -5,7 +5,8 @@
  * Each entry has a row of four 32-bit words, which are adjacent because they are used together: the hash of the key,
  * the location of the record, and the two neighbours in the eviction list. Spare bits of one link identify the eviction
  * queue (eviction/queue.ts). Rows are allocated in chunks, so growth copies nothing. Entry 0 does not exist and serves
- * as the null link. Free entries have no location and form a free list through `next`.
+ * as the null link. Free entries have no location and form free lists through `next`, and empty chunks are released
+ * (slot-pool.ts).
  *
  * Three more columns are allocated per chunk, on demand:
  * - Expiry takes 16 bytes per entry (the time and two links of the timing wheel), once an entry in the chunk gets an
@@ -19,6 +20,7 @@
 import { CacheError } from '../kernel/errors.ts'
 import type { MemoryAccount } from '../kernel/memory-account.ts'
 import { chargeMemory } from './segment-pool.ts'
+import { NO_SLOT, SlotPool } from './slot-pool.ts'
 
 /** Number of an entry, valid until the entry is removed. It does not change when the record moves. */
 export type EntryIndex = number
@@ -61,74 +63,90 @@ interface ValueVersionChunk {
   readonly epochs: Uint32Array
   readonly sequences: Float64Array
 }
-const VALUE_VERSION_BYTES = 12
+
+/** The bytes that each column takes for one chunk. */
+const ROWS_BYTES = CHUNK_ENTRIES * 16
+const EXPIRY_BYTES = CHUNK_ENTRIES * 16
+const VALUE_VERSIONS_BYTES = CHUNK_ENTRIES * 12
+const STAMPS_BYTES = CHUNK_ENTRIES * 8
 
 export class EntryTable {
   readonly #memory: MemoryAccount
+  readonly #slots = new SlotPool(CHUNK_SHIFT)
   readonly #rows: Uint32Array[] = []
   readonly #expiry: (ExpiryChunk | undefined)[] = []
-  /** The lowest entry number that has never been used. */
-  #fresh = 1
-  #free = NIL
-  #count = 0
-  #expiryBytes = 0
   readonly #valueVersions: (ValueVersionChunk | undefined)[] = []
-  #valueVersionBytes = 0
   readonly #stamps: (Float64Array | undefined)[] = []
-  #stampBytes = 0
+  /** The buffers behind the columns of each chunk. */
+  readonly #buffers: Uint8Array[][] = []
+  /**
+   * The rows that all released chunks share, in which no entry has a location. Dead records and tag indexes still hold
+   * the numbers of removed entries, and look up their locations.
+   */
+  #vacantRows: Uint32Array | undefined
+  #bytes = 0
 
   constructor(memory: MemoryAccount) {
     this.#memory = memory
   }
 
   get count(): number {
-    return this.#count
+    return this.#slots.usedCount
   }
 
   get bytes(): number {
-    return (
-      this.#rows.length * CHUNK_ENTRIES * 16 + this.#expiryBytes + this.#valueVersionBytes + this.#stampBytes
-    )
+    return this.#bytes
   }
 
   /** Ensures that the next `add` succeeds. @throws CacheError OVERLOADED */
   reserve(): void {
-    if (this.#free !== NIL || this.#fresh >>> CHUNK_SHIFT < this.#rows.length) return
-    if (this.#fresh > ENTRIES_MAX) {
+    if (this.#slots.next !== NO_SLOT) return
+    const chunk = this.#slots.nextChunk
+    if (chunk << CHUNK_SHIFT > ENTRIES_MAX) {
       throw new CacheError('OVERLOADED', `a node holds at most ${ENTRIES_MAX} entries; add nodes`)
     }
-    chargeMemory(this.#memory, CHUNK_ENTRIES * 16)
-    this.#rows.push(new Uint32Array(this.#memory.allocator.allocate(CHUNK_ENTRIES * 16).buffer))
-    this.#expiry.push(undefined)
-    this.#valueVersions.push(undefined)
-    this.#stamps.push(undefined)
+    this.#rows[chunk] = new Uint32Array(this.#allocate(chunk, ROWS_BYTES)).fill(NO_LOCATION)
+    this.#expiry[chunk] = this.#valueVersions[chunk] = this.#stamps[chunk] = undefined
+    this.#slots.addChunk((e, nextFree) => this.setNext(e, nextFree), NIL + 1)
+  }
+
+  /** Frees the memory of chunks that hold no entry. */
+  trim(): void {
+    for (const chunk of this.#slots.releaseEmpty()) {
+      const buffers = (this.#buffers[chunk] as Uint8Array[]).splice(0)
+      // The rows of the first released chunk are kept, and stand in for the rows of all released chunks.
+      this.#vacantRows ??= new Uint32Array((buffers.shift() as Uint8Array).buffer)
+      this.#rows[chunk] = this.#vacantRows
+      this.#expiry[chunk] = this.#valueVersions[chunk] = this.#stamps[chunk] = undefined
+      for (const buffer of buffers) {
+        this.#bytes -= buffer.length
+        this.#memory.add('engine', -buffer.length)
+        this.#memory.allocator.free(buffer)
+      }
+    }
   }
 
   /** The entry number that the next `add` returns. Call `reserve` before reading this property. */
   get nextEntry(): EntryIndex {
-    return this.#free === NIL ? this.#fresh : this.#free
+    return this.#slots.next
   }
 
   /** Adds an entry. The caller must call `reserve` first, and set the entry's expiry afterwards. */
   add(hash: number, location: number): EntryIndex {
-    let e = this.#free
-    if (e === NIL) e = this.#fresh++
-    else this.#free = this.next(e)
+    const e = this.#slots.next
+    this.#slots.take(this.next(e))
     const rows = this.#rows[e >>> CHUNK_SHIFT] as Uint32Array
     const at = (e & CHUNK_MASK) << 2
     rows[at] = hash
     rows[at + LOCATION] = location
     rows[at + PREVIOUS] = NIL
     rows[at + NEXT] = UNLINKED
-    this.#count++
     return e
   }
 
   remove(e: EntryIndex): void {
     this.setLocation(e, NO_LOCATION)
-    this.setNext(e, this.#free)
-    this.#free = e
-    this.#count--
+    this.setNext(e, this.#slots.give(e))
   }
 
   hash(e: EntryIndex): number {
@@ -157,11 +175,10 @@ export class EntryTable {
   reserveExpiry(e: EntryIndex): void {
     const chunk = e >>> CHUNK_SHIFT
     if (this.#expiry[chunk] !== undefined) return
-    chargeMemory(this.#memory, CHUNK_ENTRIES * 16)
-    this.#expiryBytes += CHUNK_ENTRIES * 16
+    const buffer = this.#allocate(chunk, EXPIRY_BYTES)
     this.#expiry[chunk] = {
-      expiresAtMs: new Float64Array(CHUNK_ENTRIES),
-      links: new Uint32Array(CHUNK_ENTRIES * 2).fill(UNSCHEDULED),
+      expiresAtMs: new Float64Array(buffer, 0, CHUNK_ENTRIES),
+      links: new Uint32Array(buffer, CHUNK_ENTRIES * 8).fill(UNSCHEDULED),
     }
   }
 
@@ -180,11 +197,10 @@ export class EntryTable {
   reserveValueVersion(e: EntryIndex): void {
     const chunk = e >>> CHUNK_SHIFT
     if (this.#valueVersions[chunk] !== undefined) return
-    chargeMemory(this.#memory, CHUNK_ENTRIES * VALUE_VERSION_BYTES)
-    this.#valueVersionBytes += CHUNK_ENTRIES * VALUE_VERSION_BYTES
+    const buffer = this.#allocate(chunk, VALUE_VERSIONS_BYTES)
     this.#valueVersions[chunk] = {
-      epochs: new Uint32Array(CHUNK_ENTRIES),
-      sequences: new Float64Array(CHUNK_ENTRIES),
+      sequences: new Float64Array(buffer, 0, CHUNK_ENTRIES),
+      epochs: new Uint32Array(buffer, CHUNK_ENTRIES * 8),
     }
   }
 
@@ -212,9 +228,7 @@ export class EntryTable {
   reserveStamp(e: EntryIndex): void {
     const chunk = e >>> CHUNK_SHIFT
     if (this.#stamps[chunk] !== undefined) return
-    chargeMemory(this.#memory, CHUNK_ENTRIES * 8)
-    this.#stampBytes += CHUNK_ENTRIES * 8
-    this.#stamps[chunk] = new Float64Array(CHUNK_ENTRIES)
+    this.#stamps[chunk] = new Float64Array(this.#allocate(chunk, STAMPS_BYTES))
   }
 
   stamp(e: EntryIndex): number {
@@ -242,5 +256,14 @@ export class EntryTable {
   }
   setWheelNext(e: EntryIndex, to: EntryIndex): void {
     ;(this.#expiry[e >>> CHUNK_SHIFT] as ExpiryChunk).links[((e & CHUNK_MASK) << 1) + 1] = to
+  }
+
+  /** Allocates one column of a chunk. @throws CacheError OVERLOADED */
+  #allocate(chunk: number, bytes: number): ArrayBufferLike {
+    chargeMemory(this.#memory, bytes)
+    const buffer = this.#memory.allocator.allocate(bytes)
+    this.#buffers[chunk] = [...(this.#buffers[chunk] ?? []), buffer]
+    this.#bytes += bytes
+    return buffer.buffer
   }
 }

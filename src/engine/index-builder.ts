@@ -161,7 +161,7 @@ export class IndexBuilder {
    * because a new primary does not know when they were last read (eviction/inherited-entries.ts).
    */
   #link(p: Partition, entries: readonly EntryIndex[]): void {
-    const { table, wheel, tags, catalog } = this.#parts
+    const { table, wheel, tags, catalog, reader } = this.#parts
     const byRegion = new Map<Region, EntryIndex[]>()
     for (const e of this.#inWriteOrder(entries)) {
       // Cancel any old expiry timer first. If this node was primary before, the entry may still be scheduled with an
@@ -173,7 +173,10 @@ export class IndexBuilder {
       if (region.isPinned || table.next(e) !== UNLINKED) continue
       if (byRegion.get(region)?.push(e) === undefined) byRegion.set(region, [e])
     }
-    for (const [region, inherited] of byRegion) region.policy.inherited(inherited)
+    for (const [region, inherited] of byRegion) {
+      const newestEvictedMs = p.newestEvictedMs.get(region.id) ?? Number.POSITIVE_INFINITY
+      region.policy.inherited(inherited, (e) => reader.createdAtMs(e) >= newestEvictedMs)
+    }
   }
 
   #inWriteOrder(entries: readonly EntryIndex[]): Uint32Array {

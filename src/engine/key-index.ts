@@ -4,7 +4,8 @@
  *
  * A page holds up to 68 entries in 80 slots, and a directory maps the top bits of a hash to the page. A full page
  * splits in two, and two sparse neighbours merge, so growing and shrinking take microseconds at any size. The pages of
- * all partitions come from one pool, so no memory is discarded when an index grows.
+ * all partitions come from one pool, so no memory is discarded when an index grows. The pool releases its empty
+ * chunks (slot-pool.ts).
  *
  * - Pages are ordered by hash, so a digest bucket (the top six bits of the hash) is one range of the directory.
  * - A slot contains an entry number and, in its top bits, the low 5 bits of the hash. These bits avoid 31 of 32
@@ -21,6 +22,7 @@ import { invariant } from './invariant.ts'
 import type { MemoryLog } from './memory-log.ts'
 import { KEY_MASK, KEY_SHIFT, keyStart, RECORD_LENGTHS, RECORD_SLOTS, sameBytes } from './record.ts'
 import { chargeMemory } from './segment-pool.ts'
+import { NO_SLOT, SlotPool } from './slot-pool.ts'
 
 /** The number of 4-byte slots in a page, which fill exactly five CPU cache lines. */
 const SLOTS = 80
@@ -57,15 +59,16 @@ export class KeyIndex {
   readonly #memory: MemoryAccount
   readonly #table: EntryTable
   readonly #log: MemoryLog
-  readonly #chunks: Uint32Array[] = []
+  readonly #pages = new SlotPool(CHUNK_SHIFT)
+  readonly #chunks: (Uint32Array | undefined)[] = []
+  /** The buffer behind each chunk. */
+  readonly #buffers: (Uint8Array | undefined)[] = []
   /**
    * The page headers, one array per chunk. The headers are stored apart from the slots so that they fit in the CPU
    * cache.
    */
-  readonly #heads: Uint16Array[] = []
-  readonly #freePages: number[] = []
+  readonly #heads: (Uint16Array | undefined)[] = []
   readonly #split: Uint32Array = new Uint32Array(SLOTS)
-  #freshPage = 0
   #directoryBytes = 0
 
   constructor(memory: MemoryAccount, table: EntryTable, log: MemoryLog) {
@@ -75,12 +78,21 @@ export class KeyIndex {
   }
 
   get bytes(): number {
-    return this.#chunks.length * CHUNK_BYTES + this.#directoryBytes
+    return this.#pages.chunkCount * CHUNK_BYTES + this.#directoryBytes
   }
 
   /** The number of pages in use. */
   get pageCount(): number {
-    return this.#freshPage - this.#freePages.length
+    return this.#pages.usedCount
+  }
+
+  /** Frees the memory of chunks in which no page is in use. */
+  trim(): void {
+    for (const chunk of this.#pages.releaseEmpty()) {
+      this.#memory.allocator.free(this.#buffers[chunk] as Uint8Array)
+      this.#buffers[chunk] = this.#chunks[chunk] = this.#heads[chunk] = undefined
+      this.#memory.add('engine', -CHUNK_BYTES)
+    }
   }
 
   /** Creates an empty index for one partition. @throws CacheError OVERLOADED */
@@ -93,9 +105,7 @@ export class KeyIndex {
 
   /** Frees the pages. The index must be empty. */
   dropDirectory(directory: Directory): void {
-    this.#forEachPage(directory, (page) => {
-      this.#freePages.push(page)
-    })
+    this.#forEachPage(directory, (page) => this.#freePage(page))
     this.#directoryBytes -= directory.pages.byteLength
     this.#memory.add('engine', -directory.pages.byteLength)
   }
@@ -178,8 +188,7 @@ export class KeyIndex {
     }
     chunk[base + hole] = 0
     this.#setHead(page, head - (1 << COUNT_SHIFT))
-    if ((head >>> COUNT_SHIFT) - 1 <= MERGE_PAGE_ENTRIES && depth > 0)
-      this.#mergePage(directory, hash, page, depth)
+    if ((head >>> COUNT_SHIFT) - 1 <= MERGE_PAGE_ENTRIES) while (this.#mergePage(directory, hash));
   }
 
   /** Collects the entries whose hash has `bucket` in its top 6 bits, and appends them to `into`. */
@@ -284,35 +293,39 @@ export class KeyIndex {
     }
   }
 
-  #mergePage(directory: Directory, hash: number, page: number, depth: number): void {
+  /** Merges the page of a hash with its neighbour, if both are sparse. Returns whether it did. */
+  #mergePage(directory: Directory, hash: number): boolean {
+    const page = pageOf(directory, hash)
+    const depth = this.#head(page) & DEPTH_MASK
+    if (depth === 0) return false
     const run = 2 ** (directory.depth - depth)
     const prefix = hash >>> (32 - depth)
     const buddy = directory.pages[(prefix ^ 1) * run] as number
     const buddyHead = this.#head(buddy)
-    if ((buddyHead & DEPTH_MASK) !== depth) return
-    if ((this.#head(page) >>> COUNT_SHIFT) + (buddyHead >>> COUNT_SHIFT) > MERGED_ENTRIES_MAX) return
-    const ofPage = this.#drain(page, depth - 1)
-    for (let i = 0; i < ofPage; i++) {
-      // Reinsert the entries of both pages, because merging shortens the page's hash prefix, which changes the slot of
-      // each entry.
+    if ((buddyHead & DEPTH_MASK) !== depth) return false
+    if ((this.#head(page) >>> COUNT_SHIFT) + (buddyHead >>> COUNT_SHIFT) > MERGED_ENTRIES_MAX) return false
+    const count = this.#drain(buddy, 0, this.#drain(page, 0))
+    this.#freePage(page)
+    this.#freePage(buddy)
+    // The entries move to a page that the pool chooses, so that the pages of a shrinking index gather in few chunks.
+    const merged = this.#takePage(depth - 1)
+    for (let i = 0; i < count; i++) {
       const e = this.#split[i] as number
-      this.#insert(page, this.#table.hash(e), e)
+      this.#insert(merged, this.#table.hash(e), e)
     }
-    const ofBuddy = this.#drain(buddy, 0)
-    for (let i = 0; i < ofBuddy; i++) {
-      const e = this.#split[i] as number
-      this.#insert(page, this.#table.hash(e), e)
-    }
-    this.#freePages.push(buddy)
     const first = (prefix & ~1) * run
-    directory.pages.fill(page, first, first + 2 * run)
+    directory.pages.fill(merged, first, first + 2 * run)
+    return true
   }
 
-  /** Moves a page's entries to the scratch array `#split` and sets the page's depth. Returns the number of entries. */
-  #drain(page: number, depth: number): number {
+  /**
+   * Moves a page's entries to the scratch array `#split`, behind the first `kept` entries there, and sets the page's
+   * depth. Returns the number of entries in the array.
+   */
+  #drain(page: number, depth: number, kept = 0): number {
     const chunk = this.#chunks[page >>> CHUNK_SHIFT] as Uint32Array
     const base = (page & CHUNK_MASK) * SLOTS
-    let count = 0
+    let count = kept
     for (let slot = 0; slot < SLOTS; slot++) {
       const content = chunk[base + slot] as number
       if (content !== 0) this.#split[count++] = content & ENTRY_MASK
@@ -342,19 +355,33 @@ export class KeyIndex {
   }
 
   #takePage(depth: number): number {
-    let page = this.#freePages.pop()
-    if (page === undefined) {
-      if (this.#freshPage >>> CHUNK_SHIFT === this.#chunks.length) {
-        chargeMemory(this.#memory, CHUNK_BYTES)
-        this.#chunks.push(new Uint32Array(this.#memory.allocator.allocate(CHUNK_PAGES * SLOTS * 4).buffer))
-        this.#heads.push(new Uint16Array(CHUNK_PAGES))
-      }
-      page = this.#freshPage++
-    }
+    if (this.#pages.next === NO_SLOT) this.#addChunk()
+    const page = this.#pages.next
+    const chunk = this.#chunks[page >>> CHUNK_SHIFT] as Uint32Array
     const base = (page & CHUNK_MASK) * SLOTS
-    ;(this.#chunks[page >>> CHUNK_SHIFT] as Uint32Array).fill(0, base, base + SLOTS)
+    this.#pages.take(chunk[base] as number)
+    chunk.fill(0, base, base + SLOTS)
     this.#setHead(page, depth)
     return page
+  }
+
+  #addChunk(): void {
+    chargeMemory(this.#memory, CHUNK_BYTES)
+    const chunk = this.#pages.nextChunk
+    const buffer = this.#memory.allocator.allocate(CHUNK_PAGES * SLOTS * 4)
+    this.#buffers[chunk] = buffer
+    this.#chunks[chunk] = new Uint32Array(buffer.buffer)
+    this.#heads[chunk] = new Uint16Array(CHUNK_PAGES)
+    this.#pages.addChunk((page, nextFree) => this.#setNextFree(page, nextFree))
+  }
+
+  #freePage(page: number): void {
+    this.#setNextFree(page, this.#pages.give(page))
+  }
+
+  /** A free page holds the link of its free list in its first slot. */
+  #setNextFree(page: number, nextFree: number): void {
+    ;(this.#chunks[page >>> CHUNK_SHIFT] as Uint32Array)[(page & CHUNK_MASK) * SLOTS] = nextFree
   }
 
   #head(page: number): number {

@@ -41,6 +41,8 @@ export class LargeValues {
   /** The large values that entries refer to. An entry's record holds the position of its value in this array. */
   readonly #stored: (LargeValue | undefined)[] = []
   readonly #freePositions: number[] = []
+  /** The values that no entry has stored yet. */
+  readonly #incoming = new Set<LargeValue>()
   #heldBytes = 0
   #segments = 0
   /** The position of the next value that compaction visits, or 0 if no compaction is running. */
@@ -81,6 +83,7 @@ export class LargeValues {
   store(value: LargeValue): number {
     const position = this.#freePositions.pop() ?? this.#stored.length
     this.#stored[position] = value
+    this.#endIncoming(value)
     return position
   }
 
@@ -119,7 +122,10 @@ export class LargeValues {
   create(totalBytes: number): LargeValue {
     const full: FullBlock[] = []
     const tail: TailBlock[] = []
-    const value = new LargeValue(totalBytes, full, tail, () => this.#free(full, tail))
+    const value = new LargeValue(totalBytes, full, tail, () => {
+      this.#endIncoming(value)
+      this.#free(full, tail)
+    })
     let rest = totalBytes
     // Allocate 64 KiB blocks until the rest of the value fits into at most seven 8 KiB blocks.
     while (rest > BLOCK_BYTES - TAIL_BYTES) {
@@ -135,7 +141,13 @@ export class LargeValues {
       rest -= TAIL_BYTES
     }
     this.#heldBytes += full.length * BLOCK_BYTES + tail.length * TAIL_BYTES
+    this.#incoming.add(value)
+    this.#pool.memory.incomingBytes += value.heldBytes
     return value
+  }
+
+  #endIncoming(value: LargeValue): void {
+    if (this.#incoming.delete(value)) this.#pool.memory.incomingBytes -= value.heldBytes
   }
 
   #refuse(full: FullBlock[], tail: TailBlock[]): Error {

@@ -152,6 +152,10 @@ export class Region {
     return this.#policyParts.inherited.oldest !== NIL
   }
 
+  get hasOversized(): boolean {
+    return this.#oversized !== undefined
+  }
+
   /** Marks an entry that exceeds `entryBytesMax`, so that it is evicted first. */
   refuse(e: EntryIndex): void {
     this.#oversized ??= new Set()

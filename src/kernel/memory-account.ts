@@ -77,6 +77,11 @@ export class MemoryAccount {
    */
   expectedRestBytes = 0
   /**
+   * The part of the engine's memory that holds large values which are not stored yet. Many of them only replace another
+   * value, so they count as a burst, for which nothing is evicted while the reserve for bursts lasts.
+   */
+  incomingBytes = 0
+  /**
    * Whether snapshots are being loaded. Allocations are then allowed despite a spike in the sampled process memory
    * (`rest`), because a failed allocation would lose the partition that is being loaded.
    */
@@ -202,10 +207,11 @@ export class MemoryAccount {
     return this.fullBytes - this.#jobBytes / 2
   }
 
-  /** The part of `busyBytes` that is outside the engine. */
+  /** The amount by which `busyBytes` exceeds the memory of the engine. */
   get overheadBytes(): number {
-    const restBytes = Math.max(this.#held.rest, this.expectedRestBytes)
-    return this.#held.backlog + Math.max(this.#usualRestBytes, restBytes - this.#jobBytes)
+    const restBytes = Math.max(this.#held.rest, this.expectedRestBytes) + this.incomingBytes
+    const countedBytes = Math.max(this.#usualRestBytes, restBytes - this.#jobBytes)
+    return this.#held.backlog + countedBytes - this.incomingBytes
   }
 
   /**

@@ -320,7 +320,8 @@ export class Replicator {
     )
     this.selfFencing = selfFencing
     const { removed, uncompress } = ports
-    const clearSteps = new ClearSteps({ ...state, applier, log, shipping })
+    const clearSteps = new ClearSteps({ ...state, applier, log, shipping, memoryQuotas })
+    const tagSweeps = new TagSweeps({ ...state, log, shipping, pace, memoryQuotas })
     const expiryAndEviction = new ExpiryAndEviction({
       ...state,
       log,
@@ -328,9 +329,9 @@ export class Replicator {
       room,
       memoryQuotas,
       clearSteps,
+      tagSweeps,
       removed,
     })
-    const tagSweeps = new TagSweeps({ ...state, log, shipping, pace })
     const atomic = new AtomicGroup({ ...state, uncompress, limits: options, notes: log.notes })
     const writeParts = { log, shipping, outcomes, reads, selfFencing, atomic, expiryAndEviction, tagSweeps }
     this.stages = new WriteStages(largeValuesOut, log, shipping)

@@ -138,7 +138,10 @@ export class DataPlane {
       },
     )
     this.assumedWatermarks = new AssumedWatermarks(clock, ports.calls)
-    this.uploadRoom = new UploadBudget(Math.max(4 * options.valueBytesMax, options.memoryLimitBytes / 8))
+    this.uploadRoom = new UploadBudget(
+      Math.max(4 * options.valueBytesMax, options.memoryLimitBytes / 8),
+      memory,
+    )
     this.replicator.adopt(topology, self)
     this.#adoptAccessRules(topology)
     this.dispatcher = new Dispatcher(

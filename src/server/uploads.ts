@@ -9,6 +9,7 @@
 import { type Engine, INLINE_VALUE_BYTES_MAX, type LargeValue } from '../engine/engine.ts'
 import type { ByteReader } from '../kernel/bytes.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
+import type { MemoryAccount } from '../kernel/memory-account.ts'
 
 const UPLOADS_MAX = 256
 
@@ -29,9 +30,22 @@ export interface Upload {
 export class UploadBudget {
   readonly bytesMax: number
   heldBytes = 0
+  readonly #memory: MemoryAccount
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, memory: MemoryAccount) {
     this.bytesMax = bytesMax
+    this.#memory = memory
+  }
+
+  /**
+   * Returns whether another upload may begin. A full node accepts half as many bytes, because it would have to evict
+   * entries for more. The clients of the other uploads try again.
+   */
+  admits(bytes: number): boolean {
+    if (this.heldBytes + bytes > this.bytesMax) return false
+    if (this.heldBytes === 0 || bytes <= INLINE_VALUE_BYTES_MAX) return true
+    const { highBytes, busyBytes, incomingBytes } = this.#memory
+    return incomingBytes + bytes <= this.bytesMax / 2 + Math.max(0, highBytes - busyBytes - incomingBytes)
   }
 }
 
@@ -150,7 +164,7 @@ export class Uploads {
         'OVERLOADED',
         'too many large values are being written on this stream: try again',
       )
-    } else if (storage.uploadRoom.heldBytes + totalBytes > storage.uploadRoom.bytesMax) {
+    } else if (!storage.uploadRoom.admits(totalBytes)) {
       refusal = new CacheError(
         'OVERLOADED',
         'too many large values are being written to this node: try again',

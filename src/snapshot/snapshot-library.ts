@@ -262,9 +262,11 @@ export class SnapshotLibrary {
   ): Promise<LoadedPartition | undefined> {
     const loader = new EngineLoader(engine, partition, options.signal)
     const read = await this.read(id, partition, loader, { ...options, keepsTimes: true })
-    if (read !== undefined) engine.tags.setInvalidations(partition, invalidationsOf(read.summary))
+    if (read === undefined) return undefined
+    engine.tags.setInvalidations(partition, invalidationsOf(read.summary))
+    engine.setNewestEvictions(partition, read.summary.evictions ?? [])
     const { loaded, ofUnknownRegions } = loader
-    return read && { ...read, loaded, ofUnknownRegions }
+    return { ...read, loaded, ofUnknownRegions }
   }
 
   /**

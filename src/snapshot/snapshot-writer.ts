@@ -10,7 +10,13 @@
  */
 
 import { DIGEST_BUCKETS } from '../engine/digest.ts'
-import { type Engine, type InvalidationStamps, type LargeValue, WHOLE_TABLE } from '../engine/engine.ts'
+import {
+  type Engine,
+  type InvalidationStamps,
+  type LargeValue,
+  type NewestEviction,
+  WHOLE_TABLE,
+} from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
@@ -105,6 +111,7 @@ interface Seal {
   readonly digest: Uint32Array
   readonly entries: number
   readonly invalidations: string | undefined
+  readonly evictions: readonly NewestEviction[]
 }
 
 /** The running checksum and sizes of the records encoded for one partition. */
@@ -260,6 +267,7 @@ export class SnapshotWriter {
           digest: engine.digest(partition).slice(),
           entries: engine.entries(partition),
           invalidations: this.#invalidations(partition),
+          evictions: engine.newestEvictions(partition),
         }
         walk.stop()
       }
@@ -396,6 +404,7 @@ export class SnapshotWriter {
       crc: tally.crc,
       digest: [...seal.digest],
       ...(seal.invalidations === undefined ? {} : { invalidations: seal.invalidations }),
+      ...(seal.evictions.length === 0 ? {} : { evictions: seal.evictions }),
       described,
     })
     await this.#pipe.add({

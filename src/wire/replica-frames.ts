@@ -19,7 +19,7 @@
  * SYNC_RANGE := type(0x2c) sync number:varint fromHash:u32 toHash:u32 held*
  * held       := 0:u8 versionEpoch:varint sequence:u48 effect:blob, or 1:u8 regionId:varint key:blob, or 2:u8 listed
  * listed     := hash:u32 versionEpoch:varint sequence:u48
- * SYNC_END   := type(0x2d) sync lastSequence:u48 (entries:varint digests:512 bytes)?
+ * SYNC_END   := type(0x2d) sync lastSequence:u48 (entries:varint digests:512 bytes (regionId:varint createdAtMs:f64)*)?
  * SYNC_STATE := type(0xaa) sync status:u8 value:8 bytes
  * SYNC_HELD  := type(0xac) sync listed*
  * sync       := partition:varint partitionEpoch:varint session:varint attempt:varint
@@ -263,8 +263,11 @@ export interface SyncEnd {
    * this field.
    */
   readonly content: ContentSummary | undefined
+  /** The creation time of each region's newest evicted entry. Releases before 1.3 neither send nor read this field. */
+  readonly evictions: readonly { readonly regionId: number; readonly createdAtMs: number }[]
 }
 
+const EVICTIONS = rest(struct<SyncEnd['evictions'][number]>({ regionId: varint, createdAtMs: float64 }))
 const CONTENT_SUMMARY = struct<ContentSummary>({ entries: varint, digests: DIGESTS })
 
 export function writeSyncEnd(
@@ -272,15 +275,19 @@ export function writeSyncEnd(
   name: SyncName,
   lastSequence: number,
   content: ContentSummary,
+  evictions: SyncEnd['evictions'] = [],
 ): void {
   beginSyncFrame(w, FrameType.syncEnd, name)
   w.uint48(lastSequence)
   CONTENT_SUMMARY.write(w, content)
+  EVICTIONS.write(w, evictions)
 }
 
 /** Decodes the fields of a SYNC_END frame that follow its `SyncName`. */
 export function decodeSyncEnd(r: ByteReader): SyncEnd {
-  return { lastSequence: r.uint48(), content: r.remaining > 0 ? CONTENT_SUMMARY.read(r) : undefined }
+  const lastSequence = r.uint48()
+  const content = r.remaining > 0 ? CONTENT_SUMMARY.read(r) : undefined
+  return { lastSequence, content, evictions: EVICTIONS.read(r) }
 }
 
 /** The ways in which a SYNC_RANGE frame can represent an entry. */

@@ -7,7 +7,7 @@
  */
 
 import { type EntryIndex, NIL } from '../entry-table.ts'
-import type { EvictionPolicy, IsUsefulVictim, ReplaceablePolicy } from './policy.ts'
+import type { EvictionPolicy, IsRecent, IsUsefulVictim, ReplaceablePolicy } from './policy.ts'
 
 /**
  * The number of entries moved to the new policy before each eviction, so that the new policy has cold entries to choose
@@ -47,8 +47,8 @@ export class ChangingPolicy implements EvictionPolicy {
     this.next.tookOver?.()
   }
 
-  inherited(entries: readonly EntryIndex[]): void {
-    this.next.inherited(entries)
+  inherited(entries: readonly EntryIndex[], isRecent: IsRecent): void {
+    this.next.inherited(entries, isRecent)
   }
 
   touched(e: EntryIndex): void {

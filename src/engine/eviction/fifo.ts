@@ -1,7 +1,7 @@
-import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
+import type { EntryIndex, EntryTable } from '../entry-table.ts'
 import type { EntryList } from './entry-list.ts'
 import type { InheritedEntries } from './inherited-entries.ts'
-import type { PolicyParts, ReplaceablePolicy } from './policy.ts'
+import type { IsRecent, PolicyParts, ReplaceablePolicy } from './policy.ts'
 import { QueueId, queueOf } from './queue.ts'
 
 /**
@@ -23,7 +23,7 @@ export class FifoPolicy implements ReplaceablePolicy {
     this.list.append(e)
   }
 
-  inherited(entries: readonly EntryIndex[]): void {
+  inherited(entries: readonly EntryIndex[], _isRecent: IsRecent): void {
     this.inheritedEntries.add(entries)
   }
 
@@ -34,9 +34,7 @@ export class FifoPolicy implements ReplaceablePolicy {
   }
 
   victim(): EntryIndex {
-    const { first } = this.list
-    const { oldest } = this.inheritedEntries
-    return oldest !== NIL && (first === NIL || this.inheritedEntries.isOlder(oldest, first)) ? oldest : first
+    return this.inheritedEntries.older(this.inheritedEntries.oldest, this.list.first)
   }
 
   holds(e: EntryIndex): boolean {

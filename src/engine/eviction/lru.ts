@@ -1,14 +1,14 @@
 import { type EntryIndex, NIL } from '../entry-table.ts'
 import { FifoPolicy } from './fifo.ts'
-import type { IsUsefulVictim } from './policy.ts'
+import type { IsRecent, IsUsefulVictim } from './policy.ts'
 
 /**
  * Exact LRU (least recently used): evicts the entry that has gone longest without a read or write. The policy is a FIFO
  * queue in which a read also moves the entry to the end.
  *
- * When this node becomes primary of a partition, it inherits entries whose read times are unknown. These entries are
- * treated as last used at the takeover, or at the earliest of several takeovers. Old but popular entries thus have time
- * to be read again. Among themselves, inherited entries are evicted in write order.
+ * When this node becomes primary of a partition, it inherits entries whose read times are unknown
+ * (inherited-entries.ts). Recent entries are treated as last used when they were written. Survivors are treated as last
+ * used at the takeover, or at the earliest of several takeovers, so they have time to be read again.
  *
  * There is one exception. A follower that is short of memory needs this node to evict from the partitions that the
  * follower holds. If the normal victim is outside those partitions, an older inherited entry from within them is
@@ -16,33 +16,39 @@ import type { IsUsefulVictim } from './policy.ts'
  */
 export class LruPolicy extends FifoPolicy {
   /**
-   * The last entry of `list` that is evicted before the entries inherited from a previous primary. NIL means that the
-   * inherited entries are evicted first.
+   * The last entry of `list` that is evicted before the inherited survivors. NIL means that the survivors are evicted
+   * before all entries of `list`.
    */
-  #beforeInherited: EntryIndex = NIL
+  #beforeSurvivors: EntryIndex = NIL
 
   tookOver(): void {
-    if (this.inheritedEntries.oldest === NIL) this.#beforeInherited = this.list.last
+    if (this.inheritedEntries.oldestSurvivor === NIL) this.#beforeSurvivors = this.list.last
+  }
+
+  override inherited(entries: readonly EntryIndex[], isRecent: IsRecent): void {
+    this.inheritedEntries.add(entries, isRecent)
   }
 
   override touched(e: EntryIndex): void {
-    if (this.list.last === e && this.#beforeInherited !== e) return
+    if (this.list.last === e && this.#beforeSurvivors !== e) return
     this.removed(e)
     this.list.append(e)
   }
 
   override removed(e: EntryIndex): void {
-    if (this.#beforeInherited === e) this.#beforeInherited = this.table.previous(e)
+    if (this.#beforeSurvivors === e) this.#beforeSurvivors = this.table.previous(e)
     super.removed(e)
   }
 
   override victim(helps?: IsUsefulVictim): EntryIndex {
+    const inherited = this.inheritedEntries
     const { first } = this.list
-    if (this.#beforeInherited === NIL) {
-      const { oldest } = this.inheritedEntries
-      return oldest === NIL ? first : oldest
-    }
-    const other = helps === undefined || helps(first) ? NIL : this.inheritedEntries.oldestOf(helps)
-    return other !== NIL && this.inheritedEntries.isOlder(other, first) ? other : first
+    // NIL is 0, so `||` selects the first candidate that exists.
+    const next =
+      this.#beforeSurvivors === NIL && inherited.oldestSurvivor !== NIL
+        ? inherited.oldestRecent || inherited.oldestSurvivor
+        : inherited.older(inherited.oldestRecent, first)
+    if (helps === undefined || next === NIL || helps(next)) return next
+    return inherited.older(inherited.oldestOf(helps), next)
   }
 }

@@ -6,6 +6,9 @@ import type { InheritedEntries } from './inherited-entries.ts'
 /** Returns whether evicting the entry would help, because it belongs to a partition that must shrink. */
 export type IsUsefulVictim = (e: EntryIndex) => boolean
 
+/** Returns whether the entry is newer than the newest evicted entry of its partition (inherited-entries.ts). */
+export type IsRecent = (e: EntryIndex) => boolean
+
 /**
  * Decides which entry of a region is evicted next. The policy tracks only the entries for which this node is primary,
  * because followers remove entries only as the replication log dictates. Methods that handle a single entry take
@@ -26,7 +29,7 @@ export interface EvictionPolicy {
    * Adds a batch of a partition's existing entries after this node has become its primary. The entries are in write
    * order.
    */
-  inherited(entries: readonly EntryIndex[]): void
+  inherited(entries: readonly EntryIndex[], isRecent: IsRecent): void
   /** Called when the entry is read. */
   touched(e: EntryIndex): void
   /** Called when the entry is removed, and before it gets a new value. */

@@ -8,13 +8,13 @@
  *   when the next entry arrives, so that a write never evicts its own entry while other entries exist.
  * - Queue sizes are fractions of the region's size at the time of eviction. That size is the region's capacity,
  *   whichever limit determines it.
- * - Entries inherited from a previous primary count as added to the main queue when the first of them arrived, as in
- *   lru.ts.
+ * - Of the entries inherited from a previous primary (inherited-entries.ts), the recent ones join the small queue. The
+ *   survivors count as added to the main queue when the first of them arrived, as in lru.ts.
  */
 
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
 import { GhostQueue } from './ghost-queue.ts'
-import type { IsUsefulVictim, PolicyParts, ReplaceablePolicy } from './policy.ts'
+import type { IsRecent, IsUsefulVictim, PolicyParts, ReplaceablePolicy } from './policy.ts'
 import { countsEntries, mark, Queue, QueueId, queueOf, USES_MAX, usesOf } from './queue.ts'
 
 const SMALL_SHARE = 0.1
@@ -67,8 +67,9 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     if (this.#parts.inherited.oldest === NIL) this.#passesBeforeInherited = this.#main.entries
   }
 
-  inherited(entries: readonly EntryIndex[]): void {
-    this.#parts.inherited.add(entries)
+  inherited(entries: readonly EntryIndex[], isRecent: IsRecent): void {
+    for (const e of entries) if (isRecent(e)) this.#small.append(e)
+    this.#parts.inherited.add(entries.filter((e) => !isRecent(e)))
   }
 
   adopted(e: EntryIndex): void {

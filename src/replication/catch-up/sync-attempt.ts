@@ -229,10 +229,8 @@ export class SyncAttempt {
   #sendEnd(): number {
     const { engine, w } = this.#parts
     const { partition, lastSequence } = this.#replica
-    writeSyncEnd(w, this.name, lastSequence, {
-      entries: engine.entries(partition),
-      digests: engine.digest(partition),
-    })
+    const content = { entries: engine.entries(partition), digests: engine.digest(partition) }
+    writeSyncEnd(w, this.name, lastSequence, content, engine.newestEvictions(partition))
     this.#phase = { kind: 'ending' }
     return this.#send()
   }

@@ -196,7 +196,9 @@ export class SyncTarget {
       return
     }
     discardOldOutcomes(replica, this.#parts.operations)
-    learner.end(decodeSyncEnd(r))
+    const end = decodeSyncEnd(r)
+    this.#parts.engine.setNewestEvictions(replica.partition, end.evictions)
+    learner.end(end)
     const report = concludeCopy(replica, this.#parts)
     if (report !== undefined) this.#send(from, report)
   }

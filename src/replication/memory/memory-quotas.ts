@@ -89,6 +89,16 @@ export class MemoryQuotas {
     for (const { node } of replica.learners) this.#charge(node, unbudgeted, budgeted)
   }
 
+  /** The largest amount by which a quota is exceeded, or 0. */
+  get excessBytes(): number {
+    if (this.#accounts.size === 0) return 0
+    if (this.#needsRecount) this.#recount()
+    let bytes = 0
+    for (const { unbudgetedBytesLeft, budgetedBytesLeft } of this.#accounts.values())
+      bytes = Math.max(bytes, -unbudgetedBytesLeft, -budgetedBytesLeft)
+    return bytes
+  }
+
   /** Returns the entry to evict next, or NO_ENTRY if no quota is exceeded or no eviction would help. */
   victim(): EntryIndex {
     if (this.#accounts.size === 0) return NO_ENTRY

@@ -15,6 +15,7 @@ import type { LogShipping } from '../followers/log-shipping.ts'
 import type { Applier } from '../log/applier.ts'
 import { writeClearStep } from '../log/effects.ts'
 import { CLEARS_MAX, type ReplicationLog } from '../log/replication-log.ts'
+import type { MemoryQuotas } from '../memory/memory-quotas.ts'
 import type { Outcome, OutcomeSink } from '../state/clients/outcome.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
@@ -23,6 +24,7 @@ export interface ClearStepsParts extends NodeState {
   readonly applier: Applier
   readonly log: ReplicationLog
   readonly shipping: LogShipping
+  readonly memoryQuotas: MemoryQuotas
 }
 
 /** The removal of the entries of one clear. */
@@ -101,6 +103,15 @@ export class ClearSteps {
       )
         return true
     return false
+  }
+
+  /**
+   * Takes the next step now, because the room of the hidden entries is needed.
+   * @returns whether hidden entries may have been removed, or will be as soon as the followers have caught up
+   */
+  hurry(): boolean {
+    if (this.#progressByReplica.size === 0) return false
+    return this.#run() || this.#progressByReplica.size > 0
   }
 
   /**
@@ -187,6 +198,7 @@ export class ClearSteps {
     writeClearStep(log.effect, clear, fromHash, nextHash)
     shipping.append(replica, undefined, log.timeMs(replica), undefined)
     shipping.flushFor(replica, 'all')
+    this.#parts.memoryQuotas.count(replica)
     this.#unacknowledgedSteps.push({ replica, sequence: replica.lastSequence, work })
     progress.removed += applier.removedCount
     for (const [outcome, clearedReplica] of this.#replicaByOutcome)

@@ -3,6 +3,9 @@
  * (memory/memory-quotas.ts), entries of dropped regions, and entries that a cleanup selects. The primary logs each
  * removal like a write, because followers that chose for themselves would diverge (R11).
  *
+ * Dead entries go before live ones: nothing is evicted while expired, invalidated or cleared entries wait for their
+ * removal. Only a memory quota that is exceeded by far does not wait for that.
+ *
  * Each call removes a limited number of entries. Later writes and maintenance remove the rest.
  */
 
@@ -17,6 +20,7 @@ import type { NodeState } from '../state/node-state.ts'
 import { isHiddenRegion } from '../state/regions/hidden-regions.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { ClearSteps } from './clear-steps.ts'
+import type { TagSweeps } from './tag-sweeps.ts'
 
 export interface ExpiryAndEvictionParts extends NodeState {
   readonly log: ReplicationLog
@@ -24,6 +28,7 @@ export interface ExpiryAndEvictionParts extends NodeState {
   readonly room: EntryRoom
   readonly memoryQuotas: MemoryQuotas
   readonly clearSteps: ClearSteps
+  readonly tagSweeps: TagSweeps
   /** Counts a removed entry. */
   removed(regionId: number, why: 'evicted' | 'expired'): void
 }
@@ -31,6 +36,10 @@ export interface ExpiryAndEvictionParts extends NodeState {
 /** One write evicts at most this number of entries for its region's budget, and as many for the memory quotas. */
 export const EVICTIONS_PER_WRITE = 64
 const CLEARS_PER_TICK = 64
+/** While dead entries are being removed, writes may exceed a memory quota by this share of the memory limit. */
+const EXCESS_SHARE_MAX = 1 / 64
+/** The number of dead entries that are removed before the need for room is checked again. */
+const DEAD_PER_STEP = 8
 
 export class ExpiryAndEviction {
   readonly #parts: ExpiryAndEvictionParts
@@ -94,45 +103,88 @@ export class ExpiryAndEviction {
     }
   }
 
-  /** Evicts up to `limit` entries while a region's budget or a node's memory quota is exceeded. Returns how many. */
+  /**
+   * Removes up to `limit` entries while a region's budget or a node's memory quota is exceeded.
+   * @returns the work done, in units of one removal
+   */
   evict(limit: number): number {
-    let count = 0
-    for (const regionId of this.#parts.regions.ids) {
-      while (count < limit && this.#isOverBudget(regionId) && this.#evictFromRegion(regionId)) count++
-    }
-    return count + this.#enforceMemoryQuotas(limit - count)
+    let work = 0
+    for (const regionId of this.#parts.regions.ids) work += this.#enforceBudget(regionId, limit - work)
+    const isFull = this.#parts.memory.level === 'full'
+    return Math.min(
+      limit,
+      work + this.#enforceMemoryQuotas(limit - work, isFull ? 0 : Number.POSITIVE_INFINITY),
+    )
   }
 
-  /** Evicts entries if a budget or memory quota is exceeded. Call it after each write that adds to the region. */
+  /** Removes entries if a budget or memory quota is exceeded. Call it after each write that adds to the region. */
   makeRoom(replica: Replica, regionId: number): void {
-    this.#parts.memoryQuotas.count(replica)
-    for (let i = 0; i < EVICTIONS_PER_WRITE && this.#isOverBudget(regionId); i++) {
-      if (!this.#evictFromRegion(regionId)) break
+    const { memoryQuotas, memory } = this.#parts
+    memoryQuotas.count(replica)
+    this.#enforceBudget(regionId, EVICTIONS_PER_WRITE)
+    this.#enforceMemoryQuotas(EVICTIONS_PER_WRITE, memory.limitBytes * EXCESS_SHARE_MAX)
+  }
+
+  #enforceBudget(regionId: number, limit: number): number {
+    let work = 0
+    while (work < limit && this.#isOverBudget(regionId)) {
+      const deadWork = this.#parts.engine.hasOversized(regionId) ? 0 : this.#removeDead(regionId)
+      if (deadWork === 0 && !this.#evictEntry(this.#parts.engine.victim(regionId))) break
+      work += Math.max(1, deadWork)
     }
-    this.#enforceMemoryQuotas(EVICTIONS_PER_WRITE)
+    return work
   }
 
   #isOverBudget(regionId: number): boolean {
     const { engine, replicas } = this.#parts
+    if (!engine.overBudget(regionId)) return false
     // Entries that a clear has hidden still count against the budget, and must not cause the eviction of live entries.
     // Until they are removed, only the memory quotas limit the region.
-    if (!engine.overBudget(regionId) || this.#parts.clearSteps.isClearing(regionId)) return false
+    if (this.#parts.clearSteps.isClearing(regionId)) return engine.hasOversized(regionId)
     // This node's share of a budget depends on the partitions that it leads. The shares are updated first, because the
     // entries of a partition that was just taken over already count.
     replicas.rebuildListsIfDue()
     return engine.overBudget(regionId)
   }
 
-  #enforceMemoryQuotas(limit: number): number {
-    const { room, memoryQuotas } = this.#parts
+  /** @param excessBytesMax up to this excess over a quota, live entries stay as long as dead entries remain */
+  #enforceMemoryQuotas(limit: number, excessBytesMax: number): number {
+    const { room, memoryQuotas, clearSteps } = this.#parts
     room.divideIfChanged()
+    let deadWork = 0
+    while (deadWork < limit && memoryQuotas.excessBytes > 0) {
+      // A step of a clear visits hundreds of entries, so it uses up the limit.
+      const work = this.#removeDead(undefined) || (clearSteps.hurry() ? limit : 0)
+      if (work === 0) break
+      deadWork += work
+    }
+    const toleratedBytes = deadWork < limit ? 0 : excessBytesMax
     let count = 0
-    while (count < limit && this.#evictEntry(memoryQuotas.victim())) count++
-    return count
+    while (
+      count < limit &&
+      memoryQuotas.excessBytes > toleratedBytes &&
+      this.#evictEntry(memoryQuotas.victim())
+    )
+      count++
+    return deadWork + count
   }
 
-  #evictFromRegion(regionId: number): boolean {
-    return this.#evictEntry(this.#parts.engine.victim(regionId))
+  /**
+   * Removes a few expired or invalidated entries.
+   * @param regionId the region that needs room, or undefined if the node does
+   * @returns the work done, which is 0 if there are no such entries
+   */
+  #removeDead(regionId: number | undefined): number {
+    const { engine, clock, tagSweeps } = this.#parts
+    if (engine.wheel.count > 0) {
+      const nowMs = Math.floor(clock.monotonicMs())
+      if (engine.isExpiryBehind(nowMs)) {
+        const expired = this.expireDue(DEAD_PER_STEP)
+        // The timing wheel may only have moved entries between its levels.
+        if (expired > 0 || engine.isExpiryBehind(nowMs)) return DEAD_PER_STEP
+      }
+    }
+    return tagSweeps.hurry(DEAD_PER_STEP, regionId)
   }
 
   #evictEntry(entry: EntryIndex): boolean {

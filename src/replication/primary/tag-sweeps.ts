@@ -1,7 +1,7 @@
 /**
  * Invalidating a tag only hides its entries. A *sweep* then removes them in steps to free their memory, and until then
  * the invalidation is *pending*. Sweeps are slow while clients are active, because each removal takes CPU time on every
- * replica of the entry.
+ * replica of the entry. They are hurried only where a live entry would have to be evicted otherwise.
  *
  * Each removal is logged, so that all replicas remove the same entries (R11). An entry with a grace period remains as a
  * stale entry, and its expiry is set to the end of that period.
@@ -14,6 +14,7 @@ import type { LogShipping } from '../followers/log-shipping.ts'
 import type { BulkPace } from '../large-values/bulk-pace.ts'
 import { EffectKind, writeEffectStart } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
+import type { MemoryQuotas } from '../memory/memory-quotas.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
@@ -21,6 +22,7 @@ export interface TagSweepsParts extends NodeState {
   readonly log: ReplicationLog
   readonly shipping: LogShipping
   readonly pace: BulkPace
+  readonly memoryQuotas: MemoryQuotas
 }
 
 /** Up to this number of entries in a partition are removed together with the invalidation. Most tags have no more. */
@@ -59,6 +61,8 @@ export class TagSweeps {
   readonly #parts: TagSweepsParts
   /** Partitions with invalidations whose entries are not removed yet. */
   readonly #replicasToSweep = new Set<Replica>()
+  /** The regions of the invalidations that were pending at some time since `#replicasToSweep` was last empty. */
+  readonly #regionsToSweep = new Set<number>()
   readonly #stepTimer: SleepingTimer
   #currentSweep: Sweep | undefined
   /** The monotonic time since which `#replicasToSweep` has not been empty. */
@@ -90,6 +94,17 @@ export class TagSweeps {
     if (this.#currentSweep?.replica !== replica) this.#currentSweep = this.#oldestSweep(replica)
     this.#removeEntries(STEP_ENTRIES_MAX)
     return false
+  }
+
+  /**
+   * Removes up to `limit` invalidated entries now, because their room is needed.
+   * @param regionId the region that needs room, by default any region
+   * @returns the work done, which is 0 if there is nothing to remove
+   */
+  hurry(limit: number, regionId?: number): number {
+    if (this.#replicasToSweep.size === 0) return 0
+    if (regionId !== undefined && !this.#regionsToSweep.has(regionId)) return 0
+    return Math.ceil(this.#removeEntries(limit))
   }
 
   /** The sequence up to which the entries of all invalidations are removed. */
@@ -125,8 +140,13 @@ export class TagSweeps {
   }
 
   #enqueue(replica: Replica): void {
-    if (this.#replicasToSweep.size === 0) this.#busySinceMs = this.#parts.clock.monotonicMs()
+    if (this.#replicasToSweep.size === 0) {
+      this.#busySinceMs = this.#parts.clock.monotonicMs()
+      this.#regionsToSweep.clear()
+    }
     this.#replicasToSweep.add(replica)
+    for (const { regionId } of this.#parts.engine.tags.invalidations(replica.partition)?.pending ?? [])
+      this.#regionsToSweep.add(regionId)
   }
 
   /** @returns whether there may be more to do */
@@ -140,8 +160,8 @@ export class TagSweeps {
     return this.#replicasToSweep.size > 0
   }
 
-  /** Removes at most `limit` entries. */
-  #removeEntries(limit: number): void {
+  /** Removes at most `limit` entries. Returns the work done, in units of one removal. */
+  #removeEntries(limit: number): number {
     let left = limit
     while (left > 0) {
       const sweep = this.#currentSweep ?? this.#nextSweep()
@@ -161,6 +181,7 @@ export class TagSweeps {
       this.#parts.engine.tags.invalidations(sweep.replica.partition)?.settle(sweep.sequence)
       this.#currentSweep = undefined
     }
+    return limit - left
   }
 
   #nextSweep(): Sweep | undefined {
@@ -233,6 +254,7 @@ export class TagSweeps {
       w.float64(expiresAtMs === 0 ? endMs : Math.min(endMs, expiresAtMs))
     }
     shipping.append(replica, undefined, nowMs, undefined)
+    this.#parts.memoryQuotas.count(replica)
     return true
   }
 }

@@ -57,6 +57,7 @@ class Run {
         bytes: 0,
         order: new Map(),
         inherited: new Set(),
+        survivors: new Set(),
         earlier: new Set(),
       })
     }
@@ -72,6 +73,7 @@ class Run {
   addPartition(partition: number): void {
     this.engine.addPartition(partition)
     this.model.partitions.set(partition, false)
+    this.model.newestEvictedMs.set(partition, new Map())
     this.setPrimary(partition, this.below(4) > 0)
   }
   setPrimary(partition: number, primary: boolean): void {
@@ -299,7 +301,7 @@ class Run {
       assert.equal(this.engine.victim(regionId), victim?.number ?? NO_ENTRY, 'the victim')
       if (victim === undefined) break
       this.engine.remove(victim.number, 1)
-      this.model.remove(victim)
+      this.model.evict(victim)
     }
     const isBudgeted = (id: number): boolean => {
       const { budgetBytes, budgetEntries } = this.engine.regionStats(id)
@@ -314,7 +316,7 @@ class Run {
         const victim = this.model.victim(fullest)
         if (victim === undefined) break
         this.engine.remove(this.engine.victim(fullest), 1)
-        this.model.remove(victim)
+        this.model.evict(victim)
       }
     }
   }

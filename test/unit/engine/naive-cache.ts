@@ -37,7 +37,9 @@ export interface NaiveRegion {
   order: Map<string, NaiveEntry>
   /** The ids of the entries that have not been used since this node became the primary of their partition. */
   readonly inherited: Set<string>
-  /** The ids of the entries whose last use was before this node took over the entries in `inherited`. */
+  /** The ids in `inherited` whose entries are older than an evicted entry, or whose partitions have seen no eviction. */
+  readonly survivors: Set<string>
+  /** The ids of the entries whose last use was before this node took over the entries in `survivors`. */
   earlier: Set<string>
 }
 
@@ -47,6 +49,8 @@ export class NaiveCache {
   readonly #byPartition: Map<number, Set<NaiveEntry>> = new Map()
   /** Maps each partition number to whether this node is its primary. */
   readonly partitions: Map<number, boolean> = new Map()
+  /** For each partition and region, the creation time of the newest evicted entry. */
+  readonly newestEvictedMs: Map<number, Map<number, number>> = new Map()
 
   region(id: number): NaiveRegion {
     return this.regions.get(id) as NaiveRegion
@@ -69,6 +73,12 @@ export class NaiveCache {
     if (this.partitions.get(entry.partition)) this.#unlink(entry)
     this.entries.delete(entry.id)
     this.#byPartition.get(entry.partition)?.delete(entry)
+  }
+
+  evict(entry: NaiveEntry): void {
+    const times = this.newestEvictedMs.get(entry.partition)
+    times?.set(entry.regionId, Math.max(entry.createdAtMs, times.get(entry.regionId) ?? 0))
+    this.remove(entry)
   }
 
   touch(entry: NaiveEntry): void {
@@ -96,17 +106,22 @@ export class NaiveCache {
   }
 
   victim(regionId: number): NaiveEntry | undefined {
-    const { order, inherited, earlier, touchMoves } = this.region(regionId)
+    const { order, inherited, survivors, earlier, touchMoves } = this.region(regionId)
     let used: NaiveEntry | undefined
-    const firstByPartition = new Map<number, NaiveEntry>()
+    const firstRecent = new Map<number, NaiveEntry>()
+    const firstSurvivors = new Map<number, NaiveEntry>()
     for (const entry of order.values()) {
+      const firsts = survivors.has(entry.id) ? firstSurvivors : firstRecent
       if (!inherited.has(entry.id)) used ??= entry
-      else if (!firstByPartition.has(entry.partition)) firstByPartition.set(entry.partition, entry)
+      else if (!firsts.has(entry.partition)) firsts.set(entry.partition, entry)
       if (inherited.size === 0) break
     }
-    if (touchMoves && earlier.size > 0) return used
-    const candidates = [...firstByPartition.values(), ...(touchMoves || used === undefined ? [] : [used])]
-    return candidates.sort((a, b) => a.createdAtMs - b.createdAtMs || a.number - b.number)[0] ?? used
+    const oldest = (...entries: NaiveEntry[]): NaiveEntry | undefined =>
+      entries.sort((a, b) => a.createdAtMs - b.createdAtMs || a.number - b.number)[0]
+    const own = used === undefined ? [] : [used]
+    if (!touchMoves) return oldest(...firstSurvivors.values(), ...own)
+    if (earlier.size > 0 || survivors.size === 0) return oldest(...firstRecent.values(), ...own)
+    return oldest(...firstRecent.values()) ?? oldest(...firstSurvivors.values())
   }
 
   overBudget(regionId: number): boolean {
@@ -116,7 +131,12 @@ export class NaiveCache {
 
   #inherit(entry: NaiveEntry): void {
     const region = this.region(entry.regionId)
-    if (region.inherited.size === 0) region.earlier = new Set(region.order.keys())
+    const newestEvictedMs =
+      this.newestEvictedMs.get(entry.partition)?.get(entry.regionId) ?? Number.POSITIVE_INFINITY
+    const isSurvivor = !region.touchMoves || entry.createdAtMs < newestEvictedMs
+    if (isSurvivor && region.survivors.size === 0)
+      region.earlier = new Set([...region.order.keys()].filter((id) => !region.inherited.has(id)))
+    if (isSurvivor) region.survivors.add(entry.id)
     region.inherited.add(entry.id)
     this.#link(entry)
   }
@@ -136,9 +156,10 @@ export class NaiveCache {
   }
 }
 
-function forget({ order, inherited, earlier }: NaiveRegion, { id }: NaiveEntry): void {
+function forget({ order, inherited, survivors, earlier }: NaiveRegion, { id }: NaiveEntry): void {
   order.delete(id)
   inherited.delete(id)
+  survivors.delete(id)
   earlier.delete(id)
 }
 

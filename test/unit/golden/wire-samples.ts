@@ -82,6 +82,7 @@ import {
   PositionStatus,
   readListed,
   readSyncName,
+  type SyncEnd,
   SyncStatus,
   TailStatus,
   writeListed,
@@ -397,7 +398,8 @@ function replication(): Sample[] {
   const end = {
     lastSequence: 70_000,
     content: { entries: 300, digests: Uint32Array.from({ length: 128 }, (_, i) => i) },
-  }
+    evictions: [],
+  } satisfies SyncEnd
   const ended = new ByteWriter()
   writeSyncEnd(
     ended,

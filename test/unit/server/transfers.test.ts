@@ -7,6 +7,7 @@ import { describe, expect, it } from 'vitest'
 import { Engine } from '../../../src/engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { HEAP_ALLOCATOR } from '../../../src/kernel/process-memory.ts'
 import { Downloads } from '../../../src/server/downloads.ts'
 import { UploadBudget, Uploads } from '../../../src/server/uploads.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
@@ -17,6 +18,10 @@ const MIB = 1024 * 1024
 
 function newEngine(limitMib = 64): Engine {
   return new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(limitMib * MIB) })
+}
+
+function budgetOf(bytesMax: number, memory = new MemoryAccount(1024 * MIB)): UploadBudget {
+  return new UploadBudget(bytesMax, memory)
 }
 
 function chunk(
@@ -42,7 +47,7 @@ function uploadsIn(engine: Engine, valueBytesMax: number, uploadRoom: UploadBudg
 describe('uploads of values to a node', () => {
   it('are assembled from their chunks, whether they are large or small', () => {
     const engine = newEngine()
-    const uploads = uploadsIn(engine, 4 * MIB, new UploadBudget(64 * MIB))
+    const uploads = uploadsIn(engine, 4 * MIB, budgetOf(64 * MIB))
     chunk(uploads, 1, 100_000, 0, 60_000)
     chunk(uploads, 2, 10, 0, 10)
     chunk(uploads, 1, 100_000, 60_000, 40_000)
@@ -59,9 +64,25 @@ describe('uploads of values to a node', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
+  it('cause no eviction on a full node, which accepts only half as many bytes of them', () => {
+    const memory = new MemoryAccount(384 * MIB, 0.85, HEAP_ALLOCATOR)
+    const engine = new Engine({ hashKey: { low: 1, high: 2 }, memory })
+    memory.add('engine', memory.highBytes - memory.busyBytes)
+    const uploads = uploadsIn(engine, 16 * MIB, budgetOf(64 * MIB, memory))
+    for (const uploadId of [1, 2, 3]) chunk(uploads, uploadId, 15 * MIB, 0, 100)
+    expect([1, 2, 3].map((uploadId) => uploads.peek(uploadId)?.refusal?.code)).toEqual([
+      undefined,
+      undefined,
+      'OVERLOADED',
+    ])
+    expect(memory.busyBytes).toBe(memory.highBytes)
+    uploads.close()
+    expect(memory.incomingBytes).toBe(0)
+  })
+
   it('are refused if they are incomplete or unknown, or a chunk has the wrong offset or size', () => {
     const engine = newEngine()
-    const uploads = uploadsIn(engine, 4 * MIB, new UploadBudget(64 * MIB))
+    const uploads = uploadsIn(engine, 4 * MIB, budgetOf(64 * MIB))
     expect(chunk(uploads, 1, 100_000, 0, 60_000)).toBe('ok')
     expect(codeOf(() => uploads.take(1))).toBe('INVALID_ARGUMENT')
     expect(engine.stats.largeBytes).toBe(0)
@@ -76,7 +97,7 @@ describe('uploads of values to a node', () => {
 
   it('an oversized upload uses no memory, and its write fails', () => {
     const engine = newEngine()
-    const uploads = uploadsIn(engine, 1 * MIB, new UploadBudget(64 * MIB))
+    const uploads = uploadsIn(engine, 1 * MIB, budgetOf(64 * MIB))
     expect(chunk(uploads, 1, 2 ** 50, 0, 10)).toBe('ok')
     expect(codeOf(() => uploads.take(1))).toBe('VALUE_TOO_LARGE')
     for (let id = 2; id <= 5; id++) chunk(uploads, id, 1 * MIB, 0, 10)
@@ -92,7 +113,7 @@ describe('uploads of values to a node', () => {
 
   it('fail with OVERLOADED if the node has no memory for them', () => {
     const engine = newEngine(2)
-    const uploads = uploadsIn(engine, 16 * MIB, new UploadBudget(64 * MIB))
+    const uploads = uploadsIn(engine, 16 * MIB, budgetOf(64 * MIB))
     expect(chunk(uploads, 1, 16 * MIB, 0, 10)).toBe('ok')
     expect(codeOf(() => uploads.take(1))).toBe('OVERLOADED')
     expect(engine.stats.largeBytes).toBe(0)
@@ -100,7 +121,7 @@ describe('uploads of values to a node', () => {
 
   it('share one memory budget across all streams of the node', () => {
     const engine = newEngine()
-    const room = new UploadBudget(300_000)
+    const room = budgetOf(300_000)
     const [one, two] = [uploadsIn(engine, 4 * MIB, room), uploadsIn(engine, 4 * MIB, room)]
     chunk(one, 1, 200_000, 0, 10)
     chunk(two, 1, 200_000, 0, 10)
@@ -116,7 +137,7 @@ describe('uploads of values to a node', () => {
 
   it('a stalled upload releases its memory, and its write fails with TIMEOUT', () => {
     const engine = newEngine()
-    const room = new UploadBudget(64 * MIB)
+    const room = budgetOf(64 * MIB)
     const uploads = uploadsIn(engine, 4 * MIB, room)
     chunk(uploads, 1, 200_000, 0, 10, 1000)
     chunk(uploads, 2, 200_000, 0, 10, 2000)
@@ -132,7 +153,7 @@ describe('uploads of values to a node', () => {
   })
 
   it('are limited to 256 at a time', () => {
-    const uploads = uploadsIn(newEngine(), 4 * MIB, new UploadBudget(64 * MIB))
+    const uploads = uploadsIn(newEngine(), 4 * MIB, budgetOf(64 * MIB))
     for (let id = 0; id < 256; id++) expect(chunk(uploads, id, 10, 0, 1)).toBe('ok')
     expect(chunk(uploads, 256, 10, 0, 1)).toBe('PROTOCOL_ERROR')
     uploads.close()

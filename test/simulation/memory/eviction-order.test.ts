@@ -1,0 +1,132 @@
+/** Tests which entries a full region evicts after a takeover, and while it holds dead entries. */
+
+import { describe, expect, it } from 'vitest'
+import { every } from '../../../src/kernel/scheduler.ts'
+import type { TestRegion } from '../../../src/testing/test-regions.ts'
+import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
+
+function start(region: Omit<TestRegion, 'name'>, nodes = 3): Promise<ScriptedCluster> {
+  const regions = [{ name: 'default', ...region }, { name: 'other' }]
+  return ScriptedCluster.start({ nodes, regions, node: { partitionCount: 1 } })
+}
+
+async function countPresent(cluster: ScriptedCluster, keys: readonly string[]): Promise<number> {
+  const found = await cluster.run(Promise.all(keys.map((key) => cluster.cache.has(key))))
+  return found.filter(Boolean).length
+}
+
+describe('a new primary', () => {
+  const POPULAR = keysOf(20, 'popular')
+
+  /** Fills a region of 200 entries. The oldest entries are read often, so only later ones are evicted. */
+  async function fillWithPopular(cluster: ScriptedCluster): Promise<void> {
+    await cluster.fill(POPULAR, 1)
+    for (let round = 0; round < 30; round++) {
+      await cluster.time.advance(10)
+      await cluster.run(cluster.cache.mget(POPULAR))
+      await cluster.fill(keysOf(10, `once-${round}`), 1)
+    }
+  }
+
+  it.for(['lru', 's3-fifo'] as const)(
+    'of a %s region evicts the entries that have survived evictions last',
+    async (policy) => {
+      const cluster = await start({ policy, maxEntries: 200 })
+      await fillWithPopular(cluster)
+      cluster.killNode(cluster.replicas()[0])
+      await cluster.fill(keysOf(100, 'later'), 1)
+      expect(await countPresent(cluster, POPULAR)).toBe(20)
+    },
+  )
+
+  it('recognizes those entries even if it has only received a copy of the partition', async () => {
+    const cluster = await start({ maxEntries: 200 })
+    await fillWithPopular(cluster)
+    const [primary, ...followers] = cluster.replicas()
+    for (const node of followers) {
+      cluster.killNode(node)
+      cluster.startNode(node)
+      await cluster.time.advance(10_000)
+    }
+    cluster.killNode(primary)
+    await cluster.fill(keysOf(100, 'later'), 1)
+    expect(await countPresent(cluster, POPULAR)).toBe(20)
+  })
+
+  it('does not take the eviction of an oversized entry for a sign that older entries were used', async () => {
+    const cluster = await start({ maxEntries: 200, maxEntryBytes: 4096 })
+    await fillWithPopular(cluster)
+    await cluster.run(cluster.cache.set('oversized', new Uint8Array(5000)))
+    cluster.killNode(cluster.replicas()[0])
+    await cluster.fill(keysOf(100, 'later'), 1)
+    expect(await countPresent(cluster, POPULAR)).toBe(20)
+  })
+})
+
+describe('a full region', () => {
+  const VALID = keysOf(100, 'valid')
+  const OLD = keysOf(400, 'old')
+
+  /** Starts a node that is kept busy, so that it removes invalidated entries slowly. */
+  async function startBusy(): Promise<ScriptedCluster> {
+    const cluster = await start({ maxEntries: 500, maxEntryBytes: 4096 }, 1)
+    every(cluster.time, 5, () => void cluster.cache.get('absent').catch(() => {}))
+    await cluster.fill(VALID, 1)
+    await cluster.time.advance(100)
+    return cluster
+  }
+
+  it('removes invalidated entries instead of evicting valid ones', async () => {
+    const cluster = await startBusy()
+    await cluster.fill(OLD, 1, { tags: ['old'] })
+    await cluster.run(cluster.cache.invalidateTags('old'))
+    await cluster.fill(keysOf(400, 'new'), 1)
+    expect(await cluster.run(cluster.cache.stats())).toMatchObject({ entries: 500, evictions: 0 })
+  })
+
+  it('removes expired entries instead of evicting valid ones', async () => {
+    const cluster = await startBusy()
+    await cluster.fill(OLD, 1, { ttl: 1010 })
+    const { expiresAt = 0 } = (await cluster.run(cluster.cache.getEntry('old:399'))) ?? {}
+    // The periodic removal is suspended, as if it lagged behind the expiry of millions of entries.
+    cluster.plane(cluster.node(0)).maintain = () => false
+    await cluster.time.advance(expiresAt + 100 - cluster.time.wallMs())
+    await cluster.fill(keysOf(400, 'new'), 1)
+    expect(await cluster.run(cluster.cache.stats())).toMatchObject({ entries: 500, evictions: 0 })
+  })
+
+  it('keeps invalidated entries during their grace period, as long as older entries can be evicted', async () => {
+    const cluster = await startBusy()
+    await cluster.fill(OLD, 1, { tags: ['old'], ttl: '1h', grace: '1h' })
+    await cluster.run(cluster.cache.invalidateTags('old', { mode: 'stale' }))
+    await cluster.fill(keysOf(100, 'new'), 1)
+    await cluster.time.advance(200)
+    expect(await countPresent(cluster, VALID)).toBe(0)
+    expect(await cluster.run(cluster.cache.get('old:0', { allowStale: true }))).toBe(1)
+  })
+
+  it('evicts an oversized entry at once, although dead entries remain', async () => {
+    const cluster = await startBusy()
+    await cluster.fill(OLD, 1, { tags: ['old'] })
+    await cluster.run(cluster.cache.invalidateTags('old'))
+    const { cache } = cluster
+    const [, isPresent] = await cluster.run(
+      Promise.all([cache.set('large', new Uint8Array(5000)), cache.has('large')]),
+    )
+    expect(isPresent).toBe(false)
+  })
+
+  it('does not hurry the removal of invalidated entries in another region', async () => {
+    const cluster = await startBusy()
+    const other = cluster.cache.region('other')
+    await cluster.run(
+      other.mset(
+        OLD.map((key) => [key, 1] as const),
+        { tags: ['old'] },
+      ),
+    )
+    await cluster.run(other.invalidateTags('old'))
+    await cluster.fill(keysOf(600, 'new'), 1)
+    expect((await cluster.run(other.stats())).entries).toBe(OLD.length)
+  })
+})
