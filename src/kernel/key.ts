@@ -65,3 +65,8 @@ export function partitionOf(
   }
   return xxh32(bytes, start, end, regionId) % partitionCount
 }
+
+/** Returns the hash tag of a key, or undefined if the key has none. */
+export function hashTagOf(key: string): string | undefined {
+  return /^[^{]*\{([^}]+)\}/.exec(key)?.[1]
+}

@@ -65,6 +65,7 @@ const KINDS = {
   'partitions-too-few': { severity: 'info' },
   'feature-level': { severity: 'info' },
   'budgets-exceed-memory': { severity: 'warning' },
+  'region-evicts-early': { severity: 'warning' },
   'holdings-uneven': { severity: 'warning' },
   'memory-uneven': { severity: 'info' },
   'replicas-differ': { severity: 'warning' },

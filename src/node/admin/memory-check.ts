@@ -1,8 +1,9 @@
-/** Finds memory problems for `cluster check`: region sizes that exceed a node's memory, and unevenly filled nodes. */
+/** Finds memory problems for `cluster check`: region sizes that do not fit, and unevenly filled nodes or regions. */
 
 import { type Finding, findingIfAny } from '../../control/rebalance/findings.ts'
 import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { MemoryReport } from './memory-reports.ts'
+import { checkRegionFills } from './region-fill.ts'
 
 /** A node's memory report, together with what the topology assigns to the node. */
 interface NodeMemory extends MemoryReport {
@@ -26,8 +27,13 @@ export function checkMemory(topology: Topology, reports: ReadonlyMap<NodeIndex, 
     .map(([node, report]) => memoryOf(topology, node, report))
     .filter(({ copies }) => copies > 0)
   const isFilled = nodes.some((node) => fillRatioOf(node) > FILLED_SHARE)
+  const hasAllRegions = topology.partitions.every(({ primary }) =>
+    Array.isArray(reports.get(primary)?.regions),
+  )
+  const regionFills = hasAllRegions ? nodes.flatMap(({ regions = [] }) => regions) : []
   return [
     ...checkBudgets(nodes),
+    ...checkRegionFills(topology.regions, regionFills),
     ...(isFilled ? [...checkPartitionSizes(nodes), ...checkFillLevels(nodes)] : []),
   ]
 }

@@ -6,6 +6,7 @@ import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, type NodeIndex, type Topology } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
+import { type RegionFill, regionFillsOf } from './region-fill.ts'
 
 /** The topic of the call between nodes. */
 const MEMORY_TOPIC = 'memory'
@@ -17,6 +18,8 @@ export interface MemoryReport {
   readonly heldBytes: number
   /** The part of `heldBytes` in partitions of which the node is primary. */
   readonly primaryBytes: number
+  /** Nodes of releases before 1.3 do not report their regions. */
+  readonly regions?: readonly RegionFill[]
 }
 
 const TIMEOUT_MS = 1000
@@ -33,7 +36,7 @@ function reportOf({ dataPlane }: NodeContext): MemoryReport {
     (sum, one) => sum + engine.partitionBytes(one.partition),
     0,
   )
-  return { roomBytes, heldBytes, primaryBytes }
+  return { roomBytes, heldBytes, primaryBytes, regions: regionFillsOf(dataPlane) }
 }
 
 /** Returns the reports of the nodes that answer in time. Other checks report the nodes that do not answer. */

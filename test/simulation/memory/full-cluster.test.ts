@@ -173,6 +173,30 @@ describe('keys with one hash tag', () => {
     expect((await cluster.run(cache.stats())).entries).toBe(440)
     expect(await findings()).toEqual(['holdings-uneven'])
   })
+
+  it.for([
+    ['products:{"where":{"active":true}}', ['{"where":{"active":true}']],
+    ['a:{\u001b[2J}', ['{\\u001b[2J}']],
+    ['products', []],
+  ] as const)(
+    'are named by the memory check if they make a region evict early (%j)',
+    async ([prefix, tags]) => {
+      await start({ regions: [{ sizeBytes: 3 * MIB }, { name: 'sessions' }] })
+      await write(300, prefix)
+      const core = cluster.nodes[0]?.core as NodeCore
+      const topology = core.dataPlane?.topology as Topology
+      const found = checkMemory(
+        topology,
+        await cluster.run(gatherMemoryReports(core.control.calls, topology)),
+      )
+      expect(found.filter(({ code }) => code === 'region-evicts-early').map(({ cause }) => cause)).toEqual(
+        tags.map(
+          (tag) =>
+            `the region default evicts although it holds only 33 % of its limit, because many of its keys have the hash tag ${tag}`,
+        ),
+      )
+    },
+  )
 })
 
 it('memory fragmentation causes no evictions in a region that is within its budget', async () => {
