@@ -7,12 +7,16 @@
  * - Only the oldest transfer of each kind may exceed that budget, after entries have been evicted to make room.
  * - Every wait ends after WAIT_MS_MAX, because a small node may not have memory for two values of the maximum size.
  * - A transfer holds its memory until its signal is aborted.
+ * - A slow caller does not block the others. Connections that hold little memory have RESERVED_BYTES for themselves. If
+ *   that is not enough, stalled calls are cancelled (slow-callers.ts), and the waits of their connections end.
  */
 
+import type { Clock } from './clock.ts'
 import { CacheError } from './errors.ts'
 import type { MemoryAccount } from './memory-account.ts'
 import type { ProcessMemory } from './process-memory.ts'
 import type { Scheduler, Timer } from './scheduler.ts'
+import { type Holding, SlowCallers, type TransferCaller } from './slow-callers.ts'
 
 /**
  * The kinds of transfers, which queue separately. A request may wait for its own reply, so one kind must never block
@@ -23,11 +27,16 @@ export type TransferKind = 'request' | 'reply' | 'restore'
 export interface TransferBudgetPorts {
   readonly memory: MemoryAccount
   readonly process: Pick<ProcessMemory, 'sample' | 'collect'>
+  readonly clock: Pick<Clock, 'monotonicMs'>
   readonly scheduler: Scheduler
   readonly valueBytesMax: number
 }
 
 interface Transfer {
+  /** The connection of the caller. A restore has none. */
+  readonly connection: object | undefined
+  /** Whether garbage was collected before entries were evicted for this transfer. */
+  hasCollected: boolean
   takenBytes: number
   /** The bytes that the transfer has taken or waits for. */
   askedBytes: number
@@ -52,6 +61,8 @@ const MIB = 1024 * 1024
 /** The number of copies of a value in transit: the received bytes, the decoded message, and the send buffer. */
 const COPIES = 3
 const SHARED_BYTES = 12 * MIB
+/** Further memory for the connections that hold at most half as much. */
+const RESERVED_BYTES = 6 * MIB
 /** The limit on the total memory that waiting transfers already hold. */
 const WAITING_BYTES_MAX = 8 * MIB
 /**
@@ -72,6 +83,8 @@ export class TransferBudget {
     restore: new Map(),
   }
   readonly #waiters = new Set<Waiter>()
+  readonly #callers = new SlowCallers()
+  readonly #takenBytesByConnection = new WeakMap<object, number>()
   #takenBytes = 0
   #waitingBytes = 0
   /** The process's memory overhead (`rest` in `MemoryAccount`) without the memory of the current transfers. */
@@ -89,6 +102,19 @@ export class TransferBudget {
     this.#ports = ports
   }
 
+  /** Names the caller of the transfers that `signal` will identify. */
+  setCaller(signal: AbortSignal, caller: TransferCaller): void {
+    this.#callers.add(signal, caller)
+  }
+
+  /** Adds a value to the transfer without waiting, because the value is in memory already and must not be refused. */
+  add(kind: TransferKind, signal: AbortSignal, valueBytes: number): void {
+    if (signal.aborted) return
+    const transfer = this.#transferOf(kind, signal)
+    transfer.askedBytes += COPIES * valueBytes
+    this.#grant(transfer, COPIES * valueBytes)
+  }
+
   /**
    * Adds a value to the transfer that `signal` identifies, and resolves once there is memory for it.
    * @param heldBytes the memory that the caller holds while it waits
@@ -97,14 +123,10 @@ export class TransferBudget {
   async take(kind: TransferKind, signal: AbortSignal, valueBytes: number, heldBytes = 0): Promise<void> {
     if (signal.aborted) throw cancelled()
     const { memory, valueBytesMax } = this.#ports
-    if (this.#takenBytes === 0 && this.#waiters.size === 0) this.#baseRestBytes = memory.held('rest')
     const transfers = this.#transfers[kind]
-    const transfer = transfers.get(signal) ?? this.#begin(transfers, signal)
+    const transfer = this.#transferOf(kind, signal)
     const bytes = COPIES * valueBytes
-    if (this.#fits(bytes)) {
-      transfer.askedBytes += bytes
-      return this.#grant(transfer, bytes)
-    }
+    if (this.#fits(transfer, bytes)) return this.add(kind, signal, valueBytes)
     const bytesMax = Math.max(valueBytesMax, memory.limitBytes * TRANSFER_SHARE_MAX)
     if (transfer.askedBytes > 0 && transfer.askedBytes + bytes > COPIES * bytesMax)
       throw new CacheError(
@@ -123,12 +145,26 @@ export class TransferBudget {
     return (this.#transfers[kind].get(signal)?.askedBytes ?? 0) / COPIES
   }
 
+  #transferOf(kind: TransferKind, signal: AbortSignal): Transfer {
+    if (this.#takenBytes === 0 && this.#waiters.size === 0)
+      this.#baseRestBytes = this.#ports.memory.held('rest')
+    const transfers = this.#transfers[kind]
+    return transfers.get(signal) ?? this.#begin(transfers, signal)
+  }
+
   #begin(transfers: Map<AbortSignal, Transfer>, signal: AbortSignal): Transfer {
-    const transfer = { takenBytes: 0, askedBytes: 0, ownBytes: 0 }
+    const connection = this.#callers.connectionOf(signal)
+    const transfer = {
+      connection,
+      hasCollected: false,
+      takenBytes: 0,
+      askedBytes: 0,
+      ownBytes: 0,
+    }
     transfers.set(signal, transfer)
     signal.addEventListener('abort', () => {
       transfers.delete(signal)
-      this.#takenBytes -= transfer.takenBytes
+      this.#count(transfer, -transfer.takenBytes)
       this.#uncollectedBytes += transfer.takenBytes
       this.#unsampledBytes += transfer.takenBytes
       this.#expect(0)
@@ -152,20 +188,29 @@ export class TransferBudget {
     })
   }
 
-  #fits(bytes: number): boolean {
+  #fits({ connection }: Transfer, bytes: number): boolean {
     const { highBytes, busyBytes } = this.#ports.memory
     let sharedBytes = this.#takenBytes
     // Do not charge `ownBytes` to the shared budget, because the node evicted entries to make room for those bytes.
     // This way, a slow caller with a large value cannot block small transfers.
     for (const transfers of Object.values(this.#transfers))
       sharedBytes -= transfers.values().next().value?.ownBytes ?? 0
-    return sharedBytes + bytes <= SHARED_BYTES + Math.max(0, highBytes - busyBytes)
+    const connectionBytes = connection && bytes + (this.#takenBytesByConnection.get(connection) ?? 0)
+    const reservedBytes =
+      connectionBytes !== undefined && connectionBytes <= RESERVED_BYTES / 2 ? RESERVED_BYTES : 0
+    return sharedBytes + bytes <= SHARED_BYTES + reservedBytes + Math.max(0, highBytes - busyBytes)
   }
 
   #grant(transfer: Transfer, bytes: number): void {
     transfer.takenBytes += bytes
-    this.#takenBytes += bytes
+    this.#count(transfer, bytes)
     this.#expect(0)
+  }
+
+  #count({ connection }: Transfer, bytes: number): void {
+    this.#takenBytes += bytes
+    const byConnection = this.#takenBytesByConnection
+    if (connection !== undefined) byConnection.set(connection, (byConnection.get(connection) ?? 0) + bytes)
   }
 
   /**
@@ -196,9 +241,11 @@ export class TransferBudget {
     for (const { transfers, signal, bytes, end } of this.#waiters) {
       const transfer = transfers.get(signal)
       const mayEvict = isOldest(transfers, signal)
+      if (transfer !== undefined && mayEvict && !this.#fits(transfer, bytes))
+        this.#collectBeforeEvicting(transfer)
       if (transfer === undefined) end(cancelled())
-      else if (this.#fits(bytes) || (mayEvict && this.#hasRoom(bytes))) {
-        if (!this.#fits(bytes)) transfer.ownBytes += bytes
+      else if (this.#fits(transfer, bytes) || (mayEvict && this.#hasRoom(bytes))) {
+        if (!this.#fits(transfer, bytes)) transfer.ownBytes += bytes
         this.#grant(transfer, bytes)
         end()
       } else if (mayEvict) awaitedBytes += bytes
@@ -206,12 +253,30 @@ export class TransferBudget {
     this.#expect(awaitedBytes)
     this.#unsampledBytes = 0
     this.#ports.process.sample()
-    if (this.#waiters.size > 0) this.#retryAfter(RETRY_MS)
+    if (this.#waiters.size === 0) return
+    this.#cancelStalledCall()
+    this.#retryAfter(RETRY_MS)
+  }
+
+  #cancelStalledCall(): void {
+    const { request, reply, restore } = this.#transfers
+    const waiting = new Set([...this.#waiters].map(({ signal }) => signal))
+    const holdingOf = (signal: AbortSignal): Holding => ({
+      valueBytes: ((request.get(signal) ?? reply.get(signal))?.takenBytes ?? 0) / COPIES,
+      isWaiting: waiting.has(signal),
+    })
+    const isRestoreWaiting = [...restore.keys()].some((signal) => waiting.has(signal))
+    const blocker = this.#callers.findBlocker(this.#ports.clock.monotonicMs(), holdingOf, isRestoreWaiting)
+    if (blocker === undefined) return
+    // The waiting calls of that connection would only take the freed memory, and stall too.
+    for (const { signal, end } of this.#waiters)
+      if (this.#callers.connectionOf(signal) === blocker.connection) end(slowCaller())
+    blocker.cancel()
   }
 
   /** Returns whether the process has room for `bytes` in addition to the memory granted to other transfers. */
   #hasRoom(bytes: number): boolean {
-    const { memory, process } = this.#ports
+    const { memory } = this.#ports
     const hasRoom = (): boolean => {
       this.#expect(bytes)
       // The memory account cannot track usage beyond `restBytesMax`, so a transfer that reaches this cap must run
@@ -220,9 +285,20 @@ export class TransferBudget {
       return memory.makeRoom(memory.expectedRestBytes - memory.held('rest'))
     }
     if (this.#uncollectedBytes < SHARED_BYTES || hasRoom()) return hasRoom()
-    this.#uncollectedBytes = 0
-    process.collect()
+    this.#collect()
     return hasRoom()
+  }
+
+  /** Collects garbage once for each large transfer, so that no entries are evicted for the garbage of earlier calls. */
+  #collectBeforeEvicting(transfer: Transfer): void {
+    if (transfer.hasCollected || transfer.askedBytes <= SHARED_BYTES) return
+    transfer.hasCollected = true
+    this.#collect()
+  }
+
+  #collect(): void {
+    this.#uncollectedBytes = 0
+    this.#ports.process.collect()
   }
 }
 
@@ -238,5 +314,12 @@ function overloaded(): CacheError {
   return new CacheError(
     'OVERLOADED',
     'the node has no memory for more large calls: make fewer at a time, or raise memory.limit',
+  )
+}
+
+function slowCaller(): CacheError {
+  return new CacheError(
+    'OVERLOADED',
+    'the node is full, and this connection is slow to send its requests or read its replies: make fewer large calls at a time',
   )
 }

@@ -8,6 +8,7 @@
 
 import { resolve as resolvePath } from 'node:path'
 import { filesWarning } from '../adapters/grpc/admission.ts'
+import { identifyCaller } from '../adapters/grpc/call-caller.ts'
 import { GrpcDialer } from '../adapters/grpc/dialer.ts'
 import {
   ALONE,
@@ -421,6 +422,17 @@ async function startAndListen(parts: NodeParts, address: string, health: HealthS
     messageBytesMax: Math.max(4 * MIB, limits.valueBytesMax + MIB),
     services,
     transfers: host.transfers,
+    authenticate: (authorization, remote) =>
+      identifyCaller(
+        authorization === undefined ? [] : [authorization],
+        remote.address,
+        () => remote.tls ?? {},
+        'client.called',
+        {
+          callers: core.callers,
+          audit: core.ports.audit,
+        },
+      ),
     ...(tls && { tls: tls.port }),
   }).catch(async (error: unknown) => {
     await core.modules.close()
@@ -434,7 +446,7 @@ function processContext(parts: NodeParts, services: LateService[]): ProcessConte
   const { valueBytesMax } = config.limits
   const transfers =
     processMemory &&
-    new TransferBudget({ memory: core.memory, process: processMemory, scheduler, valueBytesMax })
+    new TransferBudget({ memory: core.memory, process: processMemory, clock, scheduler, valueBytesMax })
   const beforeDownload = transfers?.take.bind(transfers, 'reply')
   const admin = new AdminRouter()
   const routes: HttpRoute[] = []

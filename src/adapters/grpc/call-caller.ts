@@ -7,6 +7,7 @@ import { X509Certificate } from 'node:crypto'
 import type { ServerUnaryCall } from '@grpc/grpc-js'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { ReportRefusal } from '../../kernel/refusal-log.ts'
+import type { TransferBudget } from '../../kernel/transfer-budget.ts'
 import type { Audit } from '../../security/audit.ts'
 import type { AuditAction } from '../../security/audit-actions.ts'
 import type { Caller } from '../../security/audited-admin.ts'
@@ -25,21 +26,29 @@ export interface CallPorts {
   readonly callers: Callers
   readonly audit: Audit
   readonly refused: ReportRefusal
+  readonly transfers?: TransferBudget | undefined
 }
 
 /**
  * Authenticates the caller.
  * @throws CacheError UNAUTHENTICATED, which is recorded in the audit log as a refusal of `action`
  */
-export async function callerOf(
-  call: IdentifiableCall,
+export function callerOf(call: IdentifiableCall, action: AuditAction, ports: CallPorts): Promise<Caller> {
+  const authorization = call.metadata.get('authorization').map(String)
+  return identifyCaller(authorization, call.getPeer(), () => certificateOf(call), action, ports)
+}
+
+/** Like `callerOf`, for a call that grpc-js has not seen yet. */
+export async function identifyCaller(
+  authorization: readonly string[],
+  address: string,
+  tls: () => Remote['tls'] & object,
   action: AuditAction,
-  { callers, audit }: CallPorts,
+  { callers, audit }: Pick<CallPorts, 'callers' | 'audit'>,
 ): Promise<Caller> {
-  const address = call.getPeer()
   try {
-    const token = bearerTokenOf(call.metadata.get('authorization').map(String), 'metadata')
-    const remote: Remote = token === '' ? { address, tls: certificateOf(call) } : { address }
+    const token = bearerTokenOf(authorization, 'metadata')
+    const remote: Remote = token === '' ? { address, tls: tls() } : { address }
     return { identity: await callers.identify(remote, token), address }
   } catch (error) {
     const { code, message } = toCacheError(error)

@@ -23,7 +23,8 @@ type StreamListener = (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, 
 export function takeStreams(
   server: Server,
   take: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, isAlone: () => boolean) => boolean,
-  ready: (path: string, stream: ServerHttp2Stream) => Promise<void> | undefined = () => undefined,
+  ready: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => Promise<void> | undefined = () =>
+    undefined,
 ): void {
   const opened = new WeakMap<Http2Session, number>()
   for (const http2 of http2ServersOf(server)) {
@@ -37,7 +38,7 @@ export function takeStreams(
       const pass = (): void => {
         for (const listener of listeners) listener.call(http2, stream, headers, ...rest)
       }
-      const waiting = ready(headers[':path'] ?? '', stream)
+      const waiting = ready(stream, headers)
       if (waiting === undefined) pass()
       else passLater(stream, waiting, pass)
     }
@@ -60,9 +61,20 @@ export function sessionOf(server: Server, inject: () => void): Http2Session | un
 function http2ServersOf(server: Server): Http2Server[] {
   const inside: unknown = Reflect.get(server, 'http2Servers')
   if (inside instanceof Map && inside.size > 0) return [...inside.keys()]
-  throw new CacheError(
+  throw unsupportedVersion('HTTP/2 servers')
+}
+
+/** Returns the HTTP/2 stream of a call that grpc-js has passed to a handler. */
+export function streamOf(call: object): ServerHttp2Stream {
+  const stream: ServerHttp2Stream | undefined = Reflect.get(call, 'call')?.stream
+  if (stream === undefined) throw unsupportedVersion('HTTP/2 streams')
+  return stream
+}
+
+function unsupportedVersion(missing: string): CacheError {
+  return new CacheError(
     'INTERNAL',
-    'this version of @grpc/grpc-js is not supported, because its HTTP/2 servers cannot be found: use the pinned version',
+    `this version of @grpc/grpc-js is not supported, because its ${missing} cannot be found: use the pinned version`,
   )
 }
 

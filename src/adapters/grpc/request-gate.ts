@@ -8,6 +8,7 @@ import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Refusal } from '../../kernel/refusal-log.ts'
 import { type TransferBudget, UNBUDGETED_BYTES_MAX } from '../../kernel/transfer-budget.ts'
 import { noteAllocated } from '../system/allocated-bytes.ts'
+import { awaitsCaller, transferCallerOf } from './call-transfer.ts'
 import { bigEndianAt, PREFIX_BYTES } from './message-framing.ts'
 
 /**
@@ -21,19 +22,25 @@ const UNREAD_BYTES_MAX = 128 * 1024
  */
 const STALL_MS = 45_000
 
+export interface GatePorts {
+  readonly budget: TransferBudget
+  readonly messageBytesMax: number
+  /** @throws CacheError UNAUTHENTICATED */
+  authenticate(): Promise<unknown>
+  refused(refusal: Refusal): void
+}
+
 /**
  * Reserves memory for a large request, and resolves when grpc-js may read the stream.
- * @throws CacheError if `TransferBudget.take` refuses the reservation
+ * @throws CacheError if the caller is not authenticated, or `TransferBudget.take` refuses the reservation
  */
 export async function admitRequest(
   stream: ServerHttp2Stream,
-  budget: TransferBudget,
-  messageBytesMax: number,
-  refused: (refusal: Refusal) => void,
+  { budget, messageBytesMax, authenticate, refused }: GatePorts,
 ): Promise<void> {
   stream.on('timeout', () => {
     // Destroy the stream only if the caller has stalled. A call that the node is still working on has its own deadline.
-    if (!stream.readableEnded || stream.writableLength > 0) stream.destroy()
+    if (awaitsCaller(stream)) stream.destroy()
   })
   stream.setTimeout(STALL_MS)
   const bytes = await announcedBytes(stream)
@@ -46,12 +53,15 @@ export async function admitRequest(
   if (bytes <= UNBUDGETED_BYTES_MAX || stream.destroyed) return
   const closing = new AbortController()
   stream.once('close', () => closing.abort())
-  await budget
-    .take('request', closing.signal, bytes, Math.min(bytes, UNREAD_BYTES_MAX))
-    .catch((error: unknown) => {
-      refused(toCacheError(error))
-      throw error
-    })
+  budget.setCaller(closing.signal, transferCallerOf(stream))
+  try {
+    // A reservation may evict entries, so a stranger must not get one.
+    await authenticate()
+    await budget.take('request', closing.signal, bytes, Math.min(bytes, UNREAD_BYTES_MAX))
+  } catch (error) {
+    refused(toCacheError(error))
+    throw error
+  }
 }
 
 /** Reads the length of the first message, and leaves the stream paused and unread. */

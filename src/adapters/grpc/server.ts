@@ -40,6 +40,8 @@ export interface GrpcServerOptions extends AdmissionOptions {
   readonly messageBytesMax?: number
   /** Limits the memory of unary requests. Default: no limit. */
   readonly transfers?: TransferBudget | undefined
+  /** Rejects if the caller of a large unary request is not authenticated. It runs before the request gets memory. */
+  readonly authenticate?: (authorization: string | undefined, remote: Remote) => Promise<unknown>
   /** The services that run on grpc-js: unary calls, health checks and reflection. */
   readonly services?: readonly LateService[]
   /** The TLS settings of the port. By default, connections are not encrypted. */
@@ -119,14 +121,19 @@ export class GrpcServer {
     })
     this.#injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure())
     const services = (options.services ?? []).map((service) => new LoadedOnce(service, this.#server))
-    takeStreams(this.#server, this.#take, (path, stream) => {
+    takeStreams(this.#server, this.#take, (stream, headers) => {
+      const path = headers[':path'] ?? ''
       const loading = services.find((one) => path.startsWith(one.path))?.ready()
       const { transfers } = options
       if (transfers === undefined || !UNARY_PATH.test(path)) return loading
+      const remote = this.#remoteOfSession(stream.session) ?? { address: '' }
       const admit = (): Promise<void> =>
-        admitRequest(stream, transfers, messageBytesMax, (refusal) =>
-          options.refused?.('a gRPC call', refusal, this.#remoteOfSession(stream.session)?.address ?? ''),
-        )
+        admitRequest(stream, {
+          budget: transfers,
+          messageBytesMax,
+          authenticate: async () => options.authenticate?.(headers.authorization, remote),
+          refused: (refusal) => options.refused?.('a gRPC call', refusal, remote.address),
+        })
       return loading?.then(admit) ?? admit()
     })
     this.#usual = services.filter(({ isUsual }) => isUsual)

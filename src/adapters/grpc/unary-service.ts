@@ -19,7 +19,8 @@ import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
 import type { Identity } from '../../security/identity.ts'
 import type { BatchReply, CacheCalls, CacheService, CallContext } from '../../wire/cache-service.ts'
 import { type CallPorts, callerOf } from './call-caller.ts'
-import { CODE_TRAILER } from './http2-server.ts'
+import { reset, transferCallerOf } from './call-transfer.ts'
+import { CODE_TRAILER, streamOf } from './http2-server.ts'
 import type { GrpcService } from './server.ts'
 
 /** The maximum number of concurrent unary calls. */
@@ -54,6 +55,10 @@ type UnaryCall = ServerUnaryCall<object, object>
 export function cacheMethods(calls: CacheCalls<Identity>, ports: CallPorts): UntypedServiceImplementation {
   const handle = async (method: keyof CacheService, call: UnaryCall): Promise<object> => {
     const context = contextOf(call)
+    const stream = streamOf(call)
+    ports.transfers?.setCaller(context.signal, transferCallerOf(stream))
+    // A reply that is unread at its deadline no longer counts towards the transfer budget, so its memory is freed too.
+    context.signal.addEventListener('abort', () => stream.writableLength > 0 && reset(stream))
     const { identity, address } = await callerOf(call, 'client.called', ports)
     const reply = await calls(method, call.request, context, identity)
     if (method === 'batch')
@@ -128,6 +133,10 @@ export function contextOf(call: UnaryCall | ServerWritableStream<object, object>
   const controller = new AbortController()
   // Lift the limit on listeners, because each operation of a batch adds a listener to this signal.
   setMaxListeners(0, controller.signal)
+  const stream = streamOf(call)
+  // grpc-js starts a handler even if it has already ended the call, as after a deadline that passed before the request
+  // was complete. No event follows then.
+  if (stream.writableEnded || stream.closed || stream.destroyed) controller.abort()
   call.on('cancelled', () => controller.abort())
   const deadline = call.getDeadline()
   const atMs = deadline instanceof Date ? deadline.getTime() : deadline

@@ -29,6 +29,8 @@ import {
 import { getAndDeleteReply, messageBytes, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
 
 const BATCH_OPERATIONS_MAX = 10_000
+/** A batch runs this many operations at a time. Each takes about 4 kB of heap, for which a full node would evict. */
+const OPERATIONS_PER_ROUND = 500
 /**
  * The limit for the total size of the values that a batch reads. Without it, a small request could ask for a large
  * value thousands of times.
@@ -105,25 +107,33 @@ export class Gateway implements api.CacheService {
         `the batch has ${operations.length} operations; at most ${BATCH_OPERATIONS_MAX} are allowed`,
       )
     }
+    if (operations.some(({ getAndDelete }) => getAndDelete)) await this.#awaitBudget(call)
     let readBytes = 0
-    const results = await Promise.all(
-      operations.map(async (operation): Promise<api.BatchResult> => {
-        try {
-          const result = await this.#runOperation(operation, region, call)
-          const bytes = result.get?.entry?.value.data.length ?? 0
-          if (bytes > 0 && readBytes >= BATCH_READ_BYTES_MAX)
-            throw new CacheError(
-              'VALUE_TOO_LARGE',
-              `the batch reads more than ${BATCH_READ_BYTES_MAX} bytes: split it`,
-            )
-          readBytes += bytes
-          return result
-        } catch (error) {
-          const { code, message, retryable } = toCacheError(error)
-          return { error: { code, message, retryable } }
-        }
-      }),
-    )
+    const run = async (operation: api.BatchOperation): Promise<api.BatchResult> => {
+      try {
+        const result = await this.#runOperation(operation, region, call)
+        const bytes = result.get?.entry?.value.data.length ?? 0
+        if (bytes > 0 && readBytes >= BATCH_READ_BYTES_MAX)
+          throw new CacheError(
+            'VALUE_TOO_LARGE',
+            `the batch reads more than ${BATCH_READ_BYTES_MAX} bytes: split it`,
+          )
+        readBytes += bytes
+        return result
+      } catch (error) {
+        const { code, message, retryable } = toCacheError(error)
+        return { error: { code, message, retryable } }
+      }
+    }
+    const results: api.BatchResult[] = []
+    let roundSize = OPERATIONS_PER_ROUND
+    while (results.length < operations.length) {
+      const round = await Promise.all(operations.slice(results.length, results.length + roundSize).map(run))
+      results.push(...round)
+      // During an outage, the rest runs at once, so that the timeouts of the rounds do not add up.
+      if (round.some(({ error }) => error?.retryable || error?.code === 'OUTCOME_UNKNOWN'))
+        roundSize = operations.length
+    }
     return { results }
   }
 
@@ -167,11 +177,8 @@ export class Gateway implements api.CacheService {
     request: api.GetAndDeleteRequest,
     call: api.CallContext,
   ): Promise<api.GetAndDeleteReply> {
-    const client = await this.#clients(request.region)
-    const value = await client.getAndDelete(request.key, writeOptions(request, call))
-    // The entry is gone, so its value is returned even if the budget refuses it.
-    if (value !== undefined) await this.#addToReply(value, request.acceptLz4, call).catch(() => {})
-    return getAndDeleteReply(value, request.acceptLz4, this.#valueBytesMax)
+    await this.#awaitBudget(call)
+    return this.#getAndDelete(request, call)
   }
 
   async deleteIf(request: api.DeleteIfRequest, call: api.CallContext): Promise<api.DeleteReply> {
@@ -243,19 +250,38 @@ export class Gateway implements api.CacheService {
     if (operation.increment) return { increment: await this.increment(withRegion(operation.increment), call) }
     if (operation.touch) return { touch: await this.touch(withRegion(operation.touch), call) }
     if (operation.getAndDelete)
-      return { getAndDelete: await this.getAndDelete(withRegion(operation.getAndDelete), call) }
+      return { getAndDelete: await this.#getAndDelete(withRegion(operation.getAndDelete), call) }
     if (operation.deleteIf) return { deleteIf: await this.deleteIf(withRegion(operation.deleteIf), call) }
     if (operation.rateLimit) return { rateLimit: await this.rateLimit(withRegion(operation.rateLimit), call) }
     throw invalidArgument('an operation of the batch is empty, or unknown to this release')
   }
 
-  /** Waits until the reply has memory for the value. A large value has got most of it before its download. */
-  async #addToReply(value: RawValue, acceptLz4: boolean, { signal }: api.CallContext): Promise<void> {
+  /** Waits while the budget is overdrawn. A call that deletes what it returns must wait before it deletes. */
+  async #awaitBudget({ signal }: api.CallContext): Promise<void> {
+    await this.#transfers?.take('reply', signal, 0)
+  }
+
+  async #getAndDelete(
+    request: api.GetAndDeleteRequest,
+    call: api.CallContext,
+  ): Promise<api.GetAndDeleteReply> {
+    const client = await this.#clients(request.region)
+    const value = await client.getAndDelete(request.key, writeOptions(request, call))
+    // The entry is gone, so its value must neither wait past the deadline nor be refused.
+    if (value !== undefined)
+      this.#transfers?.add('reply', call.signal, this.#addToReply(value, request.acceptLz4, call))
+    return getAndDeleteReply(value, request.acceptLz4, this.#valueBytesMax)
+  }
+
+  /**
+   * Counts the value, and returns the bytes that the reply must still get from the budget. A large value has got most
+   * of them before its download.
+   */
+  #addToReply(value: RawValue, acceptLz4: boolean, { signal }: api.CallContext): number {
     const bytes = Math.min(messageBytes(value, acceptLz4), this.#valueBytesMax)
     this.#replyBytes += bytes
-    if (this.#transfers === undefined || this.#replyBytes <= UNBUDGETED_BYTES_MAX) return
-    const missingBytes = Math.min(bytes, this.#replyBytes - this.#transfers.valueBytesOf('reply', signal))
-    if (missingBytes > 0) await this.#transfers.take('reply', signal, missingBytes, value.bytes.length)
+    if (this.#transfers === undefined || this.#replyBytes <= UNBUDGETED_BYTES_MAX) return 0
+    return Math.max(0, Math.min(bytes, this.#replyBytes - this.#transfers.valueBytesOf('reply', signal)))
   }
 
   async #entryMessage(
@@ -263,7 +289,9 @@ export class Gateway implements api.CacheService {
     acceptLz4: boolean,
     call: api.CallContext,
   ): Promise<api.EntryMessage> {
-    await this.#addToReply(entry.value, acceptLz4, call)
+    const missingBytes = this.#addToReply(entry.value, acceptLz4, call)
+    if (missingBytes > 0)
+      await this.#transfers?.take('reply', call.signal, missingBytes, entry.value.bytes.length)
     return {
       value: valueMessage(entry.value, acceptLz4, this.#valueBytesMax),
       version: entry.version,

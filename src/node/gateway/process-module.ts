@@ -28,7 +28,12 @@ export function gatewayModule(node: NodeContext, host: ProcessContext): NodeModu
       // Services load on first use. Look for the folder of .proto files now, so that a broken installation fails the
       // start.
       protoFolder()
-      const callPorts = { callers, audit: ports.audit, refused: node.calls.refusals.report }
+      const callPorts = {
+        callers,
+        audit: ports.audit,
+        refused: node.calls.refusals.report,
+        transfers: host.transfers,
+      }
       host.serveGrpc(ordinaryServices(gateways.call, streams.serve, host.guardedAdmin, callPorts))
     },
     drain: () => streams.stop(),

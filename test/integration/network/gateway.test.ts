@@ -3,7 +3,9 @@
  * basic calls are tested in unary.test.ts.
  */
 
+import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
+import { connect as connectHttp2 } from 'node:http2'
 import { join } from 'node:path'
 import { SignJWT } from 'jose'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
@@ -14,7 +16,14 @@ import { decodeHandle, encodeHandle } from '../../../src/node/gateway/lock-calls
 import { THIS_BUILD } from '../../harness/launch.ts'
 import { type NodeCluster, startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { MixedProcesses } from '../../support/processes/mixed-processes.ts'
-import { codeOf, type OpenStream, type Reply, Stub, text } from '../../support/protocol/grpc-stub.ts'
+import {
+  codeOf,
+  type OpenStream,
+  type Reply,
+  requestFrame,
+  Stub,
+  text,
+} from '../../support/protocol/grpc-stub.ts'
 import { PATIENT, until } from '../../support/runner/patience.ts'
 import { folderForSuite } from '../../support/runner/temporary-folder.ts'
 
@@ -76,6 +85,18 @@ afterAll(async () => {
   for (const stub of [a, b, c]) stub?.close()
   await cache?.close()
   await cluster?.close()
+})
+
+it('a large request without a token is refused before the node reserves memory for it', async () => {
+  const session = connectHttp2(`http://${cluster.addresses[0]}`)
+  onTestFinished(() => session.destroy())
+  const path = '/ringcache.v1.Cache/Set'
+  const stream = session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc' })
+  stream.on('error', () => {})
+  stream.write(requestFrame('Set', { key: 'k', value: { data: Buffer.alloc(10_000_000) } }).subarray(0, 100))
+  const [headers] = await once(stream, 'response')
+  expect(headers['ringcache-code']).toBe('UNAUTHENTICATED')
+  expect((await a.call('Set', { key: 'large', value: { data: Buffer.alloc(100_000) } })).applied).toBe(true)
 })
 
 describe('gRPC calls on entries', () => {

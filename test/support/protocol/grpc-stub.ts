@@ -26,7 +26,15 @@ const PROTOS: Reply = loadPackageDefinition(
   }),
 )
 
-const OWN_CONNECTION = { 'grpc.use_local_subchannel_pool': 1 }
+const OWN_CONNECTION = { 'grpc.use_local_subchannel_pool': 1, 'grpc.max_receive_message_length': -1 }
+
+/** Returns a request of the Cache service as it is sent over HTTP/2, with its length prefix. */
+export function requestFrame(method: string, request: object): Buffer {
+  const message: Buffer = PROTOS.ringcache.v1.Cache.service[method].requestSerialize(request)
+  const prefix = Buffer.alloc(5)
+  prefix.writeUInt32BE(message.length, 1)
+  return Buffer.concat([prefix, message])
+}
 
 export class Stub {
   readonly #client: Client & Reply

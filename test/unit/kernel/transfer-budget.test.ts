@@ -1,9 +1,11 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
+import { RawValue } from '../../../src/client/codecs/raw-value.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { HEAP_ALLOCATOR } from '../../../src/kernel/process-memory.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import { TransferBudget, type TransferKind } from '../../../src/kernel/transfer-budget.ts'
+import { Gateway } from '../../../src/node/gateway/gateway.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 const MIB = 1024 * 1024
@@ -30,6 +32,7 @@ function nodeWith(engineMib: number) {
   const budget = new TransferBudget({
     memory,
     process: { sample, collect: sample },
+    clock: time,
     scheduler: time,
     valueBytesMax: 16 * MIB,
   })
@@ -96,4 +99,57 @@ it('the queue behind a stalled value transfer has a limited length and a limited
   expect(await take()).toBe('OVERLOADED')
   cancellation.abort()
   expect(await time.until(Promise.all(waits))).toEqual(['ABORTED', 'OVERLOADED'])
+})
+
+/** Begins a reply on a connection. A slow caller never reads it, and holds its memory until it is cancelled. */
+function replyTo({ budget }: ReturnType<typeof nodeWith>, connection: object, bytes: number, isSlow = true) {
+  const call = new AbortController()
+  budget.setCaller(call.signal, { connection, isAwaited: () => isSlow, cancel: () => call.abort() })
+  return {
+    call,
+    granted: budget.take('reply', call.signal, bytes).catch(({ code }) => {
+      call.abort()
+      return code
+    }),
+  }
+}
+
+it('the replies that one connection leaves unread do not delay the small replies of another', async () => {
+  const node = nodeWith(110)
+  const frozen = {}
+  const unread = Array.from({ length: 20 }, () => replyTo(node, frozen, MIB))
+  await node.time.advance(10_000)
+  expect(await replyTo(node, {}, MIB, false).granted).toBeUndefined()
+  expect(unread.filter(({ call }) => call.signal.aborted)).toEqual([])
+})
+
+it('stalled calls are cancelled when a large reply of another connection waits for them', async () => {
+  const node = nodeWith(110)
+  const frozen = {}
+  const unread = Array.from({ length: 200 }, () => replyTo(node, frozen, MIB))
+  expect(await node.time.until(replyTo(node, {}, 10 * MIB, false).granted, 3000)).toBeUndefined()
+  expect(unread.every(({ call }) => call.signal.aborted)).toBe(true)
+})
+
+it('the waiting calls of a stalled connection are refused when they may hold up a call of another', async () => {
+  const node = nodeWith(110)
+  const frozen = {}
+  const unread = Array.from({ length: 20 }, () => replyTo(node, frozen, MIB))
+  node.budget.setCaller(new AbortController().signal, { connection: {}, isAwaited: () => false, cancel() {} })
+  expect(await node.time.until(unread[19]?.granted as Promise<unknown>, 2000)).toBe('OVERLOADED')
+})
+
+it('GetAndDelete waits for memory before it deletes, and never afterwards', async () => {
+  const { time, budget } = nodeWith(110)
+  const holders = [new AbortController(), new AbortController()]
+  for (const { signal } of holders) budget.add('reply', signal, 3 * MIB)
+  let deletions = 0
+  const getAndDelete = async () => ++deletions && new RawValue(0, new Uint8Array(5 * MIB))
+  const gateway = new Gateway(async () => ({ getAndDelete }) as never, 16 * MIB, budget)
+  const request = { region: '', key: 'k', durability: 'DURABILITY_UNSPECIFIED' } as never
+  const reply = gateway.getAndDelete(request, { signal: new AbortController().signal, timeoutMs: undefined })
+  await time.advance(1000)
+  expect(deletions).toBe(0)
+  holders[1]?.abort()
+  expect((await time.until(reply, 1000)).found).toBe(true)
 })
