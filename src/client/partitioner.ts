@@ -13,29 +13,27 @@ import { iteratorError } from './calls/members.ts'
 import type { ClientCore } from './client-core.ts'
 import { listOfEntries } from './operations/many-entries.ts'
 import type { ReadOptions, SetOptions, WriteOptions } from './options/client-options.ts'
+import { keyMethods } from './options/key-methods.ts'
 
-const SINGLE_KEY_METHODS = [
-  'get',
-  'getEntry',
-  'has',
-  'ttl',
-  'getOrSet',
-  'set',
-  'delete',
-  'expire',
-  'touch',
-  'getAndDelete',
-  'getAndTouch',
-  'increment',
-  'decrement',
-  'count',
-  'rateLimit',
-  'lock',
-  'tryLock',
-  'withLock',
-] as const
-
-type SingleKeyMethod = (typeof SINGLE_KEY_METHODS)[number]
+type SingleKeyMethod =
+  | 'get'
+  | 'getEntry'
+  | 'has'
+  | 'ttl'
+  | 'getOrSet'
+  | 'set'
+  | 'delete'
+  | 'expire'
+  | 'touch'
+  | 'getAndDelete'
+  | 'getAndTouch'
+  | 'increment'
+  | 'decrement'
+  | 'count'
+  | 'rateLimit'
+  | 'lock'
+  | 'tryLock'
+  | 'withLock'
 
 /** The calls of `Cache` that name keys, each sent to the region of its key. */
 export interface Partitioner<V = unknown> extends Pick<Cache<V>, SingleKeyMethod | 'mget' | 'mset'> {
@@ -138,11 +136,11 @@ function createPartitioner<V>(cache: Cache<V>, partitionKey: (key: string) => st
     await Promise.allSettled(results)
     return Promise.all(results)
   }
-  const singleKeyMethods = SINGLE_KEY_METHODS.map((method) => [
+  const singleKeyMethods = keyMethods().map((method) => [
     method,
     async (key: string, ...rest: unknown[]) => {
       const region = regionOf(key)
-      return Reflect.apply(region[method], region, [key, ...rest])
+      return Reflect.apply(Reflect.get(region, method), region, [key, ...rest])
     },
   ])
   return {

@@ -63,6 +63,8 @@ export interface OperationSpec {
    * restricted to other roles.
    */
   readonly creates: boolean
+  /** Whether the operation does nothing, and answers `absent`, if its key has no entry. */
+  readonly needsEntry: boolean
   /**
    * Whether the operation may have a condition. With a condition, the caller also needs `read`, because a failed
    * condition returns the entry.
@@ -95,6 +97,7 @@ function row(kind: OperationKind, rest: Partial<OperationSpec>): OperationSpec {
     result: 'none',
     statistic: undefined,
     creates: false,
+    needsEntry: false,
     isConditional: false,
     setsTags: false,
     isGroupable: false,
@@ -106,7 +109,8 @@ function row(kind: OperationKind, rest: Partial<OperationSpec>): OperationSpec {
 }
 
 const LENT = { keepsFrame: false } as const
-const READ = { ...LENT, result: 'answer' } as const
+const OF_ENTRY = { needsEntry: true } as const
+const READ = { ...LENT, ...OF_ENTRY, result: 'answer' } as const
 const WRITE = { needs: ['write'], statistic: 'sets' } as const
 const SET = { ...WRITE, result: 'version', creates: true, isConditional: true, setsTags: true } as const
 const UPDATE = { needs: ['read', 'write'], statistic: 'sets', creates: true } as const
@@ -130,7 +134,7 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   ttl: row('read', READ),
   // FETCH also needs the `write` permission, because its caller may get the exclusive lease to load the entry. Other
   // clients must then wait for that caller.
-  fetch: row('fetch', { ...READ, since: 2, needs: ['read', 'write'] }),
+  fetch: row('fetch', { ...READ, since: 2, needs: ['read', 'write'], needsEntry: false }),
   lease: row('lease', { since: 2, needs: ['write'] }),
   set: row('write', { ...SET, ...LENT, isGroupable: true }),
   setUploaded: row('uploaded-write', SET),
@@ -138,12 +142,12 @@ const SPECS: Readonly<Record<keyof typeof Opcode, OperationSpec>> = {
   fillUploaded: row('uploaded-write', FILL),
   rewrite: row('write', REWRITE),
   rewriteUploaded: row('uploaded-write', REWRITE),
-  delete: row('write', { ...DELETE, ...LENT, ...ALLOWED }),
-  expire: row('write', WRITE),
-  touch: row('write', WRITE),
+  delete: row('write', { ...DELETE, ...OF_ENTRY, ...LENT, ...ALLOWED }),
+  expire: row('write', { ...WRITE, ...OF_ENTRY }),
+  touch: row('write', { ...WRITE, ...OF_ENTRY }),
   increment: row('write', { ...UPDATE, ...LENT, result: 'float', isGroupable: true }),
-  getAndDelete: row('write', { ...DELETE, ...ANSWER, needs: ['read', 'delete'] }),
-  getAndTouch: row('write', { ...UPDATE, ...ANSWER, creates: false, isConditional: true }),
+  getAndDelete: row('write', { ...DELETE, ...OF_ENTRY, ...ANSWER, needs: ['read', 'delete'] }),
+  getAndTouch: row('write', { ...UPDATE, ...OF_ENTRY, ...ANSWER, creates: false, isConditional: true }),
   count: row('write', { ...UPDATE, ...LENT, ...ANSWER, isConditional: true }),
   rateLimit: row('write', { ...UPDATE, ...LENT, ...ANSWER }),
   atomic: row('write', { ...UPDATE, subject: 'members', needs: [], result: 'bytes', isSlow: true }),

@@ -16,6 +16,7 @@ import {
   storeChannel,
   type WorkChannel,
 } from '../../adapters/system/diagnostics-channels.ts'
+import { keyMethods } from '../../client/options/key-methods.ts'
 import type { NodePart, SendMessage, WorkMessage } from '../../observability/call-observer.ts'
 
 /**
@@ -25,7 +26,9 @@ import type { NodePart, SendMessage, WorkMessage } from '../../observability/cal
 const NODE_SPANS_MAX = 32
 const OPEN = Symbol('ringcache span')
 /** Reads that resolve to `undefined` or `false` if there is no entry. */
-const READS: ReadonlySet<unknown> = new Set(['get', 'getEntry', 'getAndTouch', 'getAndDelete', 'has'])
+const READS: ReadonlySet<unknown> = new Set(
+  keyMethods(({ needsEntry, needs }) => needsEntry && needs.includes('read')),
+)
 
 interface OpenSpan {
   readonly span: Otel.Span

@@ -35,7 +35,7 @@ export function hasRoomForBatch({ engine, memory }: NodeState, bytes: number): b
 }
 
 /** The time to live of the entry that a write stores. In a region with a database, entries always expire (R144). */
-export function ttlOf({ op, region }: Write): number {
+export function ttlOf({ op, region }: Pick<Write, 'op' | 'region'>): number {
   return op.ttlMs < 0 || (op.ttlMs === 0 && region.write !== undefined) ? region.ttlMs : op.ttlMs
 }
 

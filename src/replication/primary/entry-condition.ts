@@ -1,6 +1,7 @@
 /** Whether the condition of an operation holds for the present entry of its key. */
 
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
+import { specOf } from '../../wire/operation-specs.ts'
 import { ConditionCode, Opcode, type Operation, VALUE_VERSION_OFFSET } from '../../wire/operations.ts'
 
 /** @param entry the fresh entry, if there is one */
@@ -24,15 +25,6 @@ export function conditionHolds(engine: Engine, op: Operation, entry: EntryIndex 
   }
 }
 
-/** The operations that do nothing if their key has no entry. */
-const OPCODES_NEEDING_ENTRY: ReadonlySet<number> = new Set([
-  Opcode.delete,
-  Opcode.expire,
-  Opcode.touch,
-  Opcode.getAndDelete,
-  Opcode.getAndTouch,
-])
-
 /** Whether the write is sure to leave its key as it is: its condition fails, or it needs an entry and there is none. */
 export function changesNothing(
   engine: Engine,
@@ -41,7 +33,7 @@ export function changesNothing(
   body: Uint8Array,
   nowMs: number,
 ): boolean {
-  if (op.opcode !== Opcode.set && !OPCODES_NEEDING_ENTRY.has(op.opcode)) return false
+  if (op.opcode !== Opcode.set && !specOf(op.opcode).needsEntry) return false
   const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
   const storedEntry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
   const freshness = storedEntry === NO_ENTRY ? Freshness.gone : engine.freshness(storedEntry, nowMs)

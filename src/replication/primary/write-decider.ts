@@ -2,11 +2,11 @@
  * Decides what a write does to its entry, once the primary has admitted it (primary.ts). The result is logged as an
  * effect, such as the sum of an increment or an absolute expiry, which followers apply without deciding anything (R11).
  *
- * It also fills in the outcome, the pending response of the write. The caller decides when that may be sent.
+ * The rules for each key are in key-writes.ts. This file also fills in the outcome, the pending response of the write. The caller decides when that may be sent.
  */
 
 import { type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
-import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
@@ -25,6 +25,7 @@ import {
 import { Status } from '../../wire/results.ts'
 import type { ChangeKind, Cursor } from '../../wire/site-changes.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
+import type { StagedValue } from '../large-values/large-value-sender.ts'
 import type { Applier } from '../log/applier.ts'
 import {
   EffectKind,
@@ -33,7 +34,6 @@ import {
   writeEffectStart,
   writeInvalidation,
   writeKey,
-  writeSetStart,
 } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
@@ -41,18 +41,18 @@ import type { NodeState } from '../state/node-state.ts'
 import { findPendingRecord } from '../state/regions/pending-records.ts'
 import { isReservedForOthers, reservedEntryError } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
-import { expiryOf, freshUntilMs, hasRoomForBatch, ttlOf, type Write, writeStampOf } from './admitted-write.ts'
+import { hasRoomForBatch, type Write } from './admitted-write.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import type { ClearSteps } from './clear-steps.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { writeCurrentEntry } from './entry-result.ts'
 import type { ExpiryAndEviction } from './expiry-and-eviction.ts'
+import { type KeyState, KeyWrites, stateOf } from './key-writes.ts'
 import type { PendingWrites } from './pending-writes.ts'
 import { rewrittenFields } from './rewritten-entry.ts'
 import type { Imports } from './sites/imports.ts'
 import type { TagSweeps } from './tag-sweeps.ts'
 import { requireStore } from './write-admission.ts'
-import { checkCounterRange } from './write-limits.ts'
 
 export interface WriteDeciderParts extends NodeState {
   readonly applier: Applier
@@ -79,22 +79,12 @@ export class WriteDecider {
   readonly #rewriteKeepsStamp: boolean
   readonly #pendingWriteBlocksLoads: boolean
   readonly #scratch: ByteWriter = new ByteWriter(64)
-  readonly #valueReader: ByteReader = new ByteReader(new Uint8Array(0))
-  readonly #fields: { -readonly [K in keyof SetFields]: SetFields[K] } = {
-    codec: 0,
-    createdAtMs: 0,
-    stamp: 0,
-    expiresAtMs: 0,
-    graceMs: 0,
-    tagCount: 0,
-    tags: undefined,
-    tagsStart: 0,
-    tagsEnd: 0,
-  }
+  readonly #keys: KeyWrites
 
   constructor(parts: WriteDeciderParts) {
     this.#parts = parts
     this.#log = parts.log
+    this.#keys = new KeyWrites(parts, parts.log.notes)
     this.#rewriteKeepsStamp = isRuleEnabled(parts.brokenRules, 'rewrite-keeps-stamp')
     this.#pendingWriteBlocksLoads = isRuleEnabled(parts.brokenRules, 'record-bars-loads')
   }
@@ -153,19 +143,14 @@ export class WriteDecider {
           this.#answerConditionFailed(replica, op, entry, outcome)
           return
         }
-        // Loads of the key are cancelled even if no entry exists, because their values may predate this delete (R49).
-        this.#parts.fillLeases.onKeyWritten(replica.partition, hash)
-        this.#parts.curves.recordDelete(op.regionId, hash)
-        if (freshness === Freshness.gone) this.#deleteAbsentKey(write)
-        else this.#delete(write, storedEntry, freshness)
+        this.#delete(write, hash, storedEntry, freshness)
         return
       case Opcode.expire:
       case Opcode.touch:
-        if (entry === undefined) this.#answerAbsent(replica, outcome)
-        else this.#changeExpiry(write, entry)
+        this.#changeExpiry(write, stateOf(engine, entry))
         return
       case Opcode.increment:
-        this.#increment(write, entry)
+        this.#increment(write, stateOf(engine, entry))
         return
       case Opcode.atomic:
         this.#decideAtomicGroup(write)
@@ -258,176 +243,78 @@ export class WriteDecider {
 
   #set(write: Write, replacedEntry: EntryIndex | undefined): void {
     const { replica, region, op, body, nowMs } = write
-    const fields = this.#fields
     const { engine, fillLeases } = this.#parts
-    const isLoad = op.token > 0 && isFill(op)
-    const hash = isLoad ? engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd) : 0
-    const load = isLoad ? fillLeases.loadStart(replica.partition, hash, op.token) : undefined
-    fields.codec = op.codec
-    fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
-    fields.stamp = load?.stamp ?? writeStampOf(engine, op, body)
-    fields.graceMs = isFill(op) && this.#supportsGrace() ? op.graceMs : 0
-    if (!keepsExpiry(op)) fields.expiresAtMs = expiryOf(ttlOf(write), fields.graceMs, nowMs)
-    else if (replacedEntry === undefined) fields.expiresAtMs = 0
-    else fields.expiresAtMs = freshUntilMs(engine.expiresAtMs(replacedEntry), engine.graceMs(replacedEntry))
-    fields.tagCount = op.tagCount
-    fields.tags = body
-    fields.tagsStart = op.tagsStart
-    fields.tagsEnd = op.tagsEnd
-    const tagsSeen =
-      isLoad && region.sites !== undefined ? fillLeases.tagsSeen(replica.partition, hash) : undefined
-    this.#logSet(write, fields, isLoad ? 'load' : 'set', tagsSeen)
-  }
-
-  /** Starts a new effect with the metadata that other sites need. Without a `kind`, the write is not sent to them. */
-  #beginEffect(
-    { replica, region }: Write,
-    kind: ChangeKind | undefined,
-    tagsSeen?: readonly Cursor[],
-  ): ByteWriter {
-    const w = this.#log.effect
-    w.clear()
-    if (region.sites !== undefined && kind !== undefined)
-      this.#log.notes.writeLocalNote(w, replica.partition, region.regionId, kind, tagsSeen)
-    return w
-  }
-
-  /** Logs a set of the request's value. */
-  #logSet(write: Write, fields: SetFields, kind: ChangeKind | undefined, tagsSeen?: readonly Cursor[]): void {
-    const { replica, region, op, body, staged, id, outcome, nowMs } = write
-    const valueBytes = staged === undefined ? op.valueEnd - op.valueStart : staged.value.totalBytes
-    const budgetBytes = this.#parts.regions.budgetBytes(op.regionId)
-    // An entry above `maxEntryBytes` is accepted, since it needs no budget: it replaces the old entry and is evicted.
-    if (budgetBytes > 0 && valueBytes > budgetBytes && valueBytes <= (region.maxEntryBytes ?? valueBytes)) {
-      throw new CacheError(
-        'VALUE_TOO_LARGE',
-        `the value has ${valueBytes} bytes, but this node may hold ${budgetBytes} of region ${region.name}: raise its size`,
-      )
-    }
-    const w = this.#beginEffect(write, kind, tagsSeen)
-    // Followers set their clocks by the creation time of a set, unless it has a numeric result. A loaded value is dated
-    // from the start of its load, so it gets the result 0 to keep those clocks from going back.
-    const number = fields.createdAtMs === nowMs ? NO_NUMBER : 0
-    writeSetStart(w, id, number, op.regionId, body, op.keyStart, op.keyEnd, fields, staged !== undefined)
-    if (staged === undefined) {
-      w.varint(op.valueEnd - op.valueStart)
-      w.raw(body, op.valueStart, op.valueEnd)
-    } else {
-      w.uint32(staged.stageId)
-    }
-    this.#parts.shipping.append(replica, outcome, nowMs, staged)
-    this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
-  }
-
-  /** Answers a delete that changes nothing here. It is logged anyway if other sites may hold the key (X1). */
-  #deleteAbsentKey(write: Write): void {
-    const { replica, op, body, id, outcome, nowMs } = write
-    if (
-      !this.#log.notes.sends(op.regionId) ||
-      !isRuleEnabled(this.#parts.brokenRules, 'site-logs-absent-delete')
-    ) {
-      this.#answerAbsent(replica, outcome)
+    const before = keepsExpiry(op) ? stateOf(engine, replacedEntry) : undefined
+    const fields = this.#keys.fieldsOfSet(write, before, isFill(op) && this.#supportsGrace() ? op.graceMs : 0)
+    if (op.token <= 0 || !isFill(op)) {
+      this.#logSet(write, fields, 'set')
       return
     }
-    const w = this.#beginEffect(write, op.flags & Flag.stale ? 'stale' : 'delete')
-    writeEffectStart(w, EffectKind.unchanged, id, NO_FRESH_ENTRY)
-    writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
-    outcome.status = Status.absent
-    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+    const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
+    const load = fillLeases.loadStart(replica.partition, hash, op.token)
+    fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
+    fields.stamp = load?.stamp ?? fields.stamp ?? 0
+    this.#logSet(write, fields, 'load', region.sites && fillLeases.tagsSeen(replica.partition, hash))
   }
 
-  #delete(write: Write, storedEntry: EntryIndex, freshness: Freshness): void {
-    const { replica, op, body, id, outcome, nowMs } = write
-    const { engine } = this.#parts
-    const graceMs = op.flags & Flag.stale ? engine.graceMs(storedEntry) : 0
-    const isStale = freshness === Freshness.stale
-    if (isStale) {
-      outcome.status = Status.absent
-      outcome.number = NO_FRESH_ENTRY
-      if (graceMs > 0) {
-        this.#deleteAbsentKey(write)
-        return
-      }
-    }
-    const w = this.#beginEffect(write, op.flags & Flag.stale ? 'stale' : 'delete')
-    writeEffectStart(
-      w,
-      graceMs > 0 ? EffectKind.expiry : EffectKind.deleted,
-      id,
-      isStale ? NO_FRESH_ENTRY : NO_NUMBER,
-    )
-    writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
-    if (graceMs > 0) {
-      const endMs = engine.expiresAtMs(storedEntry)
-      w.float64(endMs > 0 ? Math.min(endMs, nowMs + graceMs) : nowMs + graceMs)
-    }
-    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+  /** Returns the writer for the effect of a write, which `#append` then logs. */
+  #newEffect(): ByteWriter {
+    this.#log.effect.clear()
+    return this.#log.effect
+  }
+
+  #append({ replica, outcome, nowMs }: Write, staged?: StagedValue): void {
+    this.#parts.shipping.append(replica, outcome, nowMs, staged)
+  }
+
+  #logSet(write: Write, fields: SetFields, kind: ChangeKind | undefined, tagsSeen?: readonly Cursor[]): void {
+    this.#keys.set(this.#newEffect(), write, fields, kind, tagsSeen)
+    this.#append(write, write.staged)
+    this.#parts.expiryAndEviction.makeRoom(write.replica, write.op.regionId)
+  }
+
+  #delete(write: Write, hash: number, storedEntry: EntryIndex, freshness: Freshness): void {
+    const { replica, op, outcome, nowMs } = write
+    const { engine, brokenRules } = this.#parts
+    const kind = op.flags & Flag.stale ? 'stale' : 'delete'
+    const graceMs = kind === 'stale' && freshness !== Freshness.gone ? engine.graceMs(storedEntry) : 0
+    const isFresh = freshness === Freshness.fresh
+    const hasEffect = this.#keys.delete(this.#newEffect(), write, hash, {
+      kind,
+      isFound: isFresh || (freshness === Freshness.stale && graceMs === 0),
+      isSent: isRuleEnabled(brokenRules, 'site-logs-absent-delete'),
+      keptUntilMs: graceMs > 0 ? Math.min(engine.expiresAtMs(storedEntry) || Infinity, nowMs + graceMs) : 0,
+      result: isFresh ? NO_NUMBER : NO_FRESH_ENTRY,
+    })
+    if (!isFresh) outcome.status = Status.absent
+    if (freshness === Freshness.stale) outcome.number = NO_FRESH_ENTRY
+    if (hasEffect) this.#append(write)
+    else this.#answerAbsent(replica, outcome)
   }
 
   /** Deletes the entry after a loader found no value for the key, so that it is not even served as stale (R132). */
-  #deleteAfterEmptyLoad({ replica, op, body, id, outcome, nowMs }: Write): void {
-    const w = this.#log.effect
-    w.clear()
-    writeEffectStart(w, EffectKind.deleted, id, NO_NUMBER)
-    writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
-    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+  #deleteAfterEmptyLoad(write: Write): void {
+    this.#keys.keyEffect(this.#newEffect(), write, undefined, EffectKind.deleted)
+    this.#append(write)
   }
 
-  #changeExpiry(write: Write, entry: EntryIndex): void {
-    const { replica, region, op, body, id, outcome, nowMs } = write
-    const { engine } = this.#parts
-    let ttlMs = op.ttlMs
-    if (ttlMs < 0) {
-      if (op.opcode === Opcode.expire) throw invalidArgument('expire needs a time to live')
-      // A touch without a time to live renews the expiry: by the region's time to live, or by the entry's original one.
-      const endMs = engine.expiresAtMs(entry)
-      const originalTtlMs = endMs > 0 ? endMs - engine.graceMs(entry) - engine.createdAtMs(entry) : 0
-      ttlMs = region.ttlMs > 0 ? region.ttlMs : originalTtlMs
+  #changeExpiry(write: Write, before: KeyState | undefined): void {
+    const { replica, op, outcome } = write
+    if (before === undefined) {
+      this.#answerAbsent(replica, outcome)
+      return
     }
-    const w = this.#beginEffect(write, 'expiry')
-    writeEffectStart(w, EffectKind.expiry, id, NO_NUMBER)
-    writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
-    w.float64(expiryOf(ttlMs, engine.graceMs(entry), nowMs))
-    engine.touch(entry)
-    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+    if (op.opcode === Opcode.expire && op.ttlMs < 0) throw invalidArgument('expire needs a time to live')
+    this.#keys.restartTtl(this.#newEffect(), write, before)
+    this.#append(write)
   }
 
-  #increment(write: Write, entry: EntryIndex | undefined): void {
-    const { replica, region, op, body, id, outcome, nowMs } = write
-    const { engine } = this.#parts
-    let sum = op.initial + op.by
-    const fields = this.#fields
-    fields.codec = Codec.counter
-    fields.createdAtMs = nowMs
-    fields.stamp = writeStampOf(engine, op, body)
-    fields.expiresAtMs = expiryOf(op.ttlMs < 0 ? region.ttlMs : op.ttlMs, 0, nowMs)
-    fields.graceMs = 0
-    fields.tagCount = 0
-    fields.tags = undefined
-    if (entry !== undefined) {
-      if (engine.codec(entry) !== Codec.counter || engine.valueBytes(entry) !== 8) {
-        throw new CacheError(
-          'WRONG_TYPE',
-          'the value is not a counter: only a value created by increment() or count() can be incremented, and counters are never encrypted',
-        )
-      }
-      const value = this.#scratch
-      value.clear()
-      engine.copyValue(entry, value)
-      sum = this.#valueReader.reset(value.bytes, 0, 8).float64() + op.by
-      fields.createdAtMs = engine.createdAtMs(entry)
-      fields.stamp = engine.stamp(entry)
-      fields.expiresAtMs = engine.expiresAtMs(entry)
-      fields.graceMs = engine.graceMs(entry)
-    }
-    checkCounterRange(sum)
-    const w = this.#beginEffect(write, 'set')
-    writeSetStart(w, id, sum, op.regionId, body, op.keyStart, op.keyEnd, fields, false)
-    w.varint(8)
-    w.float64(sum)
-    outcome.number = sum
-    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
-    this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
+  #increment(write: Write, before: KeyState | undefined): void {
+    const sum = this.#keys.nextCount(write, before)
+    this.#keys.count(this.#newEffect(), write, this.#keys.fieldsOfCounter(write, before), sum, sum)
+    write.outcome.number = sum
+    this.#append(write)
+    this.#parts.expiryAndEviction.makeRoom(write.replica, write.op.regionId)
   }
 
   #clear(write: Write): void {
@@ -442,7 +329,8 @@ export class WriteDecider {
     clearSteps.admit(replica)
     if (!engine.clears.admits(replica.partition, op.regionId, body, op.patternStart, op.patternEnd, op.roles))
       throw reservedEntryError('some of these entries are')
-    const w = this.#beginEffect(write, 'clear')
+    const w = this.#newEffect()
+    this.#keys.note(w, write, 'clear')
     const kind = isForOtherSitesOnly
       ? EffectKind.unchanged
       : this.#log.clearKind(replica.partition, op.regionId)
@@ -463,8 +351,7 @@ export class WriteDecider {
     }
     tagSweeps.admit(replica, op.tagCount)
     const sweptSequence = tagSweeps.sweptSequence(replica)
-    const w = this.#log.effect
-    w.clear()
+    const w = this.#newEffect()
     if (op.tagCount > 1) {
       writeEffectStart(w, EffectKind.batch, id, NO_NUMBER)
       w.blob(NO_RESULTS)
@@ -491,10 +378,9 @@ export class WriteDecider {
 
   /** Decides a write that returns more than a number. */
   #decideWithResult(write: Write): void {
-    const { replica, op, body, id, outcome, nowMs } = write
+    const { id, outcome } = write
     const { atomic } = this.#parts
-    const { partition, partitionEpoch } = replica
-    atomic.decideOne(partition, partitionEpoch, replica.lastSequence + 1, op, body, nowMs)
+    atomic.decideOne(write)
     const result = atomic.results.toBytes()
     fillOutcome(outcome, result)
     this.#logGroup(write, id === undefined ? NO_RESULTS : result)
@@ -507,30 +393,17 @@ export class WriteDecider {
       outcome.markReadOnlyAt(replica.lastSequence)
       return
     }
-    const w = this.#log.effect
-    w.clear()
+    const w = this.#newEffect()
     writeBatch(w, id, results, atomic.effectCount, atomic.effects)
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
     this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 
   #decideAtomicGroup(write: Write): void {
-    const { replica, op, body, outcome, nowMs } = write
+    const { replica, outcome } = write
     const { atomic } = this.#parts
-    const { partition, partitionEpoch } = replica
-    const sequence = replica.lastSequence + 1
-    const failedCheckIndex = atomic.decide(
-      partition,
-      partitionEpoch,
-      sequence,
-      op,
-      body,
-      op.valueStart,
-      op.valueEnd,
-      nowMs,
-    )
-    const w = this.#log.effect
-    w.clear()
+    const failedCheckIndex = atomic.decide(write)
+    const w = this.#newEffect()
     if (failedCheckIndex >= 0) {
       w.varint(failedCheckIndex)
       outcome.status = Status.conditionFailed
