@@ -10,6 +10,7 @@ import { CacheError } from '../kernel/errors.ts'
 import { isPemInPlace } from '../kernel/secret-places.ts'
 import { withAuthPaths } from './auth.ts'
 import { type ClusterConfig, complete } from './cluster-config.ts'
+import { containerMemoryBytes } from './container-memory.ts'
 import { contradictions } from './contradictions.ts'
 import { fitMemory } from './default-memory.ts'
 import { type DecodedText, decodeText } from './encoding.ts'
@@ -91,9 +92,12 @@ export function resolveClusterConfig(
 }
 
 export function currentSurroundings(nodeCount?: number): Surroundings {
-  // Read the cgroup memory limit (version 1 or 2). A result of 0 or a huge number means that there is no limit.
-  const limit = process.constrainedMemory() || Number.POSITIVE_INFINITY
-  return { variables: process.env, home: homedir(), memoryBytes: Math.min(limit, totalmem()), nodeCount }
+  return {
+    variables: process.env,
+    home: homedir(),
+    memoryBytes: Math.min(containerMemoryBytes(), totalmem()),
+    nodeCount,
+  }
 }
 
 /** @throws CacheError CONFIGURATION */

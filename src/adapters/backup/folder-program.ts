@@ -5,6 +5,7 @@
 
 import { Socket } from 'node:net'
 import { allocationListeners } from '../system/allocated-bytes.ts'
+import { memoryUsage } from '../system/resident-memory.ts'
 import { FolderFiles } from './folder-files.ts'
 import { type FolderAnswer, type FolderRequest, FrameReader, PIPE_FD, writeFrame } from './folder-frames.ts'
 
@@ -42,7 +43,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const) proces
 // Collect garbage as buffers are allocated. If buffers pile up, run a full collection, because a minor collection
 // cannot free buffers that have moved to V8's old generation.
 allocationListeners.add(() => {
-  if (process.memoryUsage().arrayBuffers > BUFFER_BYTES_MAX) globalThis.gc?.()
+  if ((memoryUsage()?.arrayBuffers ?? 0) > BUFFER_BYTES_MAX) globalThis.gc?.()
   else globalThis.gc?.({ type: 'minor' })
 })
 

@@ -7,7 +7,7 @@ import { type BufferAllocator, HEAP_ALLOCATOR, type ProcessMemory } from '../../
 import { allocationListeners } from './allocated-bytes.ts'
 import { GarbageLimit } from './garbage-limit.ts'
 import { loadNativeMemory, type NativeMemory } from './native-memory.ts'
-import { residentBytes } from './resident-memory.ts'
+import { memoryUsage, residentBytes } from './resident-memory.ts'
 import { IS_NODE } from './runtime.ts'
 import { collect, limitCompilerQueue } from './v8-tuning.ts'
 
@@ -34,8 +34,9 @@ const closedMemories: WeakRef<NativeMemory>[] = []
 
 export class SystemMemory implements ProcessMemory {
   readonly allocator: BufferAllocator
-  /** The native allocator. If this field is undefined, the memory of the process can only be estimated. */
   readonly #native: NativeMemory | undefined
+  /** Whether the memory of the process can only be estimated, for lack of the native allocator or the kernel's figure. */
+  readonly #isEstimated: boolean
   readonly #urgentBytes: number
   readonly #garbage: GarbageLimit | undefined
   #collections: PerformanceObserver | undefined
@@ -44,7 +45,12 @@ export class SystemMemory implements ProcessMemory {
   #busyMs = 0
 
   constructor(limitBytes: number, log: Log) {
-    this.#native = IS_NODE && residentBytes() !== undefined ? nativeMemory(log) : undefined
+    this.#native = IS_NODE && process.platform === 'linux' ? nativeMemory(log) : undefined
+    this.#isEstimated = this.#native === undefined || residentBytes() === undefined
+    if (this.#native !== undefined && this.#isEstimated)
+      log.warn(
+        'the process may exceed memory.limit, because this system (such as gVisor) does not report its anonymous memory, and the node can only estimate it: leave more memory beside the node',
+      )
     for (const closed of closedMemories.splice(0)) closed.deref()?.freeAll()
     this.allocator = this.#native ?? HEAP_ALLOCATOR
     this.#urgentBytes = processFullBytes(limitBytes) + URGENT_EXCESS_BYTES
@@ -66,15 +72,15 @@ export class SystemMemory implements ProcessMemory {
   }
 
   sample(): void {
-    let bytes = this.#native === undefined ? estimatedBytes() : residentBytes()
+    let bytes = this.#measure()
     if (bytes === undefined) return
     if (IS_NODE && bytes > this.#urgentBytes - COMPILER_ROOM_BYTES) limitCompilerQueue()
     const isUrgent = bytes > this.#urgentBytes
-    if (this.#trimIfDue(bytes)) bytes = residentBytes() ?? bytes
+    if (this.#trimIfDue(bytes)) bytes = this.#measure() ?? bytes
     this.#listener?.(bytes)
     // Measure the memory again before forcing an expensive garbage collection. The listener may just have released
     // enough spare memory to make the collection unnecessary.
-    this.#garbage?.enforce(isUrgent && ((this.#native && residentBytes()) ?? bytes) > this.#urgentBytes)
+    this.#garbage?.enforce(isUrgent && (this.#measure() ?? bytes) > this.#urgentBytes)
   }
 
   collect(): void {
@@ -94,6 +100,13 @@ export class SystemMemory implements ProcessMemory {
   readonly #onActivity = (): void => {
     this.#busyMs = performance.now()
     this.sample()
+  }
+
+  /** Returns undefined while the process has no free file descriptor. */
+  #measure(): number | undefined {
+    if (!this.#isEstimated) return residentBytes()
+    const usage = memoryUsage()
+    return usage && usage.heapTotal + usage.arrayBuffers + (this.#native?.usedBytes() ?? 0) + NATIVE_BYTES
   }
 
   #trimIfDue(bytes: number): boolean {
@@ -119,9 +132,4 @@ function nativeMemory(log: Log): NativeMemory | undefined {
     )
     return undefined
   }
-}
-
-function estimatedBytes(): number {
-  const { heapTotal, arrayBuffers } = process.memoryUsage()
-  return heapTotal + arrayBuffers + NATIVE_BYTES
 }

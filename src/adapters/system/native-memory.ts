@@ -15,6 +15,8 @@ import type { BufferAllocator } from '../../kernel/process-memory.ts'
 import { noteAllocated } from './allocated-bytes.ts'
 
 export interface NativeMemory extends BufferAllocator {
+  /** The total size of the buffers that are allocated and not freed. */
+  usedBytes(): number
   /** Releases the free pages of malloc's heaps to the operating system. */
   trim(): void
   /** Frees all buffers that are still in use. */
@@ -72,16 +74,22 @@ export function loadNativeMemory(): NativeMemory {
    */
   const freed: Uint8Array[] = []
   const mapped = new Set<Uint8Array>()
+  let usedBytes = 0
   return {
+    usedBytes: () => usedBytes,
     allocate(bytes) {
       noteAllocated(bytes)
-      if (bytes === REUSED_BYTES && freed.length > 0) return freed.pop() as Uint8Array
+      if (bytes === REUSED_BYTES && freed.length > 0) {
+        usedBytes += bytes
+        return freed.pop() as Uint8Array
+      }
       const address: number | bigint = mmap(null, bytes, PROT_READ_WRITE, MAP_PRIVATE_ANONYMOUS, -1, 0)
       if (address === MAP_FAILED)
         throw new CacheError('OVERLOADED', 'the system has no more memory for this node: lower memory.limit')
       const buffer = new Uint8Array(koffi.view(BigInt(address), bytes))
       mappings.register(buffer.buffer, { bytes, unmap: munmap.bind(undefined, address, bytes) })
       totalMappedBytes += bytes
+      usedBytes += bytes
       // MADV_DONTFORK avoids copying the buffer's page tables when a child process starts. MADV_NOHUGEPAGE disables
       // huge pages, which would make freed buffers resident again.
       for (const advice of [MADV_DONTFORK, MADV_NOHUGEPAGE]) madvise(buffer, bytes, advice)
@@ -89,6 +97,7 @@ export function loadNativeMemory(): NativeMemory {
       return buffer
     },
     free(buffer) {
+      usedBytes -= buffer.length
       if (madvise(buffer, buffer.length, MADV_DONTNEED) === 0 && buffer.length === REUSED_BYTES)
         freed.push(buffer)
       else mapped.delete(buffer)

@@ -34,6 +34,15 @@ export function residentBytes(): number | undefined {
   return bytes
 }
 
+/** Returns undefined if the process has run out of file descriptors, because Node.js opens a file for this on Linux. */
+export function memoryUsage(): NodeJS.MemoryUsage | undefined {
+  try {
+    return process.memoryUsage()
+  } catch {
+    return undefined
+  }
+}
+
 function bytesOf(pid: number | 'self'): number | undefined {
   let file: number | undefined
   try {

@@ -27,6 +27,7 @@ const THRESHOLDS: Readonly<Record<number, Readonly<Record<'standard' | 'starting
   20: { standard: budget(67_584), starting: budget(16_000), settled: budget(16_000) },
   22: { standard: calls(400, 3000), starting: calls(30, 1000), settled: calls(30, 1000) },
   24: { standard: calls(400, 10_000), starting: calls(30, 1000), settled: calls(30, 250, 100) },
+  26: { standard: calls(400, 16_000), starting: calls(30, 1000), settled: calls(30, 250, 100) },
 }
 const IS_MEASURED = Number.parseInt(process.versions.node, 10) in THRESHOLDS
 /**

@@ -53,6 +53,29 @@ describe.runIf(process.platform === 'linux')('measured process memory on Linux',
     expect(freedMib).toBeGreaterThan(90)
   })
 
+  it('is estimated where the kernel reports no anonymous memory, even while no file can be opened', () => {
+    const { warnings, addedMib, freedMib } = run(`
+      const fs = process.getBuiltinModule('fs')
+      const { openSync } = fs
+      fs.openSync = (path, ...rest) => openSync(path === '/proc/self/status' ? '/proc/self/limits' : path, ...rest)
+      process.getBuiltinModule('module').syncBuiltinESMExports()
+      const warnings = []
+      const estimated = new SystemMemory(256 * MIB, { warn: (text) => warnings.push(text) })
+      memory.close()
+      estimated.watch((bytes) => (sampledBytes = bytes))
+      const estimate = () => (estimated.sample(), sampledBytes / MIB)
+      const empty = estimate()
+      const buffers = Array.from({ length: 50 }, () => estimated.allocator.allocate(MIB).fill(1))
+      const [full, fullRss] = [estimate(), process.memoryUsage.rss()]
+      for (const buffer of buffers) estimated.allocator.free(buffer)
+      const freedMib = (fullRss - process.memoryUsage.rss()) / MIB
+      process.memoryUsage = () => fs.openSync('/no/file/descriptor')
+      estimated.sample()
+      return { warnings, addedMib: full - empty, freedMib }`)
+    expect(warnings).toEqual([expect.stringContaining('can only estimate it')])
+    expect(Math.min(addedMib, freedMib)).toBeGreaterThan(35)
+  })
+
   it('includes the memory of a child process until the child exits', () => {
     const childMib = run(`
       const child = spawn(process.execPath, ['-e', 'kept = Buffer.alloc(2 ** 26, 1); console.log(); process.stdin.resume()'])
@@ -78,7 +101,7 @@ it("unreachable buffers are garbage-collected long before V8's own threshold of 
   expect(peakMib).toBeLessThan(20)
 })
 
-it.runIf(/^v2[024]\./.test(process.version))(
+it.runIf(/^v2[0246]\./.test(process.version))(
   "V8's young generation stays small on a node with little memory",
   () => {
     const youngMib = run(`

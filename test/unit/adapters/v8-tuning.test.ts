@@ -13,7 +13,7 @@ it('this Node.js release accepts every V8 flag that `optimizeSooner` sets, witho
     console.log(String(cachedDataVersionTag() !== before))`
   const args = ['--no-warnings', '--import', 'tsx', '--input-type=module', '--eval', program]
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
-  expect([stdout.trim(), stderr]).toEqual([String(/^v2[024]\./.test(process.version)), ''])
+  expect([stdout.trim(), stderr]).toEqual([String(/^v2[0246]\./.test(process.version)), ''])
 })
 
 it("a topology change makes a node temporarily restore V8's default optimization thresholds", () => {
@@ -44,7 +44,7 @@ it("a topology change makes a node temporarily restore V8's default optimization
     ]))`
   const args = ['--no-warnings', '--import', 'tsx', '--input-type=module', '--eval', program]
   const lowered = JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }))
-  const isTuned = /^v2[024]\./.test(process.version)
+  const isTuned = /^v2[0246]\./.test(process.version)
   expect(lowered).toEqual([false, isTuned, false, isTuned, false])
 })
 
@@ -78,6 +78,6 @@ it("V8's optimizer pauses whenever a node begins to stop, and resumes shortly af
   ]
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   expect(stderr).toBe('')
-  expect(/completed.*onlyDuring/.test(stdout)).toBe(!/^v2[024]\./.test(process.version))
+  expect(/completed.*onlyDuring/.test(stdout)).toBe(!/^v2[0246]\./.test(process.version))
   expect(stdout).toMatch(/completed.*alsoAfter.*TURBOFAN/)
 })
