@@ -344,7 +344,9 @@ export class RingcacheStore extends Store {
  */
 function sessionOf(entry: Entry<unknown> | undefined, key: string): SessionData | undefined {
   const data = parseSession(entry?.value, key)
-  if (data?.cookie.expires && entry?.expiresAt !== undefined) data.cookie.expires = new Date(entry.expiresAt)
+  // The framework compares the expiry with this machine's clock, which may differ from the cluster's.
+  if (data?.cookie.expires && entry?.ttlRemaining !== undefined)
+    data.cookie.expires = new Date(systemClock.wallMs() + entry.ttlRemaining)
   return data
 }
 
