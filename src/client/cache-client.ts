@@ -134,11 +134,11 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   peek<T>(key: string): T | undefined
   peek(key: string): unknown {
     const { near, region } = this.#storedRegion?.reads.calls ?? this.#calls
-    if (typeof key !== 'string' && key) checkKey(region, key)
     if (near === undefined) {
       warnWithoutNearCache()
       return undefined
     }
+    if (typeof key !== 'string' && key) checkKey(region, key)
     const value = near.read(region, key)
     return value === MISS ? undefined : value
   }

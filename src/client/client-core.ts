@@ -14,6 +14,7 @@ import type { KeysFrom } from '../security/key-places.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import type { LocalNode } from '../wire/local-node.ts'
 import type { Dialer } from '../wire/transport.ts'
+import { ApplicationWaits } from './application-waits.ts'
 import type { CallServices, Deadline } from './calls/call.ts'
 import { Signals } from './calls/signals.ts'
 import { EncryptingCodec } from './codecs/encrypting-codec.ts'
@@ -86,6 +87,7 @@ export class ClientCore implements CallServices {
   readonly pending: PendingCount
   readonly turns: LoopTurns
   readonly ownWaits: OwnWaits
+  readonly applicationWaits: ApplicationWaits
   readonly meter: ClientMeter
   readonly signals: Signals = new Signals()
   readonly status: ConnectionStatus
@@ -113,6 +115,7 @@ export class ClientCore implements CallServices {
     this.clock = new TurnClock(ports.clock, ports.scheduler)
     this.turns = new LoopTurns(ports.scheduler)
     this.ownWaits = new OwnWaits(ports.waitGraph, () => this.router.topology.clusterId, ports.workWatcher)
+    this.applicationWaits = new ApplicationWaits(ports.scheduler)
     this.meter = new ClientMeter(ports.clock, ports.callObserver)
     this.status = new ConnectionStatus(ports.scheduler)
     const { localNode } = ports
@@ -325,6 +328,7 @@ export class ClientCore implements CallServices {
     this.#keyRefreshTimer?.cancel()
     this.router.close()
     this.copies.close()
+    this.applicationWaits.close()
     const { dialer } = this.ports
     if (releasesLeases && dialer.flush !== undefined) await dialer.flush()
     dialer.close()

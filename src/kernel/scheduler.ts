@@ -3,6 +3,8 @@
 export interface Timer {
   /** Cancels the timer, so that its callback does not run after this call. Repeated calls are harmless. */
   cancel(): void
+  /** Lets the process end although the timer is pending. Timers on virtual time omit this method. */
+  unref?(): void
 }
 
 export interface Scheduler {

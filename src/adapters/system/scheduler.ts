@@ -57,6 +57,10 @@ class SystemTimer implements Timer {
   cancel(): void {
     clearTimeout(this.#handle)
   }
+
+  unref(): void {
+    this.#handle.unref()
+  }
 }
 
 export class SystemScheduler implements LoopScheduler {

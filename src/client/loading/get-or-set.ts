@@ -363,9 +363,9 @@ export class GetOrSet {
   /** Resolves to the load's outcome, or to undefined if the deadline passes first. */
   #awaitOutcome(end: Promise<LoadOutcome>, callDeadlineMs: number): Promise<LoadOutcome | undefined> {
     if (callDeadlineMs === Number.POSITIVE_INFINITY) return end
-    const { clock, scheduler } = this.#services
+    const { clock, core } = this.#services
     return within(
-      scheduler,
+      core.applicationWaits,
       Math.max(0, callDeadlineMs - clock.monotonicMs()),
       end,
       (): LoadOutcome | undefined => undefined,

@@ -1,12 +1,10 @@
 /** The options of `getOrSet`, and what its loader gets. */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import { checkFlag, warnOfFlag } from '../../kernel/option-checks.ts'
+import { ignoredArguments, warnOfFlag } from '../../kernel/option-checks.ts'
 import { type Duration, parseDurationMs } from '../../kernel/units.ts'
-import { checkTag, listOfTags } from '../calls/mutation.ts'
 import { replicationOf } from '../calls/replication.ts'
 import type { Entry } from '../operations/entry.ts'
-import { checkRoles } from '../operations/set.ts'
 import { durabilityCode, parseGraceMs, parseTtlMs, type SetOptions } from '../options/client-options.ts'
 
 export interface GetOrSetOptions<V = unknown> extends Omit<SetOptions, 'when'> {
@@ -124,7 +122,12 @@ export function loadSettings(options: GetOrSetOptions | undefined, timeoutMs: nu
   return defaultSettings
 }
 
-function settingsOf(options: GetOrSetOptions, timeoutMs: number): LoadSettings {
+/**
+ * Wrong tags and roles do not fail the call, because they often come from data. The loaded value is returned, but not
+ * stored, and the client warns of that.
+ */
+function settingsOf(givenOptions: GetOrSetOptions, timeoutMs: number): LoadSettings {
+  const options = withoutWrongDurability(givenOptions)
   checkFraction(options.ttlJitter, 'ttlJitter')
   checkFraction(options.refreshAhead, 'refreshAhead')
   const beta: unknown = options.earlyExpiration
@@ -132,10 +135,8 @@ function settingsOf(options: GetOrSetOptions, timeoutMs: number): LoadSettings {
     throw invalidArgument(`earlyExpiration is ${String(beta)}; give a number of at least 0, such as 1`)
   // Wrong options are reported at once, not after the load.
   replicationOf(options)
-  durabilityCode(options.durability)
-  checkFlag(options.fresh, 'fresh')
+  warnOfFlag(options.fresh, 'fresh')
   warnOfFlag(options.returnEarly, 'returnEarly')
-  checkRoleAndTagTypes(options)
   if (options.ttl !== undefined) parseTtlMs(options.ttl)
   if (options.negativeTtl !== undefined) parseTtlMs(options.negativeTtl)
   const hardTimeoutMs = positiveMs(options.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)
@@ -176,15 +177,13 @@ function positiveMs(value: Duration | undefined, name: string, defaultMs: number
   return ms
 }
 
-/**
- * Checks only the types. The number and length of roles and tags may depend on data, and the loader may replace the
- * roles, so they must not fail a call that can load.
- */
-function checkRoleAndTagTypes({ accessControl, tags }: GetOrSetOptions): void {
-  if (accessControl !== undefined) {
-    const roles: unknown = accessControl?.roles
-    if (!Array.isArray(roles) || roles.some((role) => typeof role !== 'string')) checkRoles(accessControl)
+function withoutWrongDurability(options: GetOrSetOptions): GetOrSetOptions {
+  try {
+    durabilityCode(options.durability)
+    return options
+  } catch {
+    ignoredArguments.warn("the option durability was ignored; give 'one', 'quorum' or 'all'")
+    // The options become the prototype, because they may be an instance of a class.
+    return Object.create(options, { durability: { value: undefined } })
   }
-  if (tags !== undefined && tags !== null)
-    for (const tag of listOfTags(tags)) if (typeof tag !== 'string') checkTag(tag)
 }

@@ -1,5 +1,5 @@
 /**
- * Runs the loader of a `getOrSet` call once, and aborts it after `hardTimeout`. The result is stored only if this
+ * Runs the loader of a `getOrSet` call once, and aborts it after `hardTimeout` or when the client closes. The result is stored only if this
  * client has the lease, which is the exclusive right to fill the entry, granted by the key's primary.
  *
  * With `returnEarly`, the caller does not wait for the node's confirmation. The caller still waits until the request is
@@ -212,7 +212,7 @@ export class LoadRun {
 
   /** Calls the loader. Rejects if it does, and after `hardTimeout`. */
   #load(): Promise<unknown> {
-    const { scheduler } = this.#services
+    const { applicationWaits } = this.#services.core
     const { key, load, settings, previous } = this.#request
     const controller = new AbortController()
     const context: Omit<LoaderContext, 'signal'> = {
@@ -231,11 +231,17 @@ export class LoadRun {
     }
     addLazySignal(context, controller)
     return new Promise((resolve, reject) => {
+      // A loader that ignores its signal may still give its caller the value.
+      const stopListening = applicationWaits.whenClosed(() => {
+        this.#renewalTimer?.cancel()
+        controller.abort(new CacheError('CLOSED', 'the client was closed', { key }))
+      })
       const timeoutTimer = Number.isFinite(settings.hardTimeoutMs)
-        ? scheduler.after(settings.hardTimeoutMs, () => {
+        ? applicationWaits.after(settings.hardTimeoutMs, () => {
             const text = `the loader of ${quoteKey(key)} took longer than ${settings.hardTimeoutMs} ms (hardTimeout)`
             const error = new CacheError('TIMEOUT', text, { key })
             this.#hasTimedOut = true
+            stopListening()
             reject(error)
             controller.abort(error)
           })
@@ -244,7 +250,10 @@ export class LoadRun {
       void Promise.resolve()
         .then(() => load(context))
         .then(resolve, reject)
-        .then(() => timeoutTimer?.cancel())
+        .then(() => {
+          stopListening()
+          timeoutTimer?.cancel()
+        })
     })
   }
 
@@ -360,7 +369,8 @@ export class LoadRun {
 
   /** Returns the tags of the call, and the tags that the loader has added. */
   #allTags(): readonly string[] {
-    return [...listOfTags(this.#request.settings.options.tags ?? []), ...this.#addedTags]
+    // Tags of a wrong type are kept, so that the value is not stored without them.
+    return [this.#request.settings.options.tags ?? [], this.#addedTags].flat()
   }
 
   /** Returns the latest request for which the primary can confirm the load, or 0 if it cannot be told the tags. */
@@ -390,7 +400,7 @@ export class LoadRun {
     this.#renewalTimer = scheduler.after(RENEW_INTERVAL_MS, () => {
       // After a failed request the lease may still be valid, so renewing goes on.
       void this.#sendLeaseStep('renew')
-        .catch(() => true)
+        .catch((error: unknown) => toCacheError(error).code !== 'CLOSED')
         .then((isHeld) => {
           if (!isHeld) this.#renewalTimer = undefined
           else if (this.#hasLease) this.#renewLater()

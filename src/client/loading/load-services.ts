@@ -6,6 +6,7 @@ import type { ProcessHold } from '../../kernel/process-hold.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { BrokenRules } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import type { ApplicationWaits } from '../application-waits.ts'
 import type { CallServices } from '../calls/call.ts'
 import type { WriteDefaults } from '../calls/mutation.ts'
 import type { PendingBudget } from '../calls/pending.ts'
@@ -24,6 +25,7 @@ export interface LoadCore extends CallServices {
   readonly valueBytesMax: number
   readonly turns: LoopTurns
   readonly ownWaits: OwnWaits
+  readonly applicationWaits: ApplicationWaits
   readonly pending: PendingBudget
   readonly status: ConnectionStatus
   readonly meter: ClientMeter

@@ -39,7 +39,10 @@ function loadingFeature(core: ClientCore): { loads: GetOrSet; breaker: Breaker; 
     random,
     defaults: { ttlMs, durability },
     durations: new LoadDurations(),
-    reportLoaderError: (key, error) => core.status.reportLoaderError({ key, error }),
+    reportLoaderError(key, error) {
+      // Closing the client aborts its loaders, which is not their fault.
+      if (core.status.state !== 'closed') core.status.reportLoaderError({ key, error })
+    },
     reportNotStored: (what) => core.status.notStored(what),
     finishInBackground: (...request) => core.features.get(backgroundStores).admit(...request),
   })

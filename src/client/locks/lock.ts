@@ -8,7 +8,7 @@
 
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
-import { warnOfUnknown } from '../../kernel/option-checks.ts'
+import { ignoredArguments, warnOfUnknown } from '../../kernel/option-checks.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { type Attempt, fencingToken, type LockToken } from '../../wire/locks.ts'
 import { checkSignal } from '../calls/signals.ts'
@@ -164,11 +164,10 @@ export class HeldLock implements Lock {
   }
 
   async #release(options: CallOptions | undefined): Promise<void> {
-    checkSignal(options?.signal)
     this.#checkExpiry()
     if (this.#state === 'held') this.#state = 'released'
     this.#timer?.cancel()
-    await this.#services.release(this, options)
+    await this.#services.release(this, withoutWrongSignal(options))
   }
 
   #checkExpiry(): void {
@@ -189,5 +188,16 @@ export class HeldLock implements Lock {
     const { signal } = this.#abort
     if (this.#state === 'lost') return signal.reason as CacheError
     return new CacheError('LOCK_LOST', `the lock ${quoteKey(this.key)} was released`, { key: this.key })
+  }
+}
+
+/** A wrong signal must not keep a lock from being released. */
+function withoutWrongSignal(options: CallOptions | undefined): CallOptions | undefined {
+  try {
+    checkSignal(options?.signal)
+    return options
+  } catch {
+    ignoredArguments.warn('release ignored the option signal; give an AbortSignal')
+    return options?.timeout === undefined ? undefined : { timeout: options.timeout }
   }
 }

@@ -89,7 +89,7 @@ export async function holdLock<T>(
   const scheduleExtension = (delayMs: number): void => {
     holdLeftMs -= delayMs
     if (holdLeftMs < 0) return
-    timer = core.scheduler.after(delayMs, () => {
+    timer = core.applicationWaits.after(delayMs, () => {
       heldLock.extend().then(
         () => scheduleExtension(heldLock.ttlMs * EXTEND_TTL_FRACTION),
         () => {

@@ -265,7 +265,7 @@ class Invalidation implements LaterInvalidation {
     const text =
       'the entries were removed, but a write of this client that was not confirmed may still arrive: repeat the call'
     core.pending.hold()
-    await within(core.scheduler, core.timeoutMs(options), write.until('isOver'), () =>
+    await within(core.applicationWaits, core.timeoutMs(options), write.until('isOver'), () =>
       Promise.reject(new CacheError('OUTCOME_UNKNOWN', text)),
     ).finally(() => core.pending.release())
   }

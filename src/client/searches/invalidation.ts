@@ -4,7 +4,7 @@
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import { checkType, ignoredArguments, shown } from '../../kernel/option-checks.ts'
+import { ignoredArguments, shown } from '../../kernel/option-checks.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { sendsToOtherSites } from '../calls/site-call.ts'
 import { WriteCall } from '../calls/write-call.ts'
@@ -121,7 +121,8 @@ export function invalidate(calls: RegionCalls, strategy: string, args: readonly 
 
 /** @throws CacheError INVALID_ARGUMENT */
 export function registerStrategy({ core }: RegionCalls, name: string, strategy: InvalidationStrategy): void {
-  if (Object(name) === name) checkType(name, 'the name of an invalidation strategy', 'string')
+  if (Object(name) === name)
+    ignoredArguments.warn(`the name of an invalidation strategy is ${shown(name)}; give a string`)
   if (typeof strategy !== 'function') throw invalidArgument('an invalidation strategy must be a function')
   if (BUILT_IN_STRATEGIES.has(name))
     throw invalidArgument(`the strategy ${name} is built in: choose another name`)

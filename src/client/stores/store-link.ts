@@ -305,7 +305,11 @@ export class StoreLink {
     // The abort is forwarded by hand. AbortSignal.any would leak memory if a store left a listener on the signal.
     const forwardAbort = (): void => controller.abort(callerSignal?.reason)
     callerSignal?.addEventListener('abort', forwardAbort)
-    const timer = this.#core.scheduler.after(storeTimeoutMs, () =>
+    // A write goes on after the client has closed, because aborting it would only make its outcome unknown.
+    const stopListening = this.#core.applicationWaits.whenClosed(() => {
+      if (method !== 'write') controller.abort(new CacheError('CLOSED', 'the client was closed'))
+    })
+    const timer = this.#core.applicationWaits.after(storeTimeoutMs, () =>
       controller.abort(new Error(`no answer within ${storeTimeoutMs} ms (storeTimeout)`)),
     )
     try {
@@ -323,6 +327,7 @@ export class StoreLink {
         { cause },
       )
     } finally {
+      stopListening()
       timer.cancel()
       callerSignal?.removeEventListener('abort', forwardAbort)
     }

@@ -67,7 +67,7 @@ export async function waitForEarlier(
   const { core } = parts.calls
   const limitMs = waitLimitMs(parts, options)
   throwIfAborted(options?.signal)
-  const boundedWait = within(core.scheduler, limitMs, earlier, () =>
+  const boundedWait = within(core.applicationWaits, limitMs, earlier, () =>
     Promise.reject(queueTimeoutError(key, limitMs)),
   )
   await (options?.signal === undefined

@@ -88,21 +88,15 @@ const REFUSED: Case[] = [
   ['cache', 'region', 'the options of a region are an object', 'users', new Set()],
   ['cache', 'generateKey', 'there is no key pattern 7', 7n],
   ['cache', 'getOrSet', 'key', Symbol('a'), load],
-  ['cache', 'getOrSet', 'fresh must be true or false', 'a', load, { fresh: 'true' }],
-  ['cache', 'getOrSet', "give 'one', 'quorum' or 'all'", 'a', load, { durability: PROMISE }],
-  ['cache', 'getOrSet', 'roles', 'a', load, { accessControl: PROMISE }],
-  ['cache', 'getOrSet', 'tag', 'a', load, { tags: [PROMISE] }],
   ['cache', 'getOrSetMany', 'key', [null], load],
   ['cache', 'getOrSetMany', 'the list threw an error', THROWING, load],
   ['cache', 'count', 'restartTtl must be true or false', 'a', 1, { ttl: '1h', restartTtl: 'true' }],
   ['cache', 'invalidate', 'call it once for each target', 'pattern', 'a*', 'b*'],
   ['cache', 'invalidate', 'there is no strategy 7', 7n],
-  ['cache', 'registerInvalidationStrategy', 'must be a string', PROMISE, load],
   ['cache', 'scan', 'cursor', '*', { cursor: Symbol('a') }],
   ['atomic', 'delete', 'call it once for each key', 'a', 'b'],
   ['atomic', 'getAndDelete', 'use check() for a condition', 'a', { when: 'present' }],
   ['lock', 'extend', 'must be an AbortSignal', { signal: PROMISE }],
-  ['lock', 'release', 'must be an AbortSignal', { signal: PROMISE }],
   ['versioned', 'removeOldVersions', 'durability is "two"', { durability: 'two' }],
   ['partitioned', 'mset', 'not a promise: await it', PROMISE],
   ['partitioned', 'mget', 'the list threw an error', THROWING],
@@ -170,6 +164,10 @@ it.each<Case>([
   ['cache', 'get', 'allowStale was ignored', 'a', { allowStale: 'true' }],
   ['cache', 'mget', 'allowStale was ignored', ['a'], { allowStale: 'true' }],
   ['cache', 'getOrSet', 'returnEarly was ignored', 'a', load, { returnEarly: 1 }],
+  ['cache', 'getOrSet', 'fresh was ignored', 'a', load, { fresh: '0' }],
+  ['cache', 'getOrSet', 'durability was ignored', 'a', load, { durability: null }],
+  ['cache', 'registerInvalidationStrategy', 'give a string', PROMISE, load],
+  ['lock', 'release', 'ignored the option signal', { signal: PROMISE }],
   ['cache', 'close', 'drain was ignored', { drain: 'true' }],
   ['cache', 'invalidate', 'ignored its other arguments', 'pattern', 'a*', {}],
   ['warmer', 'warm', 'refresh was ignored', ['a'], { refresh: 'true' }],
@@ -191,6 +189,19 @@ it.each([
   await cluster.time.advance(100)
   expect([...store.rows]).toEqual([['a', 1]])
 })
+
+it.each([{ tags: [42] }, { tags: ['users', undefined] }, { tags: PROMISE }, { accessControl: PROMISE }])(
+  'getOrSet with %o returns its value, stores nothing and reports why',
+  async (options) => {
+    const { cache, cluster } = await openTargets()
+    const errors: unknown[] = []
+    cache.on('loaderError', ({ error }) => errors.push(Object(error).code))
+    expect(
+      await cluster.run(Promise.resolve(callMethod(cache, 'getOrSet', ['new', () => 'row', options]))),
+    ).toBe('row')
+    expect([await cluster.run(cache.has('new')), errors]).toEqual([false, ['INVALID_ARGUMENT']])
+  },
+)
 
 it('a batch with shared options refuses an operation whose options are a promise', async () => {
   const { cache, cluster } = await openTargets()
