@@ -17,6 +17,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   idle: () => import('./idle.ts'),
   invalidator: () => import('./invalidator.ts'),
   'like-for-like': () => import('./like-for-like.ts'),
+  misses: () => import('./misses.ts'),
   'near-cache': () => import('./near-cache.ts'),
   network: () => import('./network.ts'),
   overhead: () => import('./overhead.ts'),

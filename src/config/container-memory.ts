@@ -3,16 +3,15 @@
  * limit of a parent group, as in a systemd slice, and under version 1 it takes a mere reservation for the limit.
  */
 
-import { readFileSync } from 'node:fs'
 import { posix } from 'node:path'
 
 const MOUNT = '/sys/fs/cgroup'
 
-/** Returns the text of a file, or undefined if it cannot be read. */
-export type ReadText = (path: string) => string | undefined
-
-/** Returns the limit in bytes, or Infinity if there is none. */
-export function containerMemoryBytes(read: ReadText = readText): number {
+/**
+ * Returns the limit in bytes, or Infinity if there is none.
+ * @param read returns the text of a file, or undefined if it cannot be read
+ */
+export function containerMemoryBytes(read: (path: string) => string | undefined): number {
   const groups = read('/proc/self/cgroup') ?? ''
   const [, version1] = /^\d+:(?:[^:]*,)?memory(?:,[^:]*)?:(.*)$/m.exec(groups) ?? []
   const [, version2] = /^0::(.*)$/m.exec(groups) ?? []
@@ -39,12 +38,4 @@ function ancestors(mount: string, group: string | undefined): string[] {
   if (group === undefined) return []
   const names = posix.normalize(group).split('/').filter(Boolean)
   return [mount, ...names.map((_, at) => posix.join(mount, ...names.slice(0, at + 1)))]
-}
-
-function readText(path: string): string | undefined {
-  try {
-    return readFileSync(path, 'latin1')
-  } catch {
-    return undefined
-  }
 }

@@ -3,7 +3,7 @@
  * column.
  */
 
-import { createReadStream } from 'node:fs'
+import { createReadStream, readFileSync } from 'node:fs'
 import { homedir, totalmem } from 'node:os'
 import { basename, dirname, join, resolve } from 'node:path'
 import { CacheError } from '../kernel/errors.ts'
@@ -95,8 +95,16 @@ export function currentSurroundings(nodeCount?: number): Surroundings {
   return {
     variables: process.env,
     home: homedir(),
-    memoryBytes: Math.min(containerMemoryBytes(), totalmem()),
+    memoryBytes: Math.min(containerMemoryBytes(readSystemFile), totalmem()),
     nodeCount,
+  }
+}
+
+function readSystemFile(path: string): string | undefined {
+  try {
+    return readFileSync(path, 'latin1')
+  } catch {
+    return undefined
   }
 }
 

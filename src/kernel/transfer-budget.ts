@@ -37,6 +37,8 @@ interface Transfer {
   readonly connection: object | undefined
   /** Whether garbage was collected before entries were evicted for this transfer. */
   hasCollected: boolean
+  /** The number of its values that wait for memory. */
+  waits: number
   takenBytes: number
   /** The bytes that the transfer has taken or waits for. */
   askedBytes: number
@@ -109,7 +111,7 @@ export class TransferBudget {
 
   /** Adds a value to the transfer without waiting, because the value is in memory already and must not be refused. */
   add(kind: TransferKind, signal: AbortSignal, valueBytes: number): void {
-    if (signal.aborted) return
+    if (signal.aborted || valueBytes === 0) return
     const transfer = this.#transferOf(kind, signal)
     transfer.askedBytes += COPIES * valueBytes
     this.#grant(transfer, COPIES * valueBytes)
@@ -122,22 +124,39 @@ export class TransferBudget {
    */
   async take(kind: TransferKind, signal: AbortSignal, valueBytes: number, heldBytes = 0): Promise<void> {
     if (signal.aborted) throw cancelled()
-    const { memory, valueBytesMax } = this.#ports
     const transfers = this.#transfers[kind]
     const transfer = this.#transferOf(kind, signal)
     const bytes = COPIES * valueBytes
-    if (this.#fits(transfer, bytes)) return this.add(kind, signal, valueBytes)
+    try {
+      if (this.#fits(transfer, bytes)) return this.add(kind, signal, valueBytes)
+      this.requireShare(kind, signal, valueBytes)
+      const countedBytes = isOldest(transfers, signal) ? 0 : heldBytes
+      if (this.#waitingBytes + countedBytes > WAITING_BYTES_MAX) throw overloaded()
+      transfer.askedBytes += bytes
+      transfer.waits++
+      this.#waitingBytes += countedBytes
+      await this.#wait({ transfers, signal, bytes }).finally(() => {
+        transfer.waits--
+        this.#waitingBytes -= countedBytes
+      })
+    } finally {
+      // A transfer that holds nothing must not keep the place of the oldest, since its caller may never end the call.
+      if (transfer.takenBytes === 0 && transfer.waits === 0) transfers.delete(signal)
+    }
+  }
+
+  /** @throws CacheError VALUE_TOO_LARGE if a transfer would exceed what one call may take of a full node */
+  requireShare(kind: TransferKind, signal: AbortSignal, valueBytes = 0): void {
+    const { memory, valueBytesMax } = this.#ports
+    const transfer = this.#transfers[kind].get(signal)
+    const bytes = COPIES * valueBytes
+    if (transfer === undefined || transfer.askedBytes === 0 || this.#fits(transfer, bytes)) return
     const bytesMax = Math.max(valueBytesMax, memory.limitBytes * TRANSFER_SHARE_MAX)
-    if (transfer.askedBytes > 0 && transfer.askedBytes + bytes > COPIES * bytesMax)
+    if (transfer.askedBytes + bytes > COPIES * bytesMax)
       throw new CacheError(
         'VALUE_TOO_LARGE',
         `the node is full, and has memory for only ${bytesMax} bytes of values in one call: split the call`,
       )
-    const countedBytes = isOldest(transfers, signal) ? 0 : heldBytes
-    if (this.#waitingBytes + countedBytes > WAITING_BYTES_MAX) throw overloaded()
-    transfer.askedBytes += bytes
-    this.#waitingBytes += countedBytes
-    await this.#wait({ transfers, signal, bytes }).finally(() => (this.#waitingBytes -= countedBytes))
   }
 
   /** Returns the total size of a transfer's values, including the values that still wait for memory. */
@@ -157,6 +176,7 @@ export class TransferBudget {
     const transfer = {
       connection,
       hasCollected: false,
+      waits: 0,
       takenBytes: 0,
       askedBytes: 0,
       ownBytes: 0,

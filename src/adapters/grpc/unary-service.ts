@@ -19,7 +19,7 @@ import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
 import type { Identity } from '../../security/identity.ts'
 import type { BatchReply, CacheCalls, CacheService, CallContext } from '../../wire/cache-service.ts'
 import { type CallPorts, callerOf } from './call-caller.ts'
-import { reset, transferCallerOf } from './call-transfer.ts'
+import { transferCallerOf } from './call-transfer.ts'
 import { CODE_TRAILER, streamOf } from './http2-server.ts'
 import type { GrpcService } from './server.ts'
 
@@ -55,10 +55,8 @@ type UnaryCall = ServerUnaryCall<object, object>
 export function cacheMethods(calls: CacheCalls<Identity>, ports: CallPorts): UntypedServiceImplementation {
   const handle = async (method: keyof CacheService, call: UnaryCall): Promise<object> => {
     const context = contextOf(call)
-    const stream = streamOf(call)
-    ports.transfers?.setCaller(context.signal, transferCallerOf(stream))
-    // A reply that is unread at its deadline no longer counts towards the transfer budget, so its memory is freed too.
-    context.signal.addEventListener('abort', () => stream.writableLength > 0 && reset(stream))
+    // A request for a lock waits for other reasons than memory, and holds none.
+    if (method !== 'acquireLock') ports.transfers?.setCaller(context.signal, transferCallerOf(streamOf(call)))
     const { identity, address } = await callerOf(call, 'client.called', ports)
     const reply = await calls(method, call.request, context, identity)
     if (method === 'batch')

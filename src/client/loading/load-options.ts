@@ -100,6 +100,8 @@ export const DEFAULT_LOAD_TTL_MS = 30_000
 
 export interface LoadSettings {
   readonly options: GetOrSetOptions
+  /** The options that say how many replicas must hold the loaded value, without a wrong `durability`. */
+  readonly writeOptions: Pick<SetOptions, 'durability' | 'replication'>
   readonly timeoutMs: number
   readonly softTimeoutMs: number
   /** The option `hardTimeout`, or `Infinity` if there is no limit. */
@@ -126,8 +128,7 @@ export function loadSettings(options: GetOrSetOptions | undefined, timeoutMs: nu
  * Wrong tags and roles do not fail the call, because they often come from data. The loaded value is returned, but not
  * stored, and the client warns of that.
  */
-function settingsOf(givenOptions: GetOrSetOptions, timeoutMs: number): LoadSettings {
-  const options = withoutWrongDurability(givenOptions)
+function settingsOf(options: GetOrSetOptions, timeoutMs: number): LoadSettings {
   checkFraction(options.ttlJitter, 'ttlJitter')
   checkFraction(options.refreshAhead, 'refreshAhead')
   const beta: unknown = options.earlyExpiration
@@ -142,6 +143,7 @@ function settingsOf(givenOptions: GetOrSetOptions, timeoutMs: number): LoadSetti
   const hardTimeoutMs = positiveMs(options.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)
   return {
     options,
+    writeOptions: writeOptionsOf(options),
     timeoutMs,
     softTimeoutMs: positiveMs(options.softTimeout, 'softTimeout', 500),
     hardTimeoutMs,
@@ -177,13 +179,12 @@ function positiveMs(value: Duration | undefined, name: string, defaultMs: number
   return ms
 }
 
-function withoutWrongDurability(options: GetOrSetOptions): GetOrSetOptions {
+function writeOptionsOf(options: GetOrSetOptions): LoadSettings['writeOptions'] {
   try {
     durabilityCode(options.durability)
     return options
   } catch {
     ignoredArguments.warn("the option durability was ignored; give 'one', 'quorum' or 'all'")
-    // The options become the prototype, because they may be an instance of a class.
-    return Object.create(options, { durability: { value: undefined } })
+    return options.replication === undefined ? {} : { replication: options.replication }
   }
 }

@@ -293,7 +293,7 @@ export class LoadRun {
   #buildWrite(value: unknown, when?: SetOptions['when']): SetMutation {
     const { core, defaults, random } = this.#services
     const { region, key, settings, token } = this.#request
-    const { options } = settings
+    const { options, writeOptions } = settings
     const { ttl = options.ttl, grace = options.grace } = this.#loaderOptions
     const { accessControl = options.accessControl, encryption = options.encryption } = this.#loaderOptions
     const givenTtl = value === undefined ? options.negativeTtl : ttl
@@ -304,7 +304,7 @@ export class LoadRun {
       ...(grace === undefined ? {} : { grace }),
       tags: this.#allTags(),
       accessControl,
-      ...(options.durability === undefined ? {} : { durability: options.durability }),
+      ...(writeOptions.durability === undefined ? {} : { durability: writeOptions.durability }),
       ...(options.replication === undefined ? {} : { replication: options.replication }),
       ...(encryption === undefined ? {} : { encryption }),
       ...(when === undefined ? {} : { when }),
@@ -327,7 +327,7 @@ export class LoadRun {
     const { token, settings } = this.#request
     try {
       return await this.#write(
-        notFoundMutation(token, this.#encodedTags(), settings.options, this.#services.defaults),
+        notFoundMutation(token, this.#encodedTags(), settings.writeOptions, this.#services.defaults),
       )
     } catch {
       return false

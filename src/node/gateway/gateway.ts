@@ -266,6 +266,7 @@ export class Gateway implements api.CacheService {
     call: api.CallContext,
   ): Promise<api.GetAndDeleteReply> {
     const client = await this.#clients(request.region)
+    this.#transfers?.requireShare('reply', call.signal)
     const value = await client.getAndDelete(request.key, writeOptions(request, call))
     // The entry is gone, so its value must neither wait past the deadline nor be refused.
     if (value !== undefined)

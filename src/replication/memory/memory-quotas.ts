@@ -89,14 +89,15 @@ export class MemoryQuotas {
     for (const { node } of replica.learners) this.#charge(node, unbudgeted, budgeted)
   }
 
-  /** The largest amount by which a quota is exceeded, or 0. */
-  get excessBytes(): number {
-    if (this.#accounts.size === 0) return 0
+  /** Returns whether a quota is exceeded by more than this share of its size. */
+  isExceeded(toleratedShare = 0): boolean {
+    if (this.#accounts.size === 0) return false
     if (this.#needsRecount) this.#recount()
-    let bytes = 0
-    for (const { unbudgetedBytesLeft, budgetedBytesLeft } of this.#accounts.values())
-      bytes = Math.max(bytes, -unbudgetedBytesLeft, -budgetedBytesLeft)
-    return bytes
+    for (const { memoryQuota, unbudgetedBytesLeft, budgetedBytesLeft } of this.#accounts.values()) {
+      if (-unbudgetedBytesLeft > toleratedShare * memoryQuota.unbudgetedBytes) return true
+      if (-budgetedBytesLeft > toleratedShare * memoryQuota.budgetedBytes) return true
+    }
+    return false
   }
 
   /** Returns the entry to evict next, or NO_ENTRY if no quota is exceeded or no eviction would help. */

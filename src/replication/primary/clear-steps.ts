@@ -105,13 +105,9 @@ export class ClearSteps {
     return false
   }
 
-  /**
-   * Takes the next step now, because the room of the hidden entries is needed.
-   * @returns whether hidden entries may have been removed, or will be as soon as the followers have caught up
-   */
-  hurry(): boolean {
-    if (this.#progressByReplica.size === 0) return false
-    return this.#run() || this.#progressByReplica.size > 0
+  /** Whether entries of any region are hidden. They are being removed as fast as the event loop and the followers allow. */
+  get isBusy(): boolean {
+    return this.#progressByReplica.size > 0
   }
 
   /**

@@ -36,8 +36,8 @@ export interface ExpiryAndEvictionParts extends NodeState {
 /** One write evicts at most this number of entries for its region's budget, and as many for the memory quotas. */
 export const EVICTIONS_PER_WRITE = 64
 const CLEARS_PER_TICK = 64
-/** While dead entries are being removed, writes may exceed a memory quota by this share of the memory limit. */
-const EXCESS_SHARE_MAX = 1 / 64
+/** While dead entries are being removed, a memory quota may be exceeded by this share of its size. */
+const EXCESS_SHARE_MAX = 1 / 32
 /** The number of dead entries that are removed before the need for room is checked again. */
 const DEAD_PER_STEP = 8
 
@@ -110,19 +110,14 @@ export class ExpiryAndEviction {
   evict(limit: number): number {
     let work = 0
     for (const regionId of this.#parts.regions.ids) work += this.#enforceBudget(regionId, limit - work)
-    const isFull = this.#parts.memory.level === 'full'
-    return Math.min(
-      limit,
-      work + this.#enforceMemoryQuotas(limit - work, isFull ? 0 : Number.POSITIVE_INFINITY),
-    )
+    return Math.min(limit, work + this.#enforceMemoryQuotas(limit - work))
   }
 
   /** Removes entries if a budget or memory quota is exceeded. Call it after each write that adds to the region. */
   makeRoom(replica: Replica, regionId: number): void {
-    const { memoryQuotas, memory } = this.#parts
-    memoryQuotas.count(replica)
+    this.#parts.memoryQuotas.count(replica)
     this.#enforceBudget(regionId, EVICTIONS_PER_WRITE)
-    this.#enforceMemoryQuotas(EVICTIONS_PER_WRITE, memory.limitBytes * EXCESS_SHARE_MAX)
+    this.#enforceMemoryQuotas(EVICTIONS_PER_WRITE)
   }
 
   #enforceBudget(regionId: number, limit: number): number {
@@ -147,22 +142,19 @@ export class ExpiryAndEviction {
     return engine.overBudget(regionId)
   }
 
-  /** @param excessBytesMax up to this excess over a quota, live entries stay as long as dead entries remain */
-  #enforceMemoryQuotas(limit: number, excessBytesMax: number): number {
-    const { room, memoryQuotas, clearSteps } = this.#parts
+  #enforceMemoryQuotas(limit: number): number {
+    const { room, memory, memoryQuotas, clearSteps } = this.#parts
     room.divideIfChanged()
+    if (!memoryQuotas.isExceeded()) return 0
     let deadWork = 0
-    while (deadWork < limit && memoryQuotas.excessBytes > 0) {
-      // A step of a clear visits hundreds of entries, so it uses up the limit.
-      const work = this.#removeDead(undefined) || (clearSteps.hurry() ? limit : 0)
-      if (work === 0) break
-      deadWork += work
-    }
-    const toleratedBytes = deadWork < limit ? 0 : excessBytesMax
+    for (let work = 1; work > 0 && deadWork < limit && memoryQuotas.isExceeded(); deadWork += work)
+      work = this.#removeDead(undefined)
+    const awaitsDead = (deadWork >= limit || clearSteps.isBusy) && memory.level !== 'full'
+    const toleratedShare = awaitsDead ? EXCESS_SHARE_MAX : 0
     let count = 0
     while (
       count < limit &&
-      memoryQuotas.excessBytes > toleratedBytes &&
+      memoryQuotas.isExceeded(toleratedShare) &&
       this.#evictEntry(memoryQuotas.victim())
     )
       count++

@@ -239,9 +239,21 @@ export class TagSweeps {
 
   /** Removes an invalidated entry, or lets it expire with its grace period. Returns false if it was not invalidated. */
   #removeOrExpire(replica: Replica, entry: EntryIndex): boolean {
-    const { engine, log, shipping } = this.#parts
-    const endMs = engine.tags.invalidatedEndMs(replica.partition, entry)
+    const endMs = this.#parts.engine.tags.invalidatedEndMs(replica.partition, entry)
     if (endMs === undefined) return false
+    try {
+      this.#logEnd(replica, entry, endMs)
+    } catch (error) {
+      // A new expiry may need memory. Without it, the entry loses its grace period, because it must not be fresh again.
+      if (!(error instanceof CacheError) || error.code !== 'OVERLOADED') throw error
+      this.#logEnd(replica, entry, 0)
+    }
+    this.#parts.memoryQuotas.count(replica)
+    return true
+  }
+
+  #logEnd(replica: Replica, entry: EntryIndex, endMs: number): void {
+    const { engine, log, shipping } = this.#parts
     const nowMs = log.timeMs(replica)
     const w = log.effect
     w.clear()
@@ -254,7 +266,5 @@ export class TagSweeps {
       w.float64(expiresAtMs === 0 ? endMs : Math.min(endMs, expiresAtMs))
     }
     shipping.append(replica, undefined, nowMs, undefined)
-    this.#parts.memoryQuotas.count(replica)
-    return true
   }
 }

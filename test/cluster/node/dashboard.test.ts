@@ -19,7 +19,7 @@ import type { TestNode } from '../../../src/testing/test-cluster.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { HISTORY_STEPS, type NodeRow, STEP_MS } from '../../../src/wire/dashboard.ts'
 import { callText } from '../../../src/wire/operation-names.ts'
-import { apiOf } from '../../support/clients/admin-on-cluster.ts'
+import { apiOf } from '../../harness/admin-on-cluster.ts'
 import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
 
 describe('the load history of a node', () => {

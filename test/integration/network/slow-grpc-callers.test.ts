@@ -104,17 +104,25 @@ async function misbehave(session: ClientHttp2Session, { step, fault, method, key
     Batch: { operations: [{ get }, { get: { ...get, key: 'medium' } }] },
   }
   const frame = requestFrame(method, requests[method])
-  const stream = session.request({
-    ':method': 'POST',
-    ':path': `/ringcache.v1.Cache/${method}`,
-    'content-type': 'application/grpc',
-    te: 'trailers',
-    ...(fault === 'runs out of time' && { 'grpc-timeout': `${SHORT_DEADLINE_MS}m` }),
-  })
-  stream.on('error', () => {}).pause()
+  const open = (name: string): ClientHttp2Stream =>
+    session
+      .request({
+        ':method': 'POST',
+        ':path': `/ringcache.v1.Cache/${name}`,
+        'content-type': 'application/grpc',
+        te: 'trailers',
+        ...(fault === 'runs out of time' && { 'grpc-timeout': `${SHORT_DEADLINE_MS}m` }),
+      })
+      .on('error', () => {})
+      .pause()
+  const stream = open(method)
   const sentBytes = step === 'in its request' ? frame.length >>> 1 : frame.length
   stream.write(frame.subarray(0, sentBytes))
-  if (step === 'in its reply') stream.end()
+  if (step === 'in its reply') {
+    stream.end()
+    // This small call shares the connection, so its reply may be stuck too.
+    open('GetAndDelete').end(requestFrame('GetAndDelete', { key: 'absent' }))
+  }
   await sleep(2 * SHORT_DEADLINE_MS)
   if (fault === 'cancels') stream.close(constants.NGHTTP2_CANCEL)
   if (fault === 'vanishes') session.destroy()

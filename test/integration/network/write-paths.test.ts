@@ -38,7 +38,7 @@ afterAll(async () => {
 
 const alone: Path = async (cache, key, [method, ...args]) => callMethod(cache, method, [key, ...args])
 
-/** A path that lacks a method makes the call alone, so that its key keeps up with the others. */
+/** A path that lacks a method or an option makes the call alone, so that its key keeps up with the others. */
 const PATHS: Record<string, Path> = {
   async batch(cache, key, [method, ...args]) {
     const [result] = await Object(callMethod(cache.batch(), method, [key, ...args])).execute()
@@ -56,7 +56,8 @@ const PATHS: Record<string, Path> = {
       stub.call(name, { region, key, ...request }).catch((error) => {
         throw Object.assign(error, { code: error.metadata.get('ringcache-code')[0] })
       })
-    const ttlMs = second?.ttl === 'never' ? 0 : second?.ttl
+    const ttlMs = second?.ttl
+    if (ttlMs === 'never') return alone(cache, key, call, region)
     if (method === 'set') return send('Set', { value: { data: first }, ttlMs, tags: second.tags })
     if (method === 'delete') return (await send('Delete')).deleted
     if (method === 'expire') return (await send('Expire', { ttlMs: first })).found

@@ -9,7 +9,7 @@ import { WaitMonitor } from '../../../src/admin/patience.ts'
 import type { SimulatedDisk } from '../../../src/testing/simulated-disk.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { NodeIndex } from '../../../src/topology/topology.ts'
-import { adminOf } from '../../support/clients/admin-on-cluster.ts'
+import { adminOf } from '../../harness/admin-on-cluster.ts'
 import { ScriptedCluster } from '../harness/scripted-cluster.ts'
 
 const MINUTE_MS = 60_000

@@ -8,7 +8,7 @@ import type { NodeCore } from '../../../src/node/node-core.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
 import { placingOf } from '../../../src/topology/placement/groups.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { adminOf } from '../../support/clients/admin-on-cluster.ts'
+import { adminOf } from '../../harness/admin-on-cluster.ts'
 import { openOwnCluster, shareCluster } from '../../support/clients/client-on-cluster.ts'
 import { sized } from '../../support/runner/test-size.ts'
 

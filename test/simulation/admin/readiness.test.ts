@@ -5,7 +5,7 @@ import type { NodeCore } from '../../../src/node/node-core.ts'
 import { Readiness } from '../../../src/node/readiness.ts'
 import type { TestClusterOptions } from '../../../src/testing/test-cluster.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
-import { adminOf } from '../../support/clients/admin-on-cluster.ts'
+import { adminOf } from '../../harness/admin-on-cluster.ts'
 import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
 
 const KEYS = keysOf(100)

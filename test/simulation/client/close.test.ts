@@ -170,7 +170,9 @@ it.for(cases)(
     await cluster.run(cache.close(), 300_000)
     cluster.network.healAll()
     await cluster.time.advance(PAUSE_MS_MAX)
-    expect([...timers.values()].map(({ stack }) => stack)).toEqual([])
+    // The simulated network repeats lost packets by timers of the host, as its kernel would.
+    const stacks = [...timers.values()].map(({ stack = '' }) => stack)
+    expect(stacks.filter((stack) => !/^.*\n.*\n.*simulated-network/.test(stack))).toEqual([])
     expect(signals.filter((signal) => signal?.aborted !== true)).toEqual([])
     await cluster.waitFor(() => cluster.nodes.every(({ core }) => core?.status().sessions === 0), 30_000)
   },

@@ -14,7 +14,7 @@ import { progressOf, stepsLeft } from '../../../src/control/rebalance/progress.t
 import { toCacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 import type { TestNode } from '../../../src/testing/test-cluster.ts'
-import { adminOf } from '../../support/clients/admin-on-cluster.ts'
+import { adminOf } from '../../harness/admin-on-cluster.ts'
 import { isFull } from '../../support/runner/test-size.ts'
 import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
 

@@ -3,7 +3,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import type { Admin } from '../../../src/admin/admin.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
-import { adminOf } from '../../support/clients/admin-on-cluster.ts'
+import { adminOf } from '../../harness/admin-on-cluster.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
 interface Bench {

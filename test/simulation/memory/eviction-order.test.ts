@@ -1,6 +1,7 @@
 /** Tests which entries a full region evicts after a takeover, and while it holds dead entries. */
 
 import { describe, expect, it } from 'vitest'
+import { CacheError } from '../../../src/kernel/errors.ts'
 import { every } from '../../../src/kernel/scheduler.ts'
 import type { TestRegion } from '../../../src/testing/test-regions.ts'
 import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
@@ -103,6 +104,18 @@ describe('a full region', () => {
     await cluster.time.advance(200)
     expect(await countPresent(cluster, VALID)).toBe(0)
     expect(await cluster.run(cluster.cache.get('old:0', { allowStale: true }))).toBe(1)
+  })
+
+  it('removes an invalidated entry if there is no memory to record the end of its grace period', async () => {
+    const cluster = await startBusy()
+    await cluster.fill(OLD, 1, { tags: ['old'], ttl: '1h', grace: '1h' })
+    await cluster.run(cluster.cache.invalidateTags('old', { mode: 'stale' }))
+    cluster.plane(cluster.node(0)).engine.setExpiry = () => {
+      throw new CacheError('OVERLOADED', 'no memory')
+    }
+    await cluster.fill(keysOf(400, 'new'), 1)
+    await cluster.time.advance(10_000)
+    expect([await countPresent(cluster, OLD), await countPresent(cluster, VALID)]).toEqual([0, 100])
   })
 
   it('evicts an oversized entry at once, although dead entries remain', async () => {

@@ -1,8 +1,8 @@
 /** Tests that moving partitions and removing many entries cost a full cache few misses beyond the unavoidable ones. */
 
 import { expect, it } from 'vitest'
+import { addedMissShare, type Draw, drawOf, EVENTS } from '../../harness/needless-misses.ts'
 import { isFull } from '../../support/runner/test-size.ts'
-import { addedMissShare, type Draw, drawOf, EVENTS } from '../harness/needless-misses.ts'
 
 const FIRST_SEED = Number(process.env['MISSES_SEED'] ?? 1)
 const EVENT_NAMES = Object.keys(EVENTS)
@@ -16,7 +16,7 @@ const REMOVAL_SHARE_MAX = 0.03
 
 const draws: Draw[] = [
   { ...drawOf(1, 'a rolling restart'), policy: 'lru', limit: 'entries', skew: 0.9 },
-  { ...drawOf(2, 'an invalidation by tag'), policy: 'lru', limit: 'memory', skew: 0.7 },
+  { ...drawOf(2, 'an invalidation by tag'), policy: 'lru', limit: 'bytes', skew: 0.7 },
 ]
 if (isFull) {
   draws.push({ ...drawOf(3, 'a warm start'), policy: 'lru', limit: 'bytes', skew: 0.9 })

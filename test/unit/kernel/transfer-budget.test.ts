@@ -139,6 +139,12 @@ it('the waiting calls of a stalled connection are refused when they may hold up 
   expect(await node.time.until(unread[19]?.granted as Promise<unknown>, 2000)).toBe('OVERLOADED')
 })
 
+it('a call that holds no memory does not keep a large reply from being the oldest', async () => {
+  const node = nodeWith(110)
+  await replyTo(node, {}, 0).granted
+  expect(await node.time.until(replyTo(node, {}, 10 * MIB, false).granted, 1000)).toBeUndefined()
+})
+
 it('GetAndDelete waits for memory before it deletes, and never afterwards', async () => {
   const { time, budget } = nodeWith(110)
   const holders = [new AbortController(), new AbortController()]

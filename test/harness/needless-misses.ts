@@ -3,11 +3,12 @@
  * same requests then run twice: once with the event, and once with a reference that evicts no more than it must.
  */
 
-import type { Cache } from '../../../src/client/cache.ts'
-import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
-import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
-import { adminOf } from '../../support/clients/admin-on-cluster.ts'
+import type { Cache } from '../../src/client/cache.ts'
+import { integerBetween, SeededRandom, uniform } from '../../src/kernel/random.ts'
+import { every } from '../../src/kernel/scheduler.ts'
+import { sleep } from '../../src/kernel/sleep.ts'
+import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
+import { adminOf } from './admin-on-cluster.ts'
 
 type Action = (cluster: TestCluster, cache: Cache) => Promise<unknown>
 
@@ -43,6 +44,7 @@ const MEASURED_STEPS = 90
 const KEYS_PER_STEP = 100
 const STEP_MS = 250
 const CATALOG = Array.from({ length: CAPACITY / 3 }, (_, at) => `old:${at}`)
+const ABSENT_KEYS = Array.from({ length: 12 }, (_, at) => `absent:${at}`)
 const CATALOG_TTL_MS = 2000
 
 async function restart(cluster: TestCluster, node: TestNode, afterMs: number): Promise<void> {
@@ -56,14 +58,17 @@ async function restart(cluster: TestCluster, node: TestNode, afterMs: number): P
  * An event that removes the catalog and writes a new one. Its reference deletes the entries by their keys.
  * @param remove gets the region of the catalog
  */
-function replacingCatalog(remove: Action, region = 'default', pauseMs = 0): Event {
+function replacingCatalog(remove: Action, region = 'default', pauseMs = 100): Event {
   const replace =
     (action: Action): Action =>
     async (cluster, cache) => {
       const catalog = cache.region(region)
+      // A node removes invalidated entries slowly only while its clients are busy.
+      const reads = every(cluster.time, 5, () => void cache.mget(ABSENT_KEYS).catch(() => {}))
       await cluster.time.advance(pauseMs)
       await cluster.run(action(cluster, catalog))
       await cluster.run(catalog.mset(CATALOG.map((key) => [`new:${key}`, VALUE] as const)))
+      reads.cancel()
     }
   return {
     catalogRegion: region,
@@ -157,7 +162,8 @@ async function replay(draw: Draw, event: Event, action: Action | undefined) {
       },
     ],
     node: {
-      partitionCount: 12,
+      // A partition removes a few invalidated entries at once, so the catalog gets fewer partitions.
+      partitionCount: event.catalogRegion ? 6 : 12,
       // A clear of these few entries then takes several steps, as that of a large region does.
       clearedPerTurn: 16,
       ...(event.pausesRequests && { snapshots }),

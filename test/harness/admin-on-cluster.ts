@@ -2,16 +2,16 @@
  * Connects the admin client to a test cluster. It supports the calls for the cluster, its nodes, regions and groups.
  */
 
-import { Admin } from '../../../src/admin/admin.ts'
-import { EveryNode } from '../../../src/admin/every-node.ts'
-import { CacheError } from '../../../src/kernel/errors.ts'
-import { AdminRouter } from '../../../src/node/admin/admin-router.ts'
-import { type AdminPorts, AdminService } from '../../../src/node/admin/admin-service.ts'
-import { failoverAdmin } from '../../../src/node/admin/failover-admin.ts'
-import { groupsAdmin } from '../../../src/node/admin/groups-admin.ts'
-import type { NodeCore } from '../../../src/node/node-core.ts'
-import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
-import type { AdminApi } from '../../../src/wire/admin.ts'
+import { Admin } from '../../src/admin/admin.ts'
+import { EveryNode } from '../../src/admin/every-node.ts'
+import { CacheError } from '../../src/kernel/errors.ts'
+import { AdminRouter } from '../../src/node/admin/admin-router.ts'
+import { type AdminPorts, AdminService } from '../../src/node/admin/admin-service.ts'
+import { failoverAdmin } from '../../src/node/admin/failover-admin.ts'
+import { groupsAdmin } from '../../src/node/admin/groups-admin.ts'
+import type { NodeCore } from '../../src/node/node-core.ts'
+import type { TestCluster, TestNode } from '../../src/testing/test-cluster.ts'
+import type { AdminApi } from '../../src/wire/admin.ts'
 
 /**
  * @param asksOthers whether cluster checks also request reports from the other nodes. If so, the test must advance
