@@ -53,6 +53,7 @@ export class EveryNode {
   /** The routes on which the last call got no answer. They are tried last. */
   readonly #silent = new Set<string>()
   readonly #routes = new NodeRoutes({
+    // The cast is safe, because a node answers each method with that method's reply.
     status: async (route, timeoutMs) => (await this.#call(route, 'status', {}, timeoutMs)) as Reply<'status'>,
     mappedAddresses: () =>
       this.#addresses.filter((given) => this.#members.every(({ address }) => address !== given)),
@@ -154,6 +155,7 @@ export class EveryNode {
         const request = requestFor(node)
         if (request === undefined) return
         try {
+          // The cast is safe, because a node answers each method with that method's reply.
           answers.push((await this.#callNode(node, method, request, timeoutMs)) as Reply<Method>)
         } catch (error) {
           const failure = toCacheError(error)

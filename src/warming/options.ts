@@ -1,6 +1,8 @@
 /** Defines the options and the progress report of a warming run, and validates the options. */
 
+import { checkTag, listOfTags } from '../client/calls/mutation.ts'
 import type { LoaderOfMany } from '../client/loading/load-options.ts'
+import { checkRoles } from '../client/operations/set.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions } from '../client/options/client-options.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { checkType, integerIn, numberIn, refuseUnknown, warnOfFlag } from '../kernel/option-checks.ts'
@@ -143,6 +145,11 @@ export function planOf<T>(options: WarmOptions<T>, method: string, others: reado
   if (signal !== undefined && typeof signal?.addEventListener !== 'function')
     throw invalidArgument('signal must be an AbortSignal')
   const batchSize = integerIn(options.batchSize ?? 1000, 'batchSize', 1, 1024)
+  if (options.load !== undefined) {
+    // `getOrSetMany` would load the values despite these mistakes, and store nothing.
+    if (typeof tags !== 'function') listOfTags(tags ?? []).forEach(checkTag)
+    if (accessControl !== undefined) checkRoles(accessControl)
+  }
   return {
     options,
     kind: kindOf(options),

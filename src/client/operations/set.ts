@@ -209,7 +209,7 @@ export function checkSize(valueCodec: ValueCodec, valueBytesMax: number): number
 }
 
 /** Returns the names of the roles. @throws CacheError INVALID_ARGUMENT */
-function checkRoles(accessControl: AccessControl): readonly string[] {
+export function checkRoles(accessControl: AccessControl): readonly string[] {
   const roles: unknown = (accessControl as Partial<AccessControl> | null)?.roles
   const isValid =
     Array.isArray(roles) &&

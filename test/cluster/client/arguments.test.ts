@@ -91,7 +91,7 @@ describe('argument validation', () => {
     const calls: [string, ...unknown[]][] = [
       ['mset', Promise.resolve({ a: 1 })],
       ['get', Reflect.get(Promise.resolve({ id: 'a' }), 'id')],
-      ['getOrSet', 'a', () => 1, { tags: Promise.resolve(['tag']) }],
+      ['set', 'a', 1, { tags: Promise.resolve(['tag']) }],
       ['region', 'sessions', Promise.resolve({ version: 'v2' })],
     ]
     for (const [method, ...args] of calls) {
