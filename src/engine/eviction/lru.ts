@@ -15,14 +15,11 @@ import type { IsRecent, IsUsefulVictim } from './policy.ts'
  * evicted instead. Otherwise the follower might gain no memory until all other partitions were empty.
  */
 export class LruPolicy extends FifoPolicy {
-  /**
-   * The last entry of `list` that is evicted before the inherited survivors. NIL means that the survivors are evicted
-   * before all entries of `list`.
-   */
-  #beforeSurvivors: EntryIndex = NIL
+  /** The last entry of `list` that has not been used since the takeover, or NIL if there is none. */
+  #lastBeforeTakeover: EntryIndex = NIL
 
   tookOver(): void {
-    if (this.inheritedEntries.oldestSurvivor === NIL) this.#beforeSurvivors = this.list.last
+    if (this.inheritedEntries.oldest === NIL) this.#lastBeforeTakeover = this.list.last
   }
 
   override inherited(entries: readonly EntryIndex[], isRecent: IsRecent): void {
@@ -30,23 +27,24 @@ export class LruPolicy extends FifoPolicy {
   }
 
   override touched(e: EntryIndex): void {
-    if (this.list.last === e && this.#beforeSurvivors !== e) return
+    if (this.list.last === e && this.#lastBeforeTakeover !== e) return
     this.removed(e)
     this.list.append(e)
   }
 
   override removed(e: EntryIndex): void {
-    if (this.#beforeSurvivors === e) this.#beforeSurvivors = this.table.previous(e)
+    if (this.#lastBeforeTakeover === e) this.#lastBeforeTakeover = this.table.previous(e)
     super.removed(e)
   }
 
   override victim(helps?: IsUsefulVictim): EntryIndex {
     const inherited = this.inheritedEntries
     const { first } = this.list
+    // An entry that was used after the takeover may have an old write time, so it must not be compared by that time.
     // NIL is 0, so `||` selects the first candidate that exists.
     const next =
-      this.#beforeSurvivors === NIL && inherited.oldestSurvivor !== NIL
-        ? inherited.oldestRecent || inherited.oldestSurvivor
+      this.#lastBeforeTakeover === NIL
+        ? inherited.oldestRecent || inherited.oldestSurvivor || first
         : inherited.older(inherited.oldestRecent, first)
     if (helps === undefined || next === NIL || helps(next)) return next
     return inherited.older(inherited.oldestOf(helps), next)

@@ -40,6 +40,36 @@ describe('a new primary', () => {
     },
   )
 
+  it('keeps the old entries that it has read, while it has recent ones that it has not', async () => {
+    const cluster = await start({ maxEntries: 200 })
+    await fillWithPopular(cluster)
+    cluster.killNode(cluster.replicas()[0])
+    await cluster.run(cluster.cache.mget(POPULAR))
+    await cluster.fill(keysOf(100, 'later'), 1)
+    expect(await countPresent(cluster, POPULAR)).toBe(20)
+  })
+
+  it('keeps busy counters through a rolling restart of a cluster whose memory is full', async () => {
+    const node = { partitionCount: 24, memoryLimitBytes: 14 * 2 ** 20, backlogBytes: 2 ** 20 }
+    const cluster = await ScriptedCluster.start({ node })
+    const counts: Promise<number[]>[] = []
+    const countAll = (): void =>
+      void counts.push(Promise.all(POPULAR.map((key) => cluster.cache.increment(key))))
+    const counting = every(cluster.time, 200, countAll)
+    for (let round = 0; round < 30; round++) {
+      await cluster.time.advance(200)
+      await cluster.fill(keysOf(20, `page-${round}`), new Uint8Array(20_000))
+    }
+    for (const one of cluster.nodes) {
+      await cluster.run(cluster.stopNode(one))
+      cluster.startNode(one)
+      await cluster.time.advance(5000)
+      await cluster.fill(keysOf(20, one.nodeId), new Uint8Array(20_000))
+    }
+    counting.cancel()
+    expect((await cluster.run(Promise.all(counts))).at(-1)).toEqual(POPULAR.map(() => counts.length))
+  })
+
   it('recognizes those entries even if it has only received a copy of the partition', async () => {
     const cluster = await start({ maxEntries: 200 })
     await fillWithPopular(cluster)

@@ -39,7 +39,7 @@ export interface NaiveRegion {
   readonly inherited: Set<string>
   /** The ids in `inherited` whose entries are older than an evicted entry, or whose partitions have seen no eviction. */
   readonly survivors: Set<string>
-  /** The ids of the entries whose last use was before this node took over the entries in `survivors`. */
+  /** The ids of the entries whose last use was before this node took over the entries in `inherited`. */
   earlier: Set<string>
 }
 
@@ -120,7 +120,7 @@ export class NaiveCache {
       entries.sort((a, b) => a.createdAtMs - b.createdAtMs || a.number - b.number)[0]
     const own = used === undefined ? [] : [used]
     if (!touchMoves) return oldest(...firstSurvivors.values(), ...own)
-    if (earlier.size > 0 || survivors.size === 0) return oldest(...firstRecent.values(), ...own)
+    if (earlier.size > 0 || inherited.size === 0) return oldest(...firstRecent.values(), ...own)
     return oldest(...firstRecent.values()) ?? oldest(...firstSurvivors.values())
   }
 
@@ -134,8 +134,7 @@ export class NaiveCache {
     const newestEvictedMs =
       this.newestEvictedMs.get(entry.partition)?.get(entry.regionId) ?? Number.POSITIVE_INFINITY
     const isSurvivor = !region.touchMoves || entry.createdAtMs < newestEvictedMs
-    if (isSurvivor && region.survivors.size === 0)
-      region.earlier = new Set([...region.order.keys()].filter((id) => !region.inherited.has(id)))
+    if (region.inherited.size === 0) region.earlier = new Set(region.order.keys())
     if (isSurvivor) region.survivors.add(entry.id)
     region.inherited.add(entry.id)
     this.#link(entry)
