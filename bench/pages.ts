@@ -23,6 +23,7 @@ import { missingRingcache, startRingcache } from './peers/servers/ringcache.ts'
 interface Options {
   readonly values: readonly ValueName[]
   readonly build: string | undefined
+  readonly portable: boolean
   readonly seconds: number
   readonly warmupSeconds: number
   readonly portBase: number
@@ -59,12 +60,13 @@ const USAGE = `npm run bench -- pages [options]
 
   --value NAME   ${NAMES.join(', ')}; may be repeated (all)
   --build DIR    also measure another checkout, built
+  --portable     also measure a client without native code, as in ringcache-client
   --seconds N    of each call, value and subject (3)
   --warmup N     seconds of small values for each subject (10). Each row then warms up for 500 calls times N
   --quick        --seconds 0.5 --warmup 1, to see that everything works
   --profile DIR  write CPU profiles of this build: the client in each row, the nodes in the whole run
   --json FILE    also write the figures to a file
-  --port-base N  first of the 30 loopback ports used (8660)
+  --port-base N  first of the 40 loopback ports used (8660)
 `
 
 /** Runs the benchmark and returns the exit code. */
@@ -76,6 +78,7 @@ async function compare(options: Options): Promise<number> {
   const problem = missingRingcache() ?? missingRingcache(options.build)
   if (problem !== undefined) throw new Error(problem)
   const builds: [name: string, build: string | undefined][] = [['ringcache', THIS_BUILD]]
+  if (options.portable) builds.push(['--portable', THIS_BUILD])
   if (options.build !== undefined) builds.push(['--build', options.build])
   builds.push(['ioredis', undefined])
   const { values, seconds, warmupSeconds } = options
@@ -97,7 +100,7 @@ async function compare(options: Options): Promise<number> {
         : startRingcache(port, at === 0 ? settings : {}, build))
       const client = new RemoteProcess<Methods>(new DirectNetwork(0), name, CLIENT)
       stops.push(() => client[Symbol.asyncDispose](), servers.stop)
-      await client.call('connect', { build, addresses: servers.addresses })
+      await client.call('connect', { build, addresses: servers.addresses, portable: name === '--portable' })
       subjects.push({ name, pids: servers.pids, client })
     }
     for (const call of ['set', 'get'] as const) await inTurns(subjects, '2k', call, warmupSeconds / 2)
@@ -191,6 +194,7 @@ function optionsOf(given: CommandLine): Options {
   return {
     values: NAMES.filter((name) => chosen.includes(name)),
     build: given.path('build'),
+    portable: given.has('portable'),
     seconds: given.number('seconds', given.has('quick') ? 0.5 : 3, 0.01, 600),
     warmupSeconds: given.number('warmup', given.has('quick') ? 1 : 10, 0, 600),
     portBase: given.whole('port-base', 8660, 1024, 65_000),

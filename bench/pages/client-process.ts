@@ -20,8 +20,11 @@ export interface Turn {
 }
 
 export interface Methods {
-  /** Connects the ringcache client of `build`, or ioredis if `build` is undefined. */
-  connect: { params: { build: string | undefined; addresses: readonly string[] }; result: undefined }
+  /** Connects the ringcache client of `build`, or ioredis if `build` is undefined. `portable` refuses native code. */
+  connect: {
+    params: { build: string | undefined; addresses: readonly string[]; portable: boolean }
+    result: undefined
+  }
   turn: { params: { value: ValueName; call: Call; ms: number }; result: Turn }
   /** Ends the running CPU profile, and starts a new profile if a file is given. */
   profile: { params: string | undefined; result: undefined }
@@ -40,7 +43,12 @@ let client: Client
 let endProfile: (() => Promise<void>) | undefined
 
 serveMethods<Methods>({
-  connect: async ({ build, addresses }) => {
+  connect: async ({ build, addresses, portable }) => {
+    if (portable) {
+      process.dlopen = () => {
+        throw new Error('this client runs without native code')
+      }
+    }
     client =
       build === undefined ? redisClient(addresses[0] as string) : await ringcacheClient(addresses, build)
   },

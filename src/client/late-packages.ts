@@ -4,11 +4,12 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
+import * as portableLz4 from './codecs/lz4-block.ts'
 import { loadLruCache, loadLz4, loadMsgpackr } from './package-loaders.ts'
 
 const DATE_AT_IMPORT = Date
 
-export const lz4: typeof loadLz4 = lazyLoader('lz4-napi', loadLz4)
+export const lz4: () => typeof portableLz4 = lazyLoader('lz4-napi', loadFastestLz4)
 export const msgpackr: typeof loadMsgpackr = lazyLoader('msgpackr', () => withOriginalDate(loadMsgpackr))
 export const lruCache: typeof loadLruCache = lazyLoader('lru-cache', loadLruCache)
 
@@ -20,9 +21,18 @@ function lazyLoader<T>(name: string, load: () => T): () => T {
       return loadedPackage
     } catch (cause) {
       // The code must not be SERIALIZATION, because callers would take that for a damaged value and replace it.
-      const message = `the package ${name} could not be loaded: install ringcache and its optional dependencies on this platform`
+      const message = `the package ${name} could not be loaded: install ringcache with its dependencies`
       throw new CacheError('CONFIGURATION', message, { cause })
     }
+  }
+}
+
+function loadFastestLz4(): typeof portableLz4 {
+  try {
+    return loadLz4()
+  } catch {
+    // The package or its binary for this platform is not installed, or the runtime may not load native code.
+    return portableLz4
   }
 }
 

@@ -95,15 +95,16 @@ it('a client works without its npm dependencies, and names the missing package i
     await cache.set('user', { name: 'Ada', since: new Date(0) })
     await cache.getOrSet('page', () => '')
     await cache.getOrSet('set', () => [])
-    const calls = [cache.get('page'), cache.get('set'), cache.set('set', new Set())]
+    const calls = [cache.get('set'), cache.set('set', new Set())]
     const failures = (await Promise.allSettled(calls)).map(({ reason }) => reason.code + ' ' + reason.message)
-    console.log(JSON.stringify([await cache.get('user'), ...failures]))
+    console.log(JSON.stringify([await cache.get('user'), (await cache.get('page')).length, ...failures]))
     await cache.close()`
   await modulesLoadedBy(config, async () => {
     expect(await resultOf(complete, THIS_BUILD)).toEqual([20_000, [1]])
     expect(await resultOf(withoutPackages, config.folder)).toEqual([
       { name: 'Ada', since: '1970-01-01T00:00:00.000Z' },
-      ...['lz4-napi', 'msgpackr', 'msgpackr'].map((name) =>
+      20_000,
+      ...['msgpackr', 'msgpackr'].map((name) =>
         expect.stringMatching(`^CONFIGURATION .*the package ${name} could not be loaded`),
       ),
     ])
