@@ -20,6 +20,8 @@ const LAYERS = {
   server: ['kernel', 'wire', 'engine', 'topology', 'security', 'replication', 'control'],
   observability: ['kernel', 'wire', 'topology'],
   client: ['kernel', 'wire', 'topology', 'security', 'observability'],
+  // The modules that replace two modules of the client in the package ringcache-client.
+  'client-package': ['kernel'],
   // The unary gateway of a node is a client inside its process.
   node: [
     'kernel',
@@ -76,11 +78,12 @@ const REPLICATION = ['state', 'large-values', 'log', 'followers', 'primary', 'ca
 const NODE_PROCESS = '^src/node/(cache-node\\.ts$|process/|[^/]+/process-module\\.ts$)'
 
 /** Where ports meet their adapters. They may import any layer below cli. */
-const COMPOSITION_ROOTS = `${NODE_PROCESS}|^src/((client|admin)/connect\\.ts|cli/)`
+const COMPOSITION_ROOTS = `${NODE_PROCESS}|^src/(client/(connect|connect-embedded|system-ports)\\.ts|admin/connect\\.ts|cli/)`
 
 /** Packages that a layer uses itself, because they compute and touch nothing outside the process. */
 const PACKAGES = {
   client: ['msgpackr', 'lz4-napi', 'lru-cache'],
+  'client-package': ['msgpackr', 'lz4-napi', 'lru-cache'],
   snapshot: ['lz4-napi'],
   jobs: ['croner'],
   config: ['yaml'],

@@ -115,6 +115,8 @@ function copyDeclarations() {
   for (const name of names) {
     const text = fs
       .readFileSync(path.join(dist, `${name}.d.ts`), 'utf8')
+      // A private member would make the classes of ringcache and ringcache-client incompatible types.
+      .replace(/^ *#private;\n/gm, '')
       .replace(/(?<=(?:from |import[( ])['"])(\.[^'"]+)\.ts(?=['"])/g, (_, relative) => {
         const imported = path.posix.join(path.posix.dirname(name), relative)
         names.add(imported)

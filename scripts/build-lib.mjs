@@ -13,6 +13,7 @@ import path from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from 'esbuild'
 import { groupModules } from './build-chunks.mjs'
+import { inAscii, writeLicences } from './build-output.mjs'
 
 const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..')
 const dist = path.join(root, 'dist')
@@ -92,36 +93,6 @@ const grouped = {
   },
 }
 
-/**
- * Replaces the non-ASCII characters that esbuild leaves in comments and regular expressions despite `charset: 'ascii'`.
- */
-function inAscii(code) {
-  const signs = { '−': '-', '∞': 'Infinity', '×': '*', '±': '+/-', '→': '->' }
-  return code
-    .replace(/^ *(\/\*\*|\*|\/\/) .*/gm, (comment) => comment.replace(/[−∞×±→]/g, (sign) => signs[sign]))
-    .replace(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`)
-}
-
-/** Collects the licences of the packages that `files` belong to. Packages with the same licence text share one copy. */
-function licencesOf(files) {
-  const folders = files.flatMap((file) => {
-    const [folder] = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? []
-    return folder === undefined ? [] : [path.resolve(folder)]
-  })
-  const packagesByText = new Map()
-  for (const folder of [...new Set(folders)].sort()) {
-    const { name, version, license } = JSON.parse(fs.readFileSync(path.join(folder, 'package.json'), 'utf8'))
-    const file = fs.readdirSync(folder).find((one) => /^licen[cs]e/i.test(one))
-    // Some packages of the AWS SDK have no licence file, so the licence text of the S3 client is used for them.
-    const isLikeS3 = name.startsWith('@aws-sdk/') && license === 'Apache-2.0'
-    if (file === undefined && !isLikeS3) throw new Error(`${name} has no licence file`)
-    const source = file === undefined ? path.join(folder, '../client-s3/LICENSE') : path.join(folder, file)
-    const text = fs.readFileSync(source, 'utf8').trim()
-    packagesByText.set(text, `${packagesByText.get(text) ?? ''}${name} ${version}\n`)
-  }
-  return [...packagesByText].map(([text, names]) => `${names}\n${text}\n`)
-}
-
 fs.rmSync(target, { recursive: true, force: true })
 const settings = {
   outdir: target,
@@ -192,7 +163,4 @@ const dashboard = await build({
   legalComments: 'none',
   logLevel: 'warning',
 })
-const licences = licencesOf(
-  Object.keys({ ...metafile.inputs, ...sdk.metafile.inputs, ...dashboard.metafile.inputs }),
-)
-fs.writeFileSync(path.join(target, 'LICENCES.txt'), licences.join(`\n${'-'.repeat(80)}\n\n`))
+writeLicences(target, [metafile, sdk.metafile, dashboard.metafile])

@@ -144,6 +144,7 @@ function sources() {
     'package-lock.json',
     'scripts/build-chunks.mjs',
     'scripts/build-lib.mjs',
+    'scripts/build-output.mjs',
     'scripts/build-commonjs.mjs',
   ]
   for (const name of fs.readdirSync(path.join(root, 'src'), { recursive: true })) {

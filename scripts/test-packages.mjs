@@ -8,9 +8,10 @@
  * A case is a folder with its own package.json, which has a `test` script and the exact versions of all dependencies
  * except ringcache. The field `sources` lists where ringcache is installed from, and the case runs once per source: the
  * packed `tarball` (default), the URL of a `git` repository, a `folder` with a fresh clone, or such a clone with the
- * commands of the `readme`. The test script finds the tarball in RINGCACHE_TARBALL and this checkout in
- * RINGCACHE_CHECKOUT. The output of npm and of the tests is printed only on failure, except that lines beginning with
- * `> ` are always printed.
+ * commands of the `readme`. The source `client` adds ringcache-client to the tarball. The test script finds the
+ * package to import in RINGCACHE_PACKAGE, the packed files in RINGCACHE_TARBALL and RINGCACHE_CLIENT_TARBALL, and this
+ * checkout in RINGCACHE_CHECKOUT. The output of npm and of the tests is printed only on failure, except that lines
+ * beginning with `> ` are always printed.
  */
 
 import { spawn } from 'node:child_process'
@@ -92,6 +93,12 @@ function sourcesIn(work) {
     await must('npm', ['pack', '--ignore-scripts', '--pack-destination', folder], root)
     return path.join(folder, fs.readdirSync(folder)[0])
   })
+  const client = once(async () => {
+    const folder = path.join(work, 'client')
+    fs.mkdirSync(folder)
+    await must('npm', ['--prefix', root, 'run', 'pack:client'], folder)
+    return path.join(folder, fs.readdirSync(folder)[0])
+  })
   // Creates a separate git repository with the current files of this checkout, including uncommitted changes.
   const repository = once(async () => {
     const folder = path.join(work, 'repository')
@@ -110,6 +117,7 @@ function sourcesIn(work) {
     })
   return {
     tarball,
+    client,
     git: async () => `git+file://${await repository()}`,
     folder: cloneIn('clone'),
     // This clone is named `ringcache` and lies beside the folders of the cases, where the README's commands expect it.
@@ -127,14 +135,23 @@ function installAsInReadme(clone, cwd) {
 /** Runs one case in `folder`. @returns {Promise<{ ok: boolean, output: string }>} */
 async function runCase({ name, source }, folder, sources) {
   fs.cpSync(path.join(CASES, name), folder, { recursive: true })
-  // Installing from the tarball needs no lifecycle scripts. The other sources need a script to build ringcache.
-  const flags = source === 'tarball' ? ['--ignore-scripts', ...INSTALL_FLAGS] : INSTALL_FLAGS
+  // Installing a packed file needs no lifecycle scripts. The other sources need a script to build ringcache.
+  const flags = ['tarball', 'client'].includes(source)
+    ? ['--ignore-scripts', ...INSTALL_FLAGS]
+    : INSTALL_FLAGS
   const from = await sources[source]()
+  const tarball = await sources.tarball()
   const installed = await (source === 'readme'
     ? installAsInReadme(from, folder)
-    : run('npm', ['install', ...flags, from], { cwd: folder }))
+    : run('npm', ['install', ...flags, from, ...(source === 'client' ? [tarball] : [])], { cwd: folder }))
   if (!installed.ok) return installed
-  const env = { ...environment, RINGCACHE_TARBALL: await sources.tarball(), RINGCACHE_CHECKOUT: root }
+  const env = {
+    ...environment,
+    RINGCACHE_PACKAGE: 'ringcache',
+    RINGCACHE_TARBALL: tarball,
+    RINGCACHE_CHECKOUT: root,
+    ...(source === 'client' && { RINGCACHE_PACKAGE: 'ringcache-client', RINGCACHE_CLIENT_TARBALL: from }),
+  }
   return run('npm', ['test', '--silent'], { cwd: folder, env })
 }
 

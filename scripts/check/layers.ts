@@ -5,7 +5,7 @@
  */
 
 import { execFileSync } from 'node:child_process'
-import { existsSync, readdirSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 
 export interface LayerReport {
@@ -17,8 +17,13 @@ export interface LayerReport {
   readonly modulesExpected: number
 }
 
+interface CruisedModule {
+  readonly source: string
+  readonly dependencies: readonly { readonly resolved: string; readonly dependencyTypes: readonly string[] }[]
+}
+
 interface CruiseResult {
-  readonly modules: readonly { readonly source: string }[]
+  readonly modules: readonly CruisedModule[]
   readonly summary: {
     readonly violations: readonly {
       readonly from: string
@@ -29,6 +34,9 @@ interface CruiseResult {
 }
 
 const TREES = ['src', 'test', 'bench', 'scripts', 'examples']
+/** The code that only nodes and their tools run, and the packages that only they need. */
+const NODE_SIDE =
+  /^src\/(admin|backup|cli|config|consensus|control|engine|membership|node|proxy|replication|server|snapshot|testing)\/|^src\/adapters\/(?!grpc|keys|postgres|system|tls)|^src\/adapters\/grpc\/server\/|node_modules\/(@grpc\/|grpc-|commander|koffi|level|pino|wasmoon|yaml)/
 const OUTPUT_BYTES_MAX = 256 * 1024 * 1024
 
 /** Checks the project in `root`, which contains .dependency-cruiser.cjs, tsconfig.json and node_modules. */
@@ -45,12 +53,49 @@ export function checkLayers(root: string): LayerReport {
   })
   const result = JSON.parse(output) as CruiseResult
   return {
-    violations: result.summary.violations.map(({ rule, from, to }) => `${rule.name}: ${from} → ${to}`),
+    violations: [
+      ...result.summary.violations.map(({ rule, from, to }) => `${rule.name}: ${from} → ${to}`),
+      ...clientPackageViolations(root, result.modules),
+    ],
     modulesCruised: result.modules.filter(({ source }) => source.startsWith('src/')).length,
     modulesExpected: readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' }).filter((path) =>
       path.endsWith('.ts'),
     ).length,
   }
+}
+
+/**
+ * Follows all imports from the entry points of ringcache-client, and returns those that lead to the code of a node. A
+ * rule of dependency-cruiser cannot do that, because the package replaces some modules.
+ */
+function clientPackageViolations(root: string, modules: readonly CruisedModule[]): string[] {
+  const read = <T>(file: string): T => JSON.parse(readFileSync(file, 'utf8'))
+  const { entries, replaced } = read<Record<'entries' | 'replaced', string[]>>(
+    join(root, 'scripts/client-package.json'),
+  )
+  const { exports } = read<{ exports: Record<string, { require: { default: string } }> }>(
+    join(root, 'package.json'),
+  )
+  const importsOf = new Map(modules.map(({ source, dependencies }) => [source, dependencies]))
+  const replacements = new Map(
+    replaced.map((name) => [`src/client/${name}.ts`, `src/client-package/${name}.ts`]),
+  )
+  const reached = new Set(
+    entries.map((name) =>
+      `${exports[name]?.require.default}`.replace(/^\.\/dist\/commonjs(.*)\.js$/, 'src$1.ts'),
+    ),
+  )
+  const violations = [...reached]
+    .filter((entry) => !importsOf.has(entry))
+    .map((entry) => `client-package: ${entry} is missing`)
+  for (const from of reached) {
+    for (const { resolved, dependencyTypes } of importsOf.get(from) ?? []) {
+      if (dependencyTypes.some((type) => type === 'type-only' || type === 'type-import')) continue
+      if (NODE_SIDE.test(resolved)) violations.push(`client-package: ${from} → ${resolved}`)
+      else reached.add(replacements.get(resolved) ?? resolved)
+    }
+  }
+  return violations
 }
 
 /** Returns a line for each violated import rule, and a further line if the check missed modules. */

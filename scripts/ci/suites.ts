@@ -164,7 +164,7 @@ export const SUITES: readonly Suite[] = [
     name: 'frameworks',
     minutes: 5,
     packages: words(
-      'next nitro nestjs keyv-suite keyv bentocache cache-manager cacheable express-rate-limit express-session fastify',
+      'next:tarball nitro nestjs keyv-suite keyv bentocache cache-manager cacheable express-rate-limit express-session fastify',
     ),
     covers: below('src/integrations', 'bentocache express- keyv next session- unstorage'),
   },
@@ -180,8 +180,16 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'runtimes',
     minutes: 1,
-    packages: ['runtimes'],
+    packages: ['runtimes:tarball'],
     covers: below('src/adapters', 'grpc/ system/ tls/'),
+  },
+  {
+    name: 'client-package',
+    minutes: 7,
+    packages: words('next:client client runtimes:client'),
+    covers: words(
+      'scripts/pack-client.mjs scripts/client-package.json src/client-package/ src/client/other-package.ts',
+    ),
   },
   {
     name: 'bench',

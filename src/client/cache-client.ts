@@ -85,6 +85,7 @@ import type {
   WithLockOptions,
 } from './options/methods.ts'
 import { checkRegionOptions, type RegionOptions } from './options/region-options.ts'
+import { shareInternalClass } from './other-package.ts'
 import { type InvalidationStrategy, invalidate, registerStrategy } from './searches/invalidation.ts'
 import { allKeys, type Scan, scan } from './searches/scan.ts'
 import { invalidateTags } from './searches/tag-invalidation.ts'
@@ -97,6 +98,10 @@ import type { KeyPattern, Watch } from './watching/watch.ts'
 import { watch } from './watching/watching-calls.ts'
 
 export class CacheClient<V = unknown> implements StoredCache<V> {
+  static {
+    shareInternalClass(CacheClient, 'CacheClient')
+  }
+
   readonly #core: ClientCore
   readonly #calls: RegionCalls
   /** Handles reads and writes if the region is backed by a store (a database). */

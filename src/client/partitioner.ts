@@ -14,6 +14,7 @@ import type { ClientCore } from './client-core.ts'
 import { listOfEntries } from './operations/many-entries.ts'
 import type { ReadOptions, SetOptions, WriteOptions } from './options/client-options.ts'
 import { keyMethods } from './options/key-methods.ts'
+import { refuseOtherVersion } from './other-package.ts'
 
 type SingleKeyMethod =
   | 'get'
@@ -91,6 +92,7 @@ export function partitioner<V>(
   cache: Cache<V>,
   options: PartitionerOptions & Partial<PlacingOptions>,
 ): Partitioner<V> | Promise<Partitioner<V>> {
+  refuseOtherVersion(cache, 'partitioner')
   if (!(cache instanceof CacheClient) || typeof options?.partitionKey !== 'function')
     throw invalidArgument(
       'partitioner needs what connect() resolves to, and { partitionKey: (key) => region }',

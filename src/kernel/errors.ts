@@ -6,6 +6,8 @@
  * - `outcome` is `none` if the call changed nothing, and `unknown` if it may have changed something.
  */
 
+import { shareClass } from './shared-classes.ts'
+
 export interface ErrorKind {
   /** The code's number in the wire protocol, from 1 to 255. Numbers are never reused. */
   readonly wire: number
@@ -147,6 +149,10 @@ const UNKNOWN: ReadonlySet<ErrorCode> = new Set(['OUTCOME_UNKNOWN', 'INTERNAL', 
 const KEY_SHOWN_MAX = 1024
 
 export class CacheError extends Error {
+  static {
+    shareClass(CacheError, 'CacheError')
+  }
+
   override readonly name: string = 'CacheError'
   readonly code: ErrorCode
   readonly node: string | undefined

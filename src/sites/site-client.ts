@@ -10,6 +10,7 @@ import { SiteCall, type SiteOperation } from '../client/calls/site-call.ts'
 import { RegionHandle } from '../client/calls/target.ts'
 import type { ClientCore } from '../client/client-core.ts'
 import type { CallOptions } from '../client/options/client-options.ts'
+import { refuseOtherVersion } from '../client/other-package.ts'
 import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { sleep } from '../kernel/sleep.ts'
@@ -92,6 +93,7 @@ export class SiteClient {
 /** Narrows `cache` to `CacheClient`. @throws CacheError INVALID_ARGUMENT for any other object */
 export function clientOf<V>(cache: Cache<V>): CacheClient<V> {
   if (cache instanceof CacheClient) return cache
+  refuseOtherVersion(cache, 'the synchronizer of sites')
   throw invalidArgument('give a client that `connect` has returned, or one of its regions')
 }
 

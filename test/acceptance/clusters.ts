@@ -185,3 +185,6 @@ export function numbered(prefix: string, count: number): string[] {
 export function entriesOf(keys: readonly string[]): [string, string][] {
   return keys.map((key) => [key, key])
 }
+
+/** Whether `ringcache` stands for the package ringcache-client in this run, which has no embedded node. */
+export const isClientPackage = process.env['RINGCACHE_CLIENT_PACKAGE'] !== undefined

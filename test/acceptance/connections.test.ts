@@ -1,7 +1,7 @@
 import { connect } from 'ringcache'
 import { createTestCluster } from 'ringcache/testing'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { entriesOf, numbered, virtual } from './clusters.ts'
+import { entriesOf, isClientPackage, numbered, virtual } from './clusters.ts'
 
 describe('a client', () => {
   it(
@@ -64,11 +64,14 @@ describe('a client', () => {
     },
   )
 
-  it('works without a cluster when embedded, and rejects calls after close', async () => {
-    const cache = await connect({ embedded: true, timeout: '30s' })
-    await cache.set('book:1', 'Emma')
-    expect(await cache.get('book:1')).toBe('Emma')
-    await cache.close()
-    await expect(cache.get('book:1')).rejects.toMatchObject({ code: 'CLOSED' })
-  })
+  it.skipIf(isClientPackage)(
+    'works without a cluster when embedded, and rejects calls after close',
+    async () => {
+      const cache = await connect({ embedded: true, timeout: '30s' })
+      await cache.set('book:1', 'Emma')
+      expect(await cache.get('book:1')).toBe('Emma')
+      await cache.close()
+      await expect(cache.get('book:1')).rejects.toMatchObject({ code: 'CLOSED' })
+    },
+  )
 })

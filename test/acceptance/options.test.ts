@@ -31,7 +31,7 @@ import { unstorageDriver } from 'ringcache/unstorage'
 import { Warmer } from 'ringcache/warming'
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { PATIENT } from '../support/runner/patience.ts'
-import { RealCluster } from './clusters.ts'
+import { isClientPackage, RealCluster } from './clusters.ts'
 
 /** A test case, which makes an API call with the properties of `more` added to one of its options objects. */
 type Case = (more: object) => unknown
@@ -159,9 +159,11 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
       'connect nearCache': (nearCache) => connectWith({ nearCache }),
       'connect encryption': (encryption) => connectWith({ encryption }),
       'connect tls': (tls) => connectWith({ tls }),
-      'connect embedded': embed,
-      'connect embedded.regions': (more) => embed({ regions: [{ name: 'rows', ...more }] }),
-      'connect embedded.auth': (auth) => embed({ join: nodes, address: UNUSED_ADDRESS, auth }),
+      ...(!isClientPackage && {
+        'connect embedded': embed,
+        'connect embedded.regions': (more) => embed({ regions: [{ name: 'rows', ...more }] }),
+        'connect embedded.auth': (auth) => embed({ join: nodes, address: UNUSED_ADDRESS, auth }),
+      }),
       'Cache.region': (more) => cache.region('rows', more),
       'Cache.region migrate': (migrate) => cache.region('rows', { version: 'v2', migrate: { ...migrate } }),
       partitioner: (more) => partitioner(cache, { partitionKey: () => 'default', ...more }),

@@ -5,6 +5,7 @@ import { context, propagation } from '@opentelemetry/api'
 import { connect } from 'ringcache'
 import { startTracing } from 'ringcache/otel'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { isClientPackage } from './clusters.ts'
 
 const PORT = 25640
 const TRACE_ID = 'ab'.repeat(16)
@@ -22,7 +23,7 @@ async function collect(): Promise<() => string> {
   return () => exported
 }
 
-describe('tracing', () => {
+describe.skipIf(isClientPackage)('tracing', () => {
   it('exports spans only for traces that the caller has already sampled if samplingRate is 0', async () => {
     const exported = await collect()
     const cache = await connect({ embedded: true, timeout: '30s' })

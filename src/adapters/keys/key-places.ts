@@ -26,7 +26,9 @@ async function keysOfModule(path: string): Promise<GivenKeys> {
   await access(path).catch((cause: unknown) => {
     throw new CacheError('CONFIGURATION', `the module for encryption keys ${unreadable(path, cause)}`)
   })
-  const loaded = (await import(pathToFileURL(path).href)) as { readonly default?: unknown }
+  const loaded = (await import(/* webpackIgnore: true */ pathToFileURL(path).href)) as {
+    readonly default?: unknown
+  }
   if (typeof loaded.default === 'function') return (loaded.default as KeyProvider)()
   throw new CacheError(
     'CONFIGURATION',

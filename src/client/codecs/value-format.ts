@@ -1,6 +1,7 @@
 /** What a codec needs to know of a region that has a schema, a serializer or a version. formats/ implements it. */
 
 import { CacheError } from '../../kernel/errors.ts'
+import { shareClass } from '../../kernel/shared-classes.ts'
 
 /**
  * A custom format for values. `decode` must accept what other clients of the cluster wrote with the same serializer. It
@@ -36,6 +37,10 @@ export interface ValueFormat {
 
 /** A value does not fit the schema or version of its region. Reads turn it into a miss. */
 export class ValueMismatch extends CacheError {
+  static {
+    shareClass(ValueMismatch, 'ValueMismatch')
+  }
+
   constructor(message: string, cause?: unknown) {
     super('SERIALIZATION', message, { cause })
   }

@@ -28,7 +28,7 @@ import { type BusyKey, BusyKeys } from './busy-keys.ts'
 import { FetchCall, type FetchResult } from './fetch-call.ts'
 import { LeaseCall } from './lease-call.ts'
 import { copierOf, failureOutcome, type LoadOutcome, outcomeForWaiter } from './load-end.ts'
-import { FailedLoad, isRefreshDue, type LoadSettings } from './load-options.ts'
+import { FailedLoad, isFailedLoadClass, isRefreshDue, type LoadSettings } from './load-options.ts'
 import { type LoadCall, type LoadRequest, LoadRun } from './load-run.ts'
 import { KeyMap, type LoadServices } from './load-services.ts'
 
@@ -403,7 +403,7 @@ export class GetOrSet {
   ): unknown {
     if (!end.isFailed) return end.value
     const { fallback } = call.settings.options
-    if (fallback === FailedLoad) return new FailedLoad(end.error)
+    if (isFailedLoadClass(fallback)) return new FailedLoad(end.error)
     if (stale !== undefined) {
       this.#reportBackgroundFailure(call, end)
       return this.#serveStale(call, stale)

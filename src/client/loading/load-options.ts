@@ -6,6 +6,7 @@ import { type Duration, parseDurationMs } from '../../kernel/units.ts'
 import { replicationOf } from '../calls/replication.ts'
 import type { Entry } from '../operations/entry.ts'
 import { durabilityCode, parseGraceMs, parseTtlMs, type SetOptions } from '../options/client-options.ts'
+import { shareInternalClass } from '../other-package.ts'
 
 export interface GetOrSetOptions<V = unknown> extends Omit<SetOptions, 'when'> {
   /** Share of the time to live, 0 to 1, by which it is shortened at random, so that entries do not expire together. */
@@ -76,6 +77,10 @@ export interface WrapOptions<A extends readonly unknown[], T> extends GetOrSetOp
  * does not fail the other keys of the call.
  */
 export class FailedLoad {
+  static {
+    shareInternalClass(FailedLoad, 'FailedLoad')
+  }
+
   readonly error: unknown
 
   constructor(error: unknown) {
@@ -83,11 +88,16 @@ export class FailedLoad {
   }
 }
 
+/** Whether `fallback` is the class `FailedLoad` of either package. `shareClass` marks the prototype itself. */
+export function isFailedLoadClass(fallback: unknown): boolean {
+  return typeof fallback === 'function' && fallback.prototype instanceof FailedLoad
+}
+
 /**
  * The key of an internal read option. Cache warming sets it to a function that adjusts the options with which a missing
  * entry is loaded from the region's backing store.
  */
-export const ADJUST_LOAD: unique symbol = Symbol('adjust load')
+export const ADJUST_LOAD: unique symbol = Symbol.for('ringcache adjust load')
 
 export interface AdjustedRead {
   readonly [ADJUST_LOAD]?: (options: GetOrSetOptions) => GetOrSetOptions

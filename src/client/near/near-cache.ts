@@ -26,7 +26,7 @@ import { isImmutable, tryDeepFreeze } from './shared-values.ts'
 import { templateOf } from './value-template.ts'
 
 /** The result of `read` when the near cache has no usable entry. */
-export const MISS: unique symbol = Symbol('miss')
+export const MISS: unique symbol = Symbol.for('ringcache miss')
 
 /** `maxStaleness` is shortened by this fraction, because the clock of this process may run slow. */
 const CLOCK_DRIFT_FRACTION = 0.05

@@ -3,6 +3,7 @@
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { Cache } from '../cache.ts'
 import { CacheClient } from '../cache-client.ts'
+import { refuseOtherVersion } from '../other-package.ts'
 import type { ClientMetrics, RegionMetrics } from './client-meter.ts'
 import type { DurationHistogram } from './durations.ts'
 
@@ -22,6 +23,7 @@ const COUNTERS: readonly [name: string, help: string, of: (region: RegionMetrics
  */
 export function clientMetrics<V>(cache: Cache<V>): ClientMetrics {
   if (cache instanceof CacheClient) return cache.metrics
+  refuseOtherVersion(cache, 'clientMetrics')
   throw invalidArgument('clientMetrics needs what connect() resolves to, or one of its regions')
 }
 

@@ -1,5 +1,7 @@
 /** The interface through which a region reads and writes a database (docs/guide/databases.md). */
 
+import { shareClass } from '../../kernel/shared-classes.ts'
+
 /** One write of one key. */
 export interface StoreRow<V> {
   readonly key: string
@@ -33,5 +35,9 @@ export interface DataStore<V> {
 
 /** The database rejected the data itself, so writing it again would not help. */
 export class StoreRefusal extends Error {
+  static {
+    shareClass(StoreRefusal, 'StoreRefusal')
+  }
+
   override readonly name: string = 'StoreRefusal'
 }

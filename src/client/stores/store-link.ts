@@ -347,7 +347,7 @@ function isTransient(error: Error | undefined): boolean {
   return error instanceof StoreRollback && error.retryable
 }
 
-/** Compares the name instead of using `instanceof`, because the store may have its own copy of this package. */
+/** Compares the name instead of using `instanceof`, because the store may come from an earlier release. */
 function isRefusal(error: unknown): error is Error {
   return (error as Partial<Error> | null | undefined)?.name === 'StoreRefusal'
 }

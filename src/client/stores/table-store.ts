@@ -4,6 +4,7 @@
  */
 
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
+import { shareClass } from '../../kernel/shared-classes.ts'
 import { type DataStore, StoreRefusal, type StoreRow } from './data-store.ts'
 
 export interface Layout {
@@ -46,10 +47,18 @@ export interface TableStore<V> extends DataStore<V> {
 }
 
 /** A refusal that may end when other rows or the table change, such as a foreign key whose parent row is missing. */
-export class TemporaryRefusal extends StoreRefusal {}
+export class TemporaryRefusal extends StoreRefusal {
+  static {
+    shareClass(TemporaryRefusal, 'TemporaryRefusal')
+  }
+}
 
 /** The database has rolled a write back for a reason other than its data, such as a lock. */
 export class StoreRollback extends CacheError {
+  static {
+    shareClass(StoreRollback, 'StoreRollback')
+  }
+
   /** The cause: the keys of the offending rows, `'table'` if any row would fail, or undefined if it is unknown. */
   readonly of: readonly string[] | 'table' | undefined
 
@@ -60,4 +69,8 @@ export class StoreRollback extends CacheError {
 }
 
 /** Another transaction has locked the whole table, as a migration does. */
-export class TableLocked extends StoreRollback {}
+export class TableLocked extends StoreRollback {
+  static {
+    shareClass(TableLocked, 'TableLocked')
+  }
+}

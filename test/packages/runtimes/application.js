@@ -8,8 +8,9 @@ import { Buffer } from 'node:buffer'
 import { randomBytes } from 'node:crypto'
 import process from 'node:process'
 import { text } from 'node:stream/consumers'
-import { connect } from 'ringcache'
 
+const { RINGCACHE_PACKAGE } = process.env
+const { connect } = await import(RINGCACHE_PACKAGE)
 const runtime = ['bun', 'deno'].find((name) => name in process.versions)
 const [misnamed, ...nodes] = process.argv.slice(2)
 const tls = { ca: 'certs/ca.crt', cert: 'certs/shop.crt', key: 'certs/shop.key' }
@@ -28,7 +29,9 @@ const values = {
   compressed: 'Straße '.repeat(5000),
   large: Buffer.from(randomBytes(3 * 1024 * 1024)),
 }
-const clients = [cache, await connect({ embedded: true, timeout: options.timeout })]
+const clients = [cache]
+if (RINGCACHE_PACKAGE === 'ringcache')
+  clients.push(await connect({ embedded: true, timeout: options.timeout }))
 const encrypting = connect({
   ...options,
   encryption: { keys: `first:${randomBytes(32).toString('base64')}` },

@@ -12,7 +12,8 @@ import { promisify } from 'node:util'
 const COMMAND = path.resolve('node_modules/.bin/ringcache')
 const ADDRESSES = ['127.0.0.1:21881', '127.0.0.1:21882', '127.0.0.1:21883']
 /** The Deno permissions that docs/reference/packaging.md recommends. */
-const DENO_FLAGS = ['--allow-net=127.0.0.1', '--allow-env', '--allow-read', '--allow-ffi']
+const DENO_FLAGS = ['--allow-net=127.0.0.1', '--allow-env', '--allow-read']
+if (process.env.RINGCACHE_PACKAGE === 'ringcache') DENO_FLAGS.push('--allow-ffi')
 const RUNTIMES = {
   bun: [programOf('@oven', 'bin/bun'), '--no-install'],
   deno: [programOf('@deno', 'deno'), 'run', '--cached-only', '--no-prompt', ...DENO_FLAGS],

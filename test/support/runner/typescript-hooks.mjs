@@ -7,7 +7,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { fileURLToPath, pathToFileURL } from 'node:url'
 
 const CACHE = fileURLToPath(new URL('../../../.ringcache/modules', import.meta.url))
 const OPTIONS = {
@@ -36,4 +36,26 @@ async function compiled(file) {
   writeFileSync(`${kept}.${process.pid}`, code)
   renameSync(`${kept}.${process.pid}`, kept)
   return code
+}
+
+/**
+ * The folder of an installed ringcache-client, with which the tests run as if an application had both packages. Imports
+ * of `ringcache` then resolve to that package wherever it has the entry point. In src, the integrations get their own
+ * copy of every module.
+ */
+const { RINGCACHE_CLIENT_PACKAGE: clientPackage } = process.env
+const clientExports =
+  clientPackage && JSON.parse(readFileSync(join(clientPackage, 'package.json'), 'utf8')).exports
+const SOURCE = new URL('../../../src/', import.meta.url).href
+
+export async function resolve(specifier, context, nextResolve) {
+  if (!clientExports) return nextResolve(specifier, context)
+  const file = clientExports[specifier.replace(/^ringcache(?=\/|$)/, '.')]?.default
+  if (file !== undefined && specifier.startsWith('ringcache'))
+    return { url: pathToFileURL(join(clientPackage, file)).href, shortCircuit: true }
+  const resolved = await nextResolve(specifier, context)
+  const inSource = resolved.url.startsWith(SOURCE) && resolved.url.slice(SOURCE.length)
+  const isCopy =
+    inSource && (/^(integrations|sites|warming)\//.test(inSource) || context.parentURL?.endsWith('?copy'))
+  return isCopy ? { ...resolved, url: `${resolved.url}?copy` } : resolved
 }

@@ -10,7 +10,7 @@ import { checkLayers, type LayerReport, layerProblems } from '../../../scripts/c
 import { folderForSuite } from '../../support/runner/temporary-folder.ts'
 
 const root = resolve(import.meta.dirname, '../../..')
-const RULES = ['package.json', 'tsconfig.json', '.dependency-cruiser.cjs']
+const RULES = ['package.json', 'tsconfig.json', '.dependency-cruiser.cjs', 'scripts/client-package.json']
 
 /** Files that each break one rule, with a pattern for the expected violation message. */
 const WRONG: readonly (readonly [file: string, text: string, violation: RegExp])[] = [
@@ -69,12 +69,19 @@ const WRONG: readonly (readonly [file: string, text: string, violation: RegExp])
   ],
   ['src/strange/canary.ts', "import '../kernel/clock.ts'", /known-layers: src\/strange\/canary\.ts/],
   ['src/kernel/canary-missing.ts', "import './nowhere.ts'", /resolvable: src\/kernel\/canary-missing\.ts → /],
+  [
+    'src/client/canary-far.ts',
+    "import '../adapters/grpc/server/canary.ts'",
+    /client-package: src\/client\/canary-far\.ts → src\/adapters\/grpc\/server\//,
+  ],
   ['bench/canary.ts', "import '../test/canary-right.ts'", /bench-apart-from-test: bench\/canary\.ts/],
   ['test/canary.ts', "import '../bench/canary.ts'", /test-apart-from-bench: test\/canary\.ts/],
   ['test/harness/canary.ts', "import '../../test/canary.ts'", /bench-apart-from-test: test\/harness\//],
 ]
 /** Files that break no rule. */
 const RIGHT: readonly (readonly [file: string, text: string])[] = [
+  ['src/index.ts', "import './client/canary-far.ts'"],
+  ['src/adapters/grpc/server/canary.ts', 'export const port = 1'],
   ['src/kernel/clock.ts', 'export type Clock = number'],
   ['src/wire/frames.ts', "import '../kernel/clock.ts'"],
   ['src/topology/topology.ts', "import '../wire/frames.ts'\nexport type Topology = number"],

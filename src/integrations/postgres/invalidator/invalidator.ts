@@ -18,6 +18,7 @@ import { systemScheduler } from '../../../adapters/system/scheduler.ts'
 import type { Cache } from '../../../client/cache.ts'
 import type { CacheClient } from '../../../client/cache-client.ts'
 import type { Lock } from '../../../client/locks/lock.ts'
+import { refuseOtherVersion } from '../../../client/other-package.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../../kernel/errors.ts'
 import { checkType, refuseUnknown } from '../../../kernel/option-checks.ts'
 import { every } from '../../../kernel/scheduler.ts'
@@ -109,6 +110,7 @@ export async function postgresInvalidator<V>(
     throw invalidArgument(
       'postgresInvalidator needs what connect() resolves to: postgresInvalidator(cache, { pool })',
     )
+  refuseOtherVersion(cache, 'postgresInvalidator')
   const source = sourceOf('postgresInvalidator', options)
   refuseUnknown(options, ['url', 'pool', 'schema', 'triggers', 'onError'], 'postgresInvalidator')
   const { schema = 'public', triggers = [], onError } = options
