@@ -4,8 +4,8 @@
  */
 
 import { join } from 'node:path'
-import { roundedSize } from '../src/kernel/unit-text.ts'
-import { SIZE_FACTORS } from '../src/wire/admin-curves.ts'
+import { roundedSize } from '../src/kernel/text/unit-text.ts'
+import { SIZE_FACTORS } from '../src/wire/services/admin-curves.ts'
 import { CommandLine } from '../test/harness/command-line.ts'
 import { table } from '../test/harness/table.ts'
 import { kvcacheTrace } from './advise/kvcache.ts'

@@ -94,7 +94,7 @@ async function compare(options: Options): Promise<number> {
   await subjects.start(options, { Redis: { kind: 'redis', primaries: 1, copies: 3 } }, 1, (firstPort) => {
     const network = new ProxyNetwork(firstPort, timer)
     // Apply the delay before any connection is made. After a single undelayed round trip, ringcache would treat the
-    // other end as nearby (src/kernel/round-trips.ts).
+    // other end as nearby (src/kernel/timing/round-trips.ts).
     void network.delayAll(options.roundTripMs / 2)
     networks.push(network)
     return network

@@ -7,7 +7,7 @@ import { LRUCache } from 'lru-cache'
 import { Engine, EntryDraft, NO_ENTRY } from '../../src/engine/engine.ts'
 import { ByteWriter } from '../../src/kernel/bytes.ts'
 import { partitionOf } from '../../src/kernel/key.ts'
-import { MemoryAccount } from '../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../src/kernel/memory/memory-account.ts'
 
 export const SUBJECT_NAMES = ['ringcache', 'lru-cache'] as const
 export type SubjectName = (typeof SUBJECT_NAMES)[number]

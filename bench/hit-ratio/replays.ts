@@ -3,7 +3,7 @@
 import type { Cache } from '../../src/client/cache.ts'
 import { Engine, EntryDraft, NO_ENTRY } from '../../src/engine/engine.ts'
 import type { EvictionPolicyName } from '../../src/engine/eviction/policy.ts'
-import { MemoryAccount } from '../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../src/kernel/memory/memory-account.ts'
 import { createTestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 
 export interface Replay {

@@ -36,7 +36,7 @@ interface CruiseResult {
 const TREES = ['src', 'test', 'bench', 'scripts', 'examples']
 /** The code that only nodes and their tools run, and the packages that only they need. */
 const NODE_SIDE =
-  /^src\/(admin|backup|cli|config|consensus|control|engine|membership|node|proxy|replication|server|snapshot|testing)\/|^src\/adapters\/(?!grpc|keys|postgres|system|tls)|^src\/adapters\/grpc\/server\/|node_modules\/(@grpc\/|grpc-|commander|koffi|level|pino|wasmoon|yaml)/
+  /^src\/(wire\/peers|admin|backup|cli|config|consensus|control|engine|membership|node|proxy|replication|server|snapshot|testing)\/|^src\/adapters\/(?!grpc|keys|postgres|system|tls)|^src\/adapters\/grpc\/server\/|node_modules\/(@grpc\/|grpc-|commander|koffi|level|pino|wasmoon|yaml)/
 const OUTPUT_BYTES_MAX = 256 * 1024 * 1024
 
 /** Checks the project in `root`, which contains .dependency-cruiser.cjs, tsconfig.json and node_modules. */

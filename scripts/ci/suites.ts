@@ -80,10 +80,7 @@ export const SUITES: readonly Suite[] = [
     minutes: 8,
     files: below('test/integration', 'containers/memory-cgroups.test.ts'),
     servers: ['s3'],
-    covers: [
-      'test/memory/',
-      ...below('src', 'adapters/system/ engine/ kernel/memory- kernel/transfer- replication/memory/'),
-    ],
+    covers: ['test/memory/', ...below('src', 'adapters/process/ engine/ kernel/memory/ replication/memory/')],
   },
   {
     name: 'commands',

@@ -1,5 +1,5 @@
 /**
- * Generates src/wire/admin.ts, the types of the admin calls, from proto/admin.proto and its comments.
+ * Generates src/wire/services/admin.ts, the types of the admin calls, from proto/admin.proto and its comments.
  *
  * The types describe the objects that src/adapters/grpc/proto.ts decodes. In a request, a nested message is null if the
  * caller omitted it. In a reply, nested messages are always present.
@@ -45,7 +45,7 @@ const DECLARATIONS: Readonly<Record<string, string>> = {
 }
 
 /**
- * Returns the full text of src/wire/admin.ts.
+ * Returns the full text of src/wire/services/admin.ts.
  * @throws Error if a field has a protobuf type that this generator cannot map to TypeScript
  */
 export function adminTypes(): string {

@@ -14,11 +14,11 @@ export interface GeneratedDoc {
 }
 
 /**
- * Yields the generated files one at a time, because src/wire/admin.ts must be written before api.md is generated from
+ * Yields the generated files one at a time, because src/wire/services/admin.ts must be written before api.md is generated from
  * its types.
  */
 export function* generatedDocs(): Generator<GeneratedDoc> {
-  yield { path: 'src/wire/admin.ts', text: adminTypes() }
+  yield { path: 'src/wire/services/admin.ts', text: adminTypes() }
   yield { path: 'docs/reference/commands.md', text: commandsDoc() }
   yield { path: 'docs/reference/api.md', text: apiDoc() }
   yield { path: 'docs/reference/configuration.md', text: configurationDoc() }

@@ -5,7 +5,7 @@
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import { ADMIN_METHODS, handlingOf } from '../security/admin-calls.ts'
-import type { AdminApi } from '../wire/admin.ts'
+import type { AdminApi } from '../wire/services/admin.ts'
 
 /** A connection to one node. */
 export interface AdminChannelPort {

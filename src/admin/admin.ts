@@ -10,7 +10,7 @@ import type {
   NodeViewMessage,
   RebalanceReply,
   RecoverReply,
-} from '../wire/admin.ts'
+} from '../wire/services/admin.ts'
 import { AdminAlerts } from './alerts.ts'
 import {
   type Distribution,

@@ -2,7 +2,7 @@
 
 import { invalidArgument } from '../kernel/errors.ts'
 import { type Duration, parseDurationMs } from '../kernel/units.ts'
-import type { AlertMessage } from '../wire/admin.ts'
+import type { AlertMessage } from '../wire/services/admin.ts'
 import { checkOptions } from './arguments.ts'
 import type { AdminLink } from './link.ts'
 

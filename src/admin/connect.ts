@@ -12,7 +12,7 @@ import { type ConnectOptions, resolveSettings } from '../client/options/client-o
 import { resolveTls } from '../client/options/tls-options.ts'
 import { invalidArgument, toCacheError } from '../kernel/errors.ts'
 import { refuseUnknown } from '../kernel/option-checks.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import type { Duration } from '../kernel/units.ts'
 import { Admin } from './admin.ts'
 import { AdminTokens } from './admin-tokens.ts'

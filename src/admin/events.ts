@@ -2,11 +2,11 @@
 
 import { CacheError } from '../kernel/errors.ts'
 import { integerIn } from '../kernel/option-checks.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import { type Duration, parseDurationMs } from '../kernel/units.ts'
 import { EventFeed } from '../observability/cluster/event-feed.ts'
 import { EVENT_KINDS } from '../observability/event-kinds.ts'
-import type { EventMessage } from '../wire/admin.ts'
+import type { EventMessage } from '../wire/services/admin.ts'
 import { checkOptions } from './arguments.ts'
 import type { EveryNode, SilentNode } from './every-node.ts'
 import { checkKinds } from './kinds.ts'

@@ -7,7 +7,7 @@
 
 import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import type { AdminApi, NodeViewMessage } from '../wire/admin.ts'
+import type { AdminApi, NodeViewMessage } from '../wire/services/admin.ts'
 import type { AdminRelay } from '../wire/tunnel.ts'
 import { type AdminChannelPort, adminClient } from './admin-client.ts'
 import { checkTexts } from './arguments.ts'

@@ -13,9 +13,9 @@ export type {
   RebalanceReply,
   RegionMessage,
   SlowCallMessage,
-} from '../wire/admin.ts'
-export type { AdvisedSize, RegionAdvice } from '../wire/admin-curves.ts'
-export type { KeyMessage } from '../wire/admin-inspection.ts'
+} from '../wire/services/admin.ts'
+export type { AdvisedSize, RegionAdvice } from '../wire/services/admin-curves.ts'
+export type { KeyMessage } from '../wire/services/admin-inspection.ts'
 export type { Admin, Health } from './admin.ts'
 export type { AdminAlerts, AlertChanges } from './alerts.ts'
 export type { Distribution, Metrics } from './analytics.ts'

@@ -2,7 +2,7 @@
 
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { warnOfUnknown } from '../kernel/option-checks.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import type {
   AdminApi,
   EndedRunMessage,
@@ -10,7 +10,7 @@ import type {
   JobMessage,
   ListJobsReply,
   OpenRunMessage,
-} from '../wire/admin.ts'
+} from '../wire/services/admin.ts'
 import { checkOptions, checkOptionTypes } from './arguments.ts'
 import type { AdminLink, WaitOptions } from './link.ts'
 import { WaitMonitor } from './patience.ts'

@@ -10,7 +10,7 @@ import type {
   NodeViewMessage,
   ProgressMessage,
   RebalanceReply,
-} from '../wire/admin.ts'
+} from '../wire/services/admin.ts'
 import { checkOptions } from './arguments.ts'
 import { type AdminLink, WAIT_OPTIONS, type WaitOptions } from './link.ts'
 import { WaitMonitor } from './patience.ts'

@@ -5,7 +5,7 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
-import type { StatusReply } from '../wire/admin.ts'
+import type { StatusReply } from '../wire/services/admin.ts'
 import type { AdminRelay } from '../wire/tunnel.ts'
 
 export interface NodeRoute {

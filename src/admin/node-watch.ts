@@ -10,7 +10,7 @@
 import { type CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import { shown } from '../kernel/option-checks.ts'
 import type { Timer } from '../kernel/scheduler.ts'
-import type { ListNodesReply, NodeViewMessage } from '../wire/admin.ts'
+import type { ListNodesReply, NodeViewMessage } from '../wire/services/admin.ts'
 import type { AdminLink } from './link.ts'
 
 /** Maps each event to the argument that its listeners receive: the id of the node, or the error. */

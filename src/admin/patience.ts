@@ -11,8 +11,8 @@
  */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
-import { sleep } from '../kernel/sleep.ts'
-import type { FindingMessage } from '../wire/admin.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
+import type { FindingMessage } from '../wire/services/admin.ts'
 import type { AdminLink } from './link.ts'
 
 const STUCK_MS = 60_000

@@ -12,8 +12,8 @@ import {
   type RegionSettings,
   SETTINGS,
 } from '../topology/region-settings.ts'
-import type { RegionMessage } from '../wire/admin.ts'
-import type { RegionAdvice } from '../wire/admin-curves.ts'
+import type { RegionMessage } from '../wire/services/admin.ts'
+import type { RegionAdvice } from '../wire/services/admin-curves.ts'
 import { checkOptions, checkOptionTypes, checkTexts } from './arguments.ts'
 import { type Listing, listing } from './inspection.ts'
 import type { AdminLink } from './link.ts'

@@ -3,8 +3,8 @@
  * cannot relay the versions of other nodes.
  */
 
-import type { NodeViewMessage, StatusReply } from '../wire/admin.ts'
 import { UNREPORTED_VERSION } from '../wire/release.ts'
+import type { NodeViewMessage, StatusReply } from '../wire/services/admin.ts'
 import type { AdminLink } from './link.ts'
 
 export interface ClusterStatus extends StatusReply {

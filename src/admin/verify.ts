@@ -1,8 +1,8 @@
 /** Compares the replicas of all partitions, in steps that each take a fraction of a second. */
 
 import type { CacheError } from '../kernel/errors.ts'
-import { retrying } from '../kernel/retrying.ts'
-import type { AdminApi, VerifyReplicasReply, VerifyReplicasRequest } from '../wire/admin.ts'
+import { retrying } from '../kernel/timing/retrying.ts'
+import type { AdminApi, VerifyReplicasReply, VerifyReplicasRequest } from '../wire/services/admin.ts'
 import { checkOptions } from './arguments.ts'
 import type { AdminLink } from './link.ts'
 

@@ -22,7 +22,7 @@ import { CacheError, invalidArgument, throwIfAborted } from '../kernel/errors.ts
 import type { Log } from '../kernel/log.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import type { SealedWith } from '../security/sealer.ts'
 import type { BackupStore } from '../snapshot/backup-store.ts'
 import type { Topology } from '../topology/topology.ts'

@@ -16,7 +16,7 @@ import type { BackupStore } from '../snapshot/backup-store.ts'
 import type { Compression } from '../snapshot/compression.ts'
 import type { SnapshotProgress, SnapshotSource } from '../snapshot/snapshot-writer.ts'
 import { TimeSlicer } from '../snapshot/time-slicer.ts'
-import type { WritePartsReply, WritePartsRequest } from '../wire/admin.ts'
+import type { WritePartsReply, WritePartsRequest } from '../wire/services/admin.ts'
 import { checkBackupName } from './backup-manifest.ts'
 import { writePart } from './part-writer.ts'
 

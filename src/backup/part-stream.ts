@@ -10,8 +10,8 @@
  * waits while more than QUEUED_BYTES are unread.
  */
 
-import type { DurableChange } from '../kernel/durable-store.ts'
 import { CacheError } from '../kernel/errors.ts'
+import type { DurableChange } from '../kernel/storage/durable-store.ts'
 import type { Opener } from '../security/sealer.ts'
 import { partitionKey, recordKey } from '../snapshot/layout.ts'
 import { decodeSummary, type PartitionSummary } from '../snapshot/manifest.ts'

@@ -11,7 +11,7 @@ import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { isUp, type Topology } from '../topology/topology.ts'
-import type { WritePartsReply, WritePartsRequest } from '../wire/admin.ts'
+import type { WritePartsReply, WritePartsRequest } from '../wire/services/admin.ts'
 
 /** Sends backup requests to any node, including the local node. */
 export interface PartsPort {

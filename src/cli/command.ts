@@ -4,7 +4,7 @@
  */
 
 import { Command as BaseCommand, Help, type Option } from 'commander'
-import { escapeExceptNewlines } from '../kernel/one-line.ts'
+import { escapeExceptNewlines } from '../kernel/text/one-line.ts'
 
 /** The help heading for the options that are shared by all commands that connect to a cluster. */
 export const COMMON_OPTIONS = 'Common options:'

@@ -5,7 +5,7 @@
 
 import type { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import { EXIT } from './exit-codes.ts'
 
 /** Delay before a restart, in milliseconds. */

@@ -1,13 +1,13 @@
 /** The state shared by all regions of one client: connections, codec, settings, and the features that are in use. */
 
 import type { Clock } from '../kernel/clock.ts'
-import { CONNECT_LIMIT_FIRST_MS } from '../kernel/connect-limit.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { ProcessHold } from '../kernel/process-hold.ts'
 import type { Random } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { every, type Scheduler, type Timer } from '../kernel/scheduler.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { CONNECT_LIMIT_FIRST_MS } from '../kernel/timing/connect-limit.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import { type Duration, parseDurationMs } from '../kernel/units.ts'
 import type { CallObserver } from '../observability/call-observer.ts'
 import type { KeysFrom } from '../security/key-places.ts'

@@ -1,6 +1,6 @@
 /** `connect` creates a client with the real clock, random source and network. */
 
-import { GrpcDialer } from '../adapters/grpc/dialer.ts'
+import { GrpcDialer } from '../adapters/grpc/client/dialer.ts'
 import { environmentToken } from '../adapters/system/environment-token.ts'
 import type { TlsConnector } from '../adapters/tls/tls-connector.ts'
 import { invalidArgument } from '../kernel/errors.ts'

@@ -10,7 +10,7 @@
 import { CacheError } from '../kernel/errors.ts'
 import { FIXED_SETTINGS, REGION_SETTINGS, settingOf } from '../topology/region-settings.ts'
 import type { NewGroup } from '../topology/topology.ts'
-import type { AccessRuleMessage, RegionMessage, RegionSettingsMessage } from '../wire/admin.ts'
+import type { AccessRuleMessage, RegionMessage, RegionSettingsMessage } from '../wire/services/admin.ts'
 import type { ClusterConfig, RegionConfig } from './cluster-config.ts'
 import { grantsBeyond } from './grants.ts'
 import { DEFAULT_GROUP } from './groups.ts'

@@ -2,7 +2,7 @@
  * The complete configuration of a cluster: every option has a value, durations are in milliseconds, sizes in bytes.
  */
 
-import { FAILURE_TIMES, type NetworkKind } from '../kernel/failure-times.ts'
+import { FAILURE_TIMES, type NetworkKind } from '../kernel/timing/failure-times.ts'
 import type { JobDefinition } from '../topology/jobs.ts'
 import {
   DEFAULT_SETTINGS,

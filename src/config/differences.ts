@@ -21,7 +21,7 @@ import {
 } from '../topology/region-settings.ts'
 import { isLinked, type SiteSettings } from '../topology/sites.ts'
 import type { NewGroup, Topology } from '../topology/topology.ts'
-import type { FindingMessage } from '../wire/admin.ts'
+import type { FindingMessage } from '../wire/services/admin.ts'
 import { type ClusterConfig, type RegionConfig, streamsFor } from './cluster-config.ts'
 import { isSameAccess } from './grants.ts'
 import { DEFAULT_GROUP } from './groups.ts'

@@ -1,6 +1,6 @@
 /** Compares lists of access rules by what they grant, however the grants are divided among the rules. */
 
-import type { AccessRuleMessage } from '../wire/admin.ts'
+import type { AccessRuleMessage } from '../wire/services/admin.ts'
 
 /** Returns the grants that are in `rules` but not in `others`, as rules with one role and one permission each. */
 export function grantsBeyond(

@@ -129,7 +129,7 @@ export const folder: Kind<string> = {
   parse: (value) => (typeof value === 'string' && value !== '' && !value.includes('\0') ? value : undefined),
 }
 
-/** A prefix for the names of objects (kernel/object-name.ts). */
+/** A prefix for the names of objects (kernel/storage/object-name.ts). */
 export const objectPrefix: Kind<string> = {
   allowed: 'segments of letters, digits and . _ = - separated by /',
   text: true,

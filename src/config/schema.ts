@@ -3,8 +3,8 @@
  * docs/reference/configuration.md.
  */
 
-import type { NetworkKind } from '../kernel/failure-times.ts'
 import { NODES_MAX } from '../kernel/ids.ts'
+import type { NetworkKind } from '../kernel/timing/failure-times.ts'
 import { PARTITIONS_MAX } from '../topology/codec.ts'
 import { DURABILITIES, type Durability, READ_KINDS, type ReadKind } from '../topology/region-settings.ts'
 import { type AccessSection, access } from './access.ts'

@@ -13,7 +13,7 @@
  *   that is still being written.
  */
 
-import type { AcceptedValue, Ballot, Vote } from '../wire/control-frames.ts'
+import type { AcceptedValue, Ballot, Vote } from '../wire/peers/control-frames.ts'
 import { compareBallots } from './ballot.ts'
 
 /** The durable state of a voter. */

@@ -3,7 +3,7 @@
  * proposers are never equal.
  */
 
-import type { Ballot } from '../wire/control-frames.ts'
+import type { Ballot } from '../wire/peers/control-frames.ts'
 
 /** Returns a negative number, zero or a positive number if `a` is below, equal to or above `b`. */
 export function compareBallots(a: Ballot, b: Ballot): number {

@@ -13,9 +13,9 @@
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
-import type { DurableChange, DurableStore } from '../kernel/durable-store.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
+import type { DurableChange, DurableStore } from '../kernel/storage/durable-store.ts'
 import { decodeTopology } from '../topology/codec.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import {
@@ -24,7 +24,7 @@ import {
   writePartitionChanges,
 } from '../topology/partition-changes.ts'
 import type { Topology } from '../topology/topology.ts'
-import { ACCEPTED_VALUE, BALLOT } from '../wire/control-frames.ts'
+import { ACCEPTED_VALUE, BALLOT } from '../wire/peers/control-frames.ts'
 import type { AcceptorState } from './acceptor.ts'
 
 const DISK_KEY = 'node/disk'

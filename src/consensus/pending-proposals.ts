@@ -7,9 +7,9 @@
  * change again. At most `PROPOSALS_MAX` proposals are pending, and further proposals are refused.
  */
 
-import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import type { Random } from '../kernel/random.ts'
 import { uniform } from '../kernel/random.ts'
+import { type Backoff, backoffMs } from '../kernel/timing/backoff.ts'
 import type { TopologyChange } from '../topology/changes.ts'
 import type { Topology } from '../topology/topology.ts'
 import { changeKey, refusal } from './decided-value.ts'

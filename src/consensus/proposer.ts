@@ -13,7 +13,7 @@
  */
 
 import { majorityOf } from '../topology/topology.ts'
-import type { AcceptedValue, Ballot, Vote } from '../wire/control-frames.ts'
+import type { AcceptedValue, Ballot, Vote } from '../wire/peers/control-frames.ts'
 import { compareBallots } from './ballot.ts'
 
 /** The next action for the proposer's caller: a message to send, or a final result to handle. */

@@ -9,16 +9,16 @@
  * A vote is sent only after it is on disk. If the disk fails, this node does not vote until a write succeeds again.
  */
 
-import type { Backoff } from '../kernel/backoff.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { GrowingLimit } from '../kernel/growing-limit.ts'
 import type { Log } from '../kernel/log.ts'
 import { type Random, uniform } from '../kernel/random.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
+import type { Backoff } from '../kernel/timing/backoff.ts'
+import { GrowingLimit } from '../kernel/timing/growing-limit.ts'
 import type { TopologyChange } from '../topology/changes.ts'
 import type { Topology } from '../topology/topology.ts'
 import { voterName, voterNames } from '../topology/voters.ts'
-import type { ControlMessage, Vote } from '../wire/control-frames.ts'
+import type { ControlMessage, Vote } from '../wire/peers/control-frames.ts'
 import { Acceptor } from './acceptor.ts'
 import { pauseMs } from './commit-batching.ts'
 import type { ConsensusStore } from './consensus-store.ts'

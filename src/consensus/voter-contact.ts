@@ -11,7 +11,7 @@
  */
 
 import { majorityOf } from '../topology/topology.ts'
-import type { Contacted } from '../wire/control-frames.ts'
+import type { Contacted } from '../wire/peers/control-frames.ts'
 
 interface Round {
   readonly number: number

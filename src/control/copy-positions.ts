@@ -17,7 +17,7 @@ import type { LogEnd } from '../replication/state/replicas/log-end.ts'
 import type { StoppedProcess } from '../replication/state/replicas/spare-copies.ts'
 import { isAbandoned } from '../topology/abandoned-ranges.ts'
 import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../topology/topology.ts'
-import type { LoadedPosition } from '../wire/control-frames.ts'
+import type { LoadedPosition } from '../wire/peers/control-frames.ts'
 import { isLogComplete } from './complete-logs.ts'
 import type { NodeCalls } from './node-calls.ts'
 

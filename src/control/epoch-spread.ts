@@ -3,11 +3,11 @@
  * change, so a primary may still be serving under the old settings.
  */
 
-import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { type Backoff, backoffMs } from '../kernel/timing/backoff.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import { isUp, type Topology } from '../topology/topology.ts'
 import type { NodeCalls } from './node-calls.ts'
 

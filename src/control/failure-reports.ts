@@ -12,7 +12,7 @@
  *   membership.ts.)
  */
 
-import { SELF_FENCING_AFTER_MS } from '../kernel/failure-times.ts'
+import { SELF_FENCING_AFTER_MS } from '../kernel/timing/failure-times.ts'
 import type { Liveness, LivenessVerdict } from '../membership/liveness.ts'
 import type { ProcessName, TopologyChange } from '../topology/changes.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'

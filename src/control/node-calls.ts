@@ -6,7 +6,7 @@
 
 import { CacheError, ERROR_KINDS, type ErrorCode, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
-import type { ControlMessage } from '../wire/control-frames.ts'
+import type { ControlMessage } from '../wire/peers/control-frames.ts'
 
 export interface CallOptions {
   readonly timeoutMs: number

@@ -2,7 +2,7 @@
  * The start options of a node. Durations in milliseconds, sizes in bytes.
  */
 
-import { FAILURE_TIMES, type FailureTimes, type NetworkKind } from '../kernel/failure-times.ts'
+import { FAILURE_TIMES, type FailureTimes, type NetworkKind } from '../kernel/timing/failure-times.ts'
 import type { MembershipOptions } from '../membership/options.ts'
 import type { JobDefinition } from '../topology/jobs.ts'
 import { DEFAULT_SETTINGS, type RegionSettings } from '../topology/region-settings.ts'

@@ -11,7 +11,7 @@ import type { Clock } from '../kernel/clock.ts'
 import { alignedMs, type Scheduler } from '../kernel/scheduler.ts'
 import type { Topology } from '../topology/topology.ts'
 import { voterNames } from '../topology/voters.ts'
-import type { Contacted, ControlMessage } from '../wire/control-frames.ts'
+import type { Contacted, ControlMessage } from '../wire/peers/control-frames.ts'
 
 export interface VoterRoundsPorts {
   readonly clock: Clock

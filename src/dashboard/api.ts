@@ -4,8 +4,8 @@
  */
 
 import { useEffect, useState } from 'preact/hooks'
-import type { DashboardRoutes } from '../wire/dashboard.ts'
-import { TOKEN_HEADER } from '../wire/http.ts'
+import type { DashboardRoutes } from '../wire/services/dashboard.ts'
+import { TOKEN_HEADER } from '../wire/services/http.ts'
 
 const TOKEN = 'ringcache.token'
 const TIMEOUT_MS = 2_000

@@ -5,7 +5,7 @@
 
 import { type JSX, render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
-import type { Overview } from '../wire/dashboard.ts'
+import type { Overview } from '../wire/services/dashboard.ts'
 import { changeToken, hasToken, isRefusal, request, usePoll } from './api.ts'
 import { Clients, Events, SlowCalls } from './panels/activity.tsx'
 import { Advice } from './panels/advice.tsx'

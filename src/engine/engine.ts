@@ -19,7 +19,7 @@
  */
 
 import { type HashKey, halfSipHash } from '../kernel/hash.ts'
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { Catalog } from './catalog.ts'
 import { Clears } from './clears.ts'

@@ -18,7 +18,7 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import { chargeMemory } from './segment-pool.ts'
 import { NO_SLOT, SlotPool } from './slot-pool.ts'
 

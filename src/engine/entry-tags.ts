@@ -5,7 +5,7 @@
  */
 
 import { type HashKey, halfSipHash } from '../kernel/hash.ts'
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import { ROLE_TAG } from '../kernel/role-tags.ts'
 import type { Catalog } from './catalog.ts'
 import { type EntryIndex, type EntryTable, NO_LOCATION } from './entry-table.ts'

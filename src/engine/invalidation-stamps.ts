@@ -22,7 +22,7 @@ import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { type HashKey, halfSipHash } from '../kernel/hash.ts'
 import { KEY_BYTES_MAX } from '../kernel/key.ts'
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import { Freshness } from './freshness.ts'
 

@@ -16,7 +16,7 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import { ENTRY_BITS, type EntryIndex, type EntryTable, NIL } from './entry-table.ts'
 import { invariant } from './invariant.ts'
 import type { MemoryLog } from './memory-log.ts'

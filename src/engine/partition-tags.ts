@@ -5,7 +5,7 @@
  * primary has a tag index (tag-index.ts), which is incomplete until `IndexBuilder` has walked the whole partition.
  */
 
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { RoleTags } from '../kernel/role-tags.ts'
 import type { Catalog } from './catalog.ts'
 import type { EntryReader } from './entry-reader.ts'

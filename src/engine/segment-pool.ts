@@ -15,7 +15,7 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 
 /** One buffer, as bytes and as 32-bit words. */
 export interface Segment {

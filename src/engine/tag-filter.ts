@@ -9,7 +9,7 @@
  * the walk is complete.
  */
 
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import { hashBits } from './tag-index.ts'
 
 const TAGS_PER_WORD = 1.6

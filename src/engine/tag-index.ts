@@ -12,7 +12,7 @@
  * of the pairs may be outdated, each leaf drops its outdated pairs in its next merge.
  */
 
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import { ENTRY_BITS, type EntryIndex } from './entry-table.ts'
 
 const HASH_SHIFT = 6

@@ -14,7 +14,7 @@ import { systemScheduler } from '../adapters/system/scheduler.ts'
 import type { Subscription } from '../client/messages/subscription.ts'
 import { toCacheError } from '../kernel/errors.ts'
 import { warnOfUnknown } from '../kernel/option-checks.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 
 /** The maximum total length of the keys in one message, in characters. A message may have at most 64 KiB. */

@@ -6,8 +6,8 @@
  */
 
 import { CacheError } from './errors.ts'
+import { OWN_BUFFER_BYTES_MAX, type SpareBuffers } from './memory/spare-buffers.ts'
 import { unboxed } from './small-integer.ts'
-import { OWN_BUFFER_BYTES_MAX, type SpareBuffers } from './spare-buffers.ts'
 
 const encoder = new TextEncoder()
 // The UTF-8 decoder. `ignoreBOM` keeps it from stripping a leading U+FEFF from a string.

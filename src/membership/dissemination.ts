@@ -7,7 +7,7 @@
  * refused connection. If the queue is full, the update that was sent most often is dropped.
  */
 
-import type { GossipUpdate } from '../wire/gossip-frames.ts'
+import type { GossipUpdate } from '../wire/peers/gossip-frames.ts'
 
 export function retransmitLimit(multiplier: number, memberCount: number): number {
   return multiplier * Math.ceil(Math.log10(memberCount + 1))

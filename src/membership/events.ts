@@ -1,7 +1,7 @@
 /** Input events and output effects of the membership state machine. */
 
 import type { ConnectionFailure } from '../kernel/errors.ts'
-import type { GossipMessage, MemberStatus, TopologyMark } from '../wire/gossip-frames.ts'
+import type { GossipMessage, MemberStatus, TopologyMark } from '../wire/peers/gossip-frames.ts'
 
 export interface MembershipIdentity {
   readonly nodeId: string

@@ -6,7 +6,7 @@
  */
 
 import type { CacheError, ConnectionFailure } from '../kernel/errors.ts'
-import type { PeerWelcome } from '../wire/peer-frames.ts'
+import type { PeerWelcome } from '../wire/peers/peer-frames.ts'
 import { type PeerIdentity, PeerStream, type PeerStreamPorts } from './peer-stream.ts'
 
 export interface GossipLinkHandler {

@@ -12,7 +12,7 @@
  * of the order.
  */
 
-import type { MemberStatus } from '../wire/gossip-frames.ts'
+import type { MemberStatus } from '../wire/peers/gossip-frames.ts'
 
 export interface MemberState {
   readonly counter: number

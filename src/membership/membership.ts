@@ -30,7 +30,7 @@ import {
   type GossipUpdate,
   type MemberRecord,
   type TopologyMark,
-} from '../wire/gossip-frames.ts'
+} from '../wire/peers/gossip-frames.ts'
 import { Awareness } from './awareness.ts'
 import type { MembershipEffect, MembershipEvent, MembershipIdentity, MemberView } from './events.ts'
 import { LoopLag } from './loop-lag.ts'

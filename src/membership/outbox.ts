@@ -8,7 +8,7 @@ import {
   type GossipMessage,
   type GossipUpdate,
   type TopologyMark,
-} from '../wire/gossip-frames.ts'
+} from '../wire/peers/gossip-frames.ts'
 import { Dissemination, retransmitLimit } from './dissemination.ts'
 import type { MembershipEffect } from './events.ts'
 import type { MembershipOptions } from './options.ts'

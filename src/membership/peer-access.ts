@@ -24,7 +24,7 @@ import type { ByteReader } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Random } from '../kernel/random.ts'
 import { FRAME_HEADROOM } from '../wire/frames.ts'
-import type { Prove } from '../wire/peer-frames.ts'
+import type { Prove } from '../wire/peers/peer-frames.ts'
 import {
   decodePeerProof,
   encodePeerChallenge,
@@ -32,7 +32,7 @@ import {
   PROOF_BYTES,
   readProof,
   SECRETS_MAX,
-} from '../wire/peer-proof.ts'
+} from '../wire/peers/peer-proof.ts'
 
 export interface PeerAccessOptions {
   /**

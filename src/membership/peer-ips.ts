@@ -9,7 +9,7 @@
  * Nodes pass on the addresses that they have proven, because two nodes that have both moved cannot dial each other.
  */
 
-import type { KnownIp, PeerHello } from '../wire/peer-frames.ts'
+import type { KnownIp, PeerHello } from '../wire/peers/peer-frames.ts'
 
 /** Longer than DNS caches in a cluster usually keep an answer. */
 const VALID_MS = 60_000

@@ -11,17 +11,17 @@
  * health.
  */
 
-import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import { ByteReader } from '../kernel/bytes.ts'
-import { ConnectLimit, type SlowAddresses } from '../kernel/connect-limit.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import type { Random } from '../kernel/random.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
+import { type Backoff, backoffMs } from '../kernel/timing/backoff.ts'
+import { ConnectLimit, type SlowAddresses } from '../kernel/timing/connect-limit.ts'
 import type { LevelRange } from '../wire/feature-levels.ts'
 import { FrameType, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../wire/frames.ts'
 import { decodeError } from '../wire/handshake.ts'
-import { decodePeerWelcome, encodePeerHello, type PeerWelcome } from '../wire/peer-frames.ts'
+import { decodePeerWelcome, encodePeerHello, type PeerWelcome } from '../wire/peers/peer-frames.ts'
 import type { Dialer, FrameStream, Lane } from '../wire/transport.ts'
 import type { OpeningProof, PeerAccess } from './peer-access.ts'
 import type { PeerIp, PeerIps } from './peer-ips.ts'

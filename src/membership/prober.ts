@@ -12,8 +12,8 @@
  * never detect a dead member.
  */
 
-import { GrowingLimit } from '../kernel/growing-limit.ts'
 import { integerBetween, type Random } from '../kernel/random.ts'
+import { GrowingLimit } from '../kernel/timing/growing-limit.ts'
 import type { Awareness } from './awareness.ts'
 import type { Member } from './member-table.ts'
 import type { MembershipOptions } from './options.ts'

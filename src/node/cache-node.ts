@@ -7,9 +7,9 @@
  */
 
 import { resolve as resolvePath } from 'node:path'
-import { filesWarning } from '../adapters/grpc/admission.ts'
-import { identifyCaller } from '../adapters/grpc/call-caller.ts'
-import { GrpcDialer } from '../adapters/grpc/dialer.ts'
+import { GrpcDialer } from '../adapters/grpc/client/dialer.ts'
+import { filesWarning } from '../adapters/grpc/server/admission.ts'
+import { identifyCaller } from '../adapters/grpc/server/call-caller.ts'
 import {
   ALONE,
   HealthService,
@@ -18,14 +18,14 @@ import {
   MAJORITY,
   READINESS,
   REPLICAS,
-} from '../adapters/grpc/health.ts'
-import { GrpcServer, type LateService } from '../adapters/grpc/server.ts'
+} from '../adapters/grpc/server/health.ts'
+import { GrpcServer, type LateService } from '../adapters/grpc/server/server.ts'
 import { LevelStore } from '../adapters/level/level-store.ts'
+import { createSystemLog } from '../adapters/process/log.ts'
+import { SystemMemory } from '../adapters/process/memory.ts'
+import { openFilesMax } from '../adapters/process/open-files.ts'
+import { ownIps } from '../adapters/process/own-ips.ts'
 import { systemClock } from '../adapters/system/clock.ts'
-import { createSystemLog } from '../adapters/system/log.ts'
-import { SystemMemory } from '../adapters/system/memory.ts'
-import { openFilesMax } from '../adapters/system/open-files.ts'
-import { ownIps } from '../adapters/system/own-ips.ts'
 import { systemRandom } from '../adapters/system/random.ts'
 import { systemScheduler } from '../adapters/system/scheduler.ts'
 import { decompress } from '../client/codecs/compression.ts'
@@ -39,14 +39,14 @@ import {
 import { startEntry } from '../config/start-entry.ts'
 import { ownAddress } from '../control/node-options.ts'
 import { ByteReader } from '../kernel/bytes.ts'
-import type { DurableStore } from '../kernel/durable-store.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import { type Log, silentLog } from '../kernel/log.ts'
-import { MemoryStore } from '../kernel/memory-store.ts'
+import { TransferBudget } from '../kernel/memory/transfer-budget.ts'
 import { checkAwaited, isOptionsObject, timeLimitMs, warnOfUnknown } from '../kernel/option-checks.ts'
 import { alignedMs, every, type Timer } from '../kernel/scheduler.ts'
 import { LAUNCHED_VARIABLE, LAUNCHER_MESSAGES } from '../kernel/start-obstacle.ts'
-import { TransferBudget } from '../kernel/transfer-budget.ts'
+import type { DurableStore } from '../kernel/storage/durable-store.ts'
+import { MemoryStore } from '../kernel/storage/memory-store.ts'
 import { PeerAccess } from '../membership/peer-access.ts'
 import { FoldedLog } from '../observability/folded-log.ts'
 import { GuardedLog } from '../observability/guarded-log.ts'

@@ -5,8 +5,8 @@
  */
 
 import { CacheError } from '../kernel/errors.ts'
+import { Shares } from '../kernel/memory/shares.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { Shares } from '../kernel/shares.ts'
 import { ClientSession, type SessionPorts } from '../server/client-session.ts'
 import { STREAMS_PER_TURN } from '../server/time-slice.ts'
 import type { Hello } from '../wire/handshake.ts'

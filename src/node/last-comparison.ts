@@ -9,7 +9,7 @@
  * follower has caught up or the call times out.
  */
 
-import { sleep } from '../kernel/sleep.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { isUp, type Topology } from '../topology/topology.ts'
 import type { NodeContext } from './node-context.ts'

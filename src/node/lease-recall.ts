@@ -7,7 +7,7 @@
  * new primary waits as it does after a crash.
  */
 
-import { sleep } from '../kernel/sleep.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { isUp } from '../topology/topology.ts'
 import type { NodeContext } from './node-context.ts'

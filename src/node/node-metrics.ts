@@ -1,6 +1,6 @@
 /** Collects the metrics of a node on request. They are defined in src/observability/metrics.ts. */
 
-import { MEMORY_PURPOSES, type MemoryAccount } from '../kernel/memory-account.ts'
+import { MEMORY_PURPOSES, type MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { Counters, FamilyBuilder } from '../observability/metric-families.ts'
 import type { CounterName } from '../observability/metrics.ts'
 import { pendingRegionOf } from '../replication/state/regions/hidden-regions.ts'

@@ -16,7 +16,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import type { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import type { LastComparison } from './last-comparison.ts'
 import type { NodeSnapshots } from './snapshots/node-snapshots.ts'
 

@@ -7,8 +7,8 @@
  * ignored when reasons are compared, because a figure such as the free space of a full disk changes each time.
  */
 
-import { boundedDetails } from '../kernel/bounded-details.ts'
 import type { Clock } from '../kernel/clock.ts'
+import { boundedDetails } from '../kernel/text/bounded-details.ts'
 import { EVENT_KINDS, type EventKind, type Severity } from './event-kinds.ts'
 
 export type Details = Readonly<Record<string, string | number | boolean>>

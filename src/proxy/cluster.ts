@@ -94,7 +94,7 @@ export function clusterPorts(
     },
     async isMajorityMissing() {
       const { checkHealth } = await import('../adapters/grpc/health-check.ts')
-      const { MAJORITY } = await import('../adapters/grpc/health.ts')
+      const { MAJORITY } = await import('../adapters/grpc/server/health.ts')
       const answers = await Promise.all(
         nodes.map((address) => checkHealth(address, HEALTH_TIMEOUT_MS, MAJORITY)),
       )

@@ -10,16 +10,16 @@ import { ByteReader } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { NodeIndex } from '../topology/topology.ts'
 import { FrameType } from '../wire/frames.ts'
-import { decodeMemoryQuota } from '../wire/memory-quota-frame.ts'
-import type { Ack, ReplicaPosition } from '../wire/peer-frames.ts'
+import { decodeMemoryQuota } from '../wire/peers/memory-quota-frame.ts'
+import type { Ack, ReplicaPosition } from '../wire/peers/peer-frames.ts'
 import {
   decodeCompared,
   decodePositions,
   decodeSyncState,
   decodeVerified,
   type Position,
-} from '../wire/replica-frames.ts'
-import { decodeSilence } from '../wire/silence-frames.ts'
+} from '../wire/peers/replica-frames.ts'
+import { decodeSilence } from '../wire/peers/silence-frames.ts'
 import type { FrameStream } from '../wire/transport.ts'
 import type { AntiEntropy } from './catch-up/anti-entropy.ts'
 import type { ContentCheck } from './catch-up/content-check.ts'

@@ -11,9 +11,8 @@
 import type { Engine } from '../engine/engine.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
-import { FAILURE_TIMES, type FailureTimes, SELF_FENCING_AFTER_MS } from '../kernel/failure-times.ts'
 import type { Log } from '../kernel/log.ts'
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import {
   everyAligned,
@@ -22,12 +21,13 @@ import {
   type SleepingTimer,
   type Timer,
 } from '../kernel/scheduler.ts'
+import { FAILURE_TIMES, type FailureTimes, SELF_FENCING_AFTER_MS } from '../kernel/timing/failure-times.ts'
 import { isVacant } from '../topology/apply-nodes.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { lacksReplica } from '../topology/placement/redundancy.ts'
 import type { NodeIndex, RegionRecord, Topology } from '../topology/topology.ts'
 import { FrameType } from '../wire/frames.ts'
-import type { Ack, ReplicaPosition } from '../wire/peer-frames.ts'
+import type { Ack, ReplicaPosition } from '../wire/peers/peer-frames.ts'
 import type { FrameStream } from '../wire/transport.ts'
 import { AntiEntropy } from './catch-up/anti-entropy.ts'
 import { ContentCheck } from './catch-up/content-check.ts'

@@ -5,7 +5,7 @@
 
 import { settingsIn } from '../topology/region-settings.ts'
 import type { Permission } from '../topology/security-record.ts'
-import type { AdminApi } from '../wire/admin.ts'
+import type { AdminApi } from '../wire/services/admin.ts'
 
 export type AdminRequest<Method extends keyof AdminApi> = Parameters<AdminApi[Method]>[0]
 export type AdminAction = keyof typeof ADMIN_ACTIONS

@@ -5,8 +5,8 @@
  */
 
 import { createHash } from 'node:crypto'
-import { boundedDetails, type PlainData } from '../kernel/bounded-details.ts'
-import { escapeControlCharacters, shortened } from '../kernel/one-line.ts'
+import { boundedDetails, type PlainData } from '../kernel/text/bounded-details.ts'
+import { escapeControlCharacters, shortened } from '../kernel/text/one-line.ts'
 import type { AuditEntry } from './audit.ts'
 
 /** A line of the log. */

@@ -6,7 +6,7 @@
  */
 
 import { toCacheError } from '../kernel/errors.ts'
-import type { AdminApi } from '../wire/admin.ts'
+import type { AdminApi } from '../wire/services/admin.ts'
 import { ADMIN_METHODS, type AdminRequest, handlingOf } from './admin-calls.ts'
 import type { Audit } from './audit.ts'
 import type { Identity } from './identity.ts'

@@ -14,7 +14,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import type { SecurityRecord } from '../topology/security-record.ts'
 import type { Topology } from '../topology/topology.ts'
 import type { Remote } from '../wire/transport.ts'

@@ -3,8 +3,8 @@
  * up to half a second. Correct credentials from that address are still accepted at once.
  */
 
-import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import type { Clock } from '../kernel/clock.ts'
+import { type Backoff, backoffMs } from '../kernel/timing/backoff.ts'
 
 /**
  * The backoff that delays the answer to repeated authentication failures. The delay stays below the clients' timeout of

@@ -10,7 +10,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { sleep, within } from '../kernel/sleep.ts'
+import { sleep, within } from '../kernel/timing/sleep.ts'
 import { requireKeyWrap } from './data-keys.ts'
 import { type KeyProvider, type MasterKey, readKeys } from './encryption-keys.ts'
 

@@ -6,13 +6,12 @@
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { callerOf } from '../kernel/memory/shares.ts'
 import { isLimitCode } from '../kernel/refusal-log.ts'
 import type { Timer } from '../kernel/scheduler.ts'
-import { callerOf } from '../kernel/shares.ts'
 import type { Audit } from '../security/audit.ts'
 import type { Callers } from '../security/callers.ts'
 import type { Identity } from '../security/identity.ts'
-import type { ClientMessage } from '../wire/admin.ts'
 import {
   beginFrame,
   FrameType,
@@ -30,6 +29,7 @@ import {
   type Hello,
   negotiate,
 } from '../wire/handshake.ts'
+import type { ClientMessage } from '../wire/services/admin.ts'
 import type { FrameHandler, FrameStream, Remote } from '../wire/transport.ts'
 import type { Target } from '../wire/tunnel.ts'
 import { CallerAccess } from './caller-access.ts'
@@ -65,7 +65,7 @@ export class ClientSession implements FrameHandler {
   readonly #ports: SessionPorts
   readonly #stream: FrameStream
   readonly #remote: Remote
-  /** The client's host. Limited resources of the node are shared out by host (kernel/shares.ts). */
+  /** The client's host. Limited resources of the node are shared out by host (kernel/memory/shares.ts). */
   readonly host: string
   readonly #caller: SessionCaller
   readonly #relay: SessionRelay

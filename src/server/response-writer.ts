@@ -9,8 +9,8 @@
 
 import type { LargeValue } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
+import { SpareBuffers } from '../kernel/memory/spare-buffers.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { SpareBuffers } from '../kernel/spare-buffers.ts'
 import type { Outcome } from '../replication/state/clients/outcome.ts'
 import {
   beginFrame,

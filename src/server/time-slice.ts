@@ -5,7 +5,7 @@
 
 import type { Clock } from '../kernel/clock.ts'
 import { afterInput, type Scheduler } from '../kernel/scheduler.ts'
-import { TaskQueue } from '../kernel/task-queue.ts'
+import { TaskQueue } from '../kernel/timing/task-queue.ts'
 import { specOf } from '../wire/operation-specs.ts'
 
 type TurnScheduler = Pick<Scheduler, 'nextTurn' | 'endOfTurn' | 'tryAfterRead'>

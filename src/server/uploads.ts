@@ -9,7 +9,7 @@
 import { type Engine, INLINE_VALUE_BYTES_MAX, type LargeValue } from '../engine/engine.ts'
 import type { ByteReader } from '../kernel/bytes.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
-import type { MemoryAccount } from '../kernel/memory-account.ts'
+import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 
 const UPLOADS_MAX = 256
 

@@ -14,9 +14,9 @@ import type { Link } from '../client/calls/pending.ts'
 import { ReadCall } from '../client/calls/read-call.ts'
 import { type RawValue, RawValueCodec } from '../client/codecs/raw-value.ts'
 import type { Entry } from '../client/operations/entry.ts'
-import type { Backoff } from '../kernel/backoff.ts'
 import { toCacheError } from '../kernel/errors.ts'
-import { GrowingLimit } from '../kernel/growing-limit.ts'
+import type { Backoff } from '../kernel/timing/backoff.ts'
+import { GrowingLimit } from '../kernel/timing/growing-limit.ts'
 import { Opcode, ReadCode } from '../wire/operations.ts'
 import {
   type Cursor,

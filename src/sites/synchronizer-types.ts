@@ -1,7 +1,7 @@
 /** The public types of a synchronizer. */
 
 import type { Version } from '../kernel/ids.ts'
-import type { SiteLinkStatus } from '../wire/site-status.ts'
+import type { SiteLinkStatus } from '../wire/services/site-status.ts'
 import type { Bus } from './bus.ts'
 
 export interface SynchronizerOptions {

@@ -1,6 +1,6 @@
 /**
  * The interface to the storage of a cluster's backups, which holds named objects in a folder or a bucket.
- * kernel/object-name.ts defines the valid names.
+ * kernel/storage/object-name.ts defines the valid names.
  *
  * An object is stored completely or not at all, whatever happens during the write. A backup therefore becomes valid
  * when its manifest is written, which happens last. Objects are never modified in place, only replaced or removed.

@@ -6,8 +6,8 @@
  * for the next few records, because compressing already compressed data costs as much as all other work together.
  */
 
-import type { DurableChange } from '../kernel/durable-store.ts'
 import { CacheError } from '../kernel/errors.ts'
+import type { DurableChange } from '../kernel/storage/durable-store.ts'
 import type { Sealer } from '../security/sealer.ts'
 import type { Compression, Packed } from './compression.ts'
 import type { SnapshotStore } from './snapshot-store.ts'

@@ -1,12 +1,12 @@
 /**
  * The interface to the storage of snapshots, an ordered key-value store that can be far larger than memory. Unlike
- * kernel/durable-store.ts, it can stream key ranges in order and remove them.
+ * kernel/storage/durable-store.ts, it can stream key ranges in order and remove them.
  *
  * A range contains the keys from `from` up to `to` (exclusive), in the order of their UTF-16 code units (keys are
  * ASCII).
  */
 
-import type { DurableChange } from '../kernel/durable-store.ts'
+import type { DurableChange } from '../kernel/storage/durable-store.ts'
 
 export interface SnapshotStore {
   /** Returns the value of a key, or undefined if the key does not exist. The caller may keep the returned buffer. */

@@ -6,8 +6,8 @@
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import { nextTurn, sleep } from '../kernel/sleep.ts'
-import { Throttle } from '../kernel/throttle.ts'
+import { nextTurn, sleep } from '../kernel/timing/sleep.ts'
+import { Throttle } from '../kernel/timing/throttle.ts'
 
 export interface TimeSlicerOptions {
   /** Length of a slice in milliseconds. Default 2, at most 5. */

@@ -12,9 +12,9 @@
  * The disk outlives the processes of its machine. It can be slow, full or hanging, or be replaced by an empty disk.
  */
 
-import type { DurableChange, DurableStore } from '../kernel/durable-store.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { integerBetween, type Random, uniform } from '../kernel/random.ts'
+import type { DurableChange, DurableStore } from '../kernel/storage/durable-store.ts'
 import type { SimulatedHost } from './simulated-host.ts'
 
 export interface DiskOptions {

@@ -3,7 +3,7 @@
  * snapshots in a separate database.
  */
 
-import { Reopenable } from '../kernel/reopenable.ts'
+import { Reopenable } from '../kernel/storage/reopenable.ts'
 import type { SnapshotStore } from '../snapshot/snapshot-store.ts'
 import type { SimulatedDisk } from './simulated-disk.ts'
 

@@ -3,8 +3,8 @@
  * real store (adapters/level/level-store.ts).
  */
 
-import { CheckedStore } from '../kernel/checked-store.ts'
-import type { DurableStore } from '../kernel/durable-store.ts'
+import { CheckedStore } from '../kernel/storage/checked-store.ts'
+import type { DurableStore } from '../kernel/storage/durable-store.ts'
 import type { SimulatedDisk } from './simulated-disk.ts'
 
 /**

@@ -4,7 +4,7 @@
  * comparisons of settings.
  */
 
-import { typedDuration, typedSize } from '../kernel/unit-text.ts'
+import { typedDuration, typedSize } from '../kernel/text/unit-text.ts'
 import type { Bytes, Duration } from '../kernel/units.ts'
 import { TTL_MS_MAX } from '../wire/operations.ts'
 

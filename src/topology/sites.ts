@@ -5,8 +5,8 @@
  */
 
 import { isName, NAME_ALLOWED } from '../kernel/ids.ts'
-import type { SitesMessage } from '../wire/admin.ts'
 import { checked, choice, type Layout, list, struct, text, varint } from '../wire/layouts.ts'
+import type { SitesMessage } from '../wire/services/admin.ts'
 
 /**
  * How writes are replicated to other sites. `copy` sends the values, whereas `invalidate` sends each set as a delete.

@@ -21,12 +21,12 @@ import {
   type LoaderOfMany,
 } from '../client/loading/load-options.ts'
 import { parseTtlMs, type SetOptions } from '../client/options/client-options.ts'
-import { backoffMs } from '../kernel/backoff.ts'
 import { CacheError, type ErrorCode, invalidArgument, quoteKey, toCacheError } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
 import { uniform } from '../kernel/random.ts'
-import { isOutage } from '../kernel/retrying.ts'
-import { nextTurn, sleep } from '../kernel/sleep.ts'
+import { backoffMs } from '../kernel/timing/backoff.ts'
+import { isOutage } from '../kernel/timing/retrying.ts'
+import { nextTurn, sleep } from '../kernel/timing/sleep.ts'
 import type { Plan } from './options.ts'
 import type { Services } from './services.ts'
 

@@ -11,8 +11,8 @@
 
 import type { Schedule } from '../jobs/schedule.ts'
 import { CacheError } from '../kernel/errors.ts'
-import { type Retry, retrying } from '../kernel/retrying.ts'
-import { sleep } from '../kernel/sleep.ts'
+import { type Retry, retrying } from '../kernel/timing/retrying.ts'
+import { sleep } from '../kernel/timing/sleep.ts'
 import type { Services } from './services.ts'
 
 export interface SharedJob {

@@ -6,7 +6,7 @@ import { checkRoles } from '../client/operations/set.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions } from '../client/options/client-options.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import { checkType, integerIn, numberIn, refuseUnknown, warnOfFlag } from '../kernel/option-checks.ts'
-import { Throttle } from '../kernel/throttle.ts'
+import { Throttle } from '../kernel/timing/throttle.ts'
 
 export type Items<T> = Iterable<T> | AsyncIterable<T>
 

@@ -7,7 +7,7 @@
 
 import { abortedError } from '../kernel/errors.ts'
 import { every } from '../kernel/scheduler.ts'
-import { nextTurn, sleep } from '../kernel/sleep.ts'
+import { nextTurn, sleep } from '../kernel/timing/sleep.ts'
 import { BatchWriter } from './batch-writer.ts'
 import { CountedItems, checkItems, type Plan, type WarmProgress, type WarmSource } from './options.ts'
 import { follow, type Services, whenAborted } from './services.ts'

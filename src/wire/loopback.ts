@@ -10,7 +10,7 @@
  */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
-import { type LoopScheduler, soon } from '../kernel/loop-scheduler.ts'
+import { type LoopScheduler, soon } from '../kernel/timing/loop-scheduler.ts'
 import { joinFrame, openFrame } from './frames.ts'
 import type { Accept, Dialer, DialOptions, FrameHandler, FrameStream } from './transport.ts'
 

@@ -28,6 +28,7 @@ import {
 } from './layouts.ts'
 import { TAG_BYTES_MAX } from './operations.ts'
 import type { AskedPartition } from './searches.ts'
+import type { SiteLinkStatus } from './services/site-status.ts'
 import {
   CURSORS,
   type Cursor,
@@ -40,7 +41,6 @@ import {
   SITE_CHANGE,
   type SiteChange,
 } from './site-changes.ts'
-import type { SiteLinkStatus } from './site-status.ts'
 
 /**
  * From this protocol version on, a FEED request has the field `receivers`, and a COPY request has the field `sites`.

@@ -187,4 +187,4 @@ export function entriesOf(keys: readonly string[]): [string, string][] {
 }
 
 /** Whether `ringcache` stands for the package ringcache-client in this run, which has no embedded node. */
-export const isClientPackage = process.env['RINGCACHE_CLIENT_PACKAGE'] !== undefined
+export const isClientPackage: boolean = process.env['RINGCACHE_CLIENT_PACKAGE'] !== undefined

@@ -7,7 +7,7 @@ import { createServer as createHttp2Server, type Http2Server, type ServerHttp2St
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, describe, expect, it } from 'vitest'
 import { AdminChannel } from '../../src/adapters/grpc/admin-channel.ts'
-import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
+import { GrpcDialer } from '../../src/adapters/grpc/client/dialer.ts'
 import { adminServiceOf, loadProtos } from '../../src/adapters/grpc/proto.ts'
 import { connect } from '../../src/client/connect.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'

@@ -1,6 +1,6 @@
 import { expect } from 'vitest'
-import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
-import { GrpcServer } from '../../src/adapters/grpc/server.ts'
+import { GrpcDialer } from '../../src/adapters/grpc/client/dialer.ts'
+import { GrpcServer } from '../../src/adapters/grpc/server/server.ts'
 import { systemScheduler } from '../../src/adapters/system/scheduler.ts'
 import type { CertificateFiles } from '../../src/adapters/tls/certificate-files.ts'
 import { TlsConnector } from '../../src/adapters/tls/tls-connector.ts'

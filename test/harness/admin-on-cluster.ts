@@ -11,7 +11,7 @@ import { failoverAdmin } from '../../src/node/admin/failover-admin.ts'
 import { groupsAdmin } from '../../src/node/admin/groups-admin.ts'
 import type { NodeCore } from '../../src/node/node-core.ts'
 import type { TestCluster, TestNode } from '../../src/testing/test-cluster.ts'
-import type { AdminApi } from '../../src/wire/admin.ts'
+import type { AdminApi } from '../../src/wire/services/admin.ts'
 
 /**
  * @param asksOthers whether cluster checks also request reports from the other nodes. If so, the test must advance

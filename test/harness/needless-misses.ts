@@ -6,7 +6,7 @@
 import type { Cache } from '../../src/client/cache.ts'
 import { integerBetween, SeededRandom, uniform } from '../../src/kernel/random.ts'
 import { every } from '../../src/kernel/scheduler.ts'
-import { sleep } from '../../src/kernel/sleep.ts'
+import { sleep } from '../../src/kernel/timing/sleep.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 import { adminOf } from './admin-on-cluster.ts'
 

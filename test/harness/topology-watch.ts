@@ -3,7 +3,7 @@
  * not expose the topology, so this client always uses internal code from `src`, even if the nodes run another build.
  */
 
-import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
+import { GrpcDialer } from '../../src/adapters/grpc/client/dialer.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'
 import { systemScheduler } from '../../src/adapters/system/scheduler.ts'

@@ -2,8 +2,8 @@
  * Counts the errors that a cluster may legitimately return when its memory is full. Any other error fails the test run.
  */
 
-import { backoffMs } from '../../src/kernel/backoff.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
+import { backoffMs } from '../../src/kernel/timing/backoff.ts'
 import { codeOf } from '../harness/dist.ts'
 
 const OUTAGE_CODES = [

@@ -1,6 +1,6 @@
 /** Creates clients that reach only one node, in a process whose other clients reach them all. */
 
-import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
+import { GrpcDialer } from '../../src/adapters/grpc/client/dialer.ts'
 import { keysFrom } from '../../src/adapters/keys/key-places.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { systemRandom } from '../../src/adapters/system/random.ts'

@@ -12,7 +12,7 @@
 
 import { resolve } from 'node:path'
 import { CacheError, throwIfAborted } from '../../kernel/errors.ts'
-import { checkObjectName } from '../../kernel/object-name.ts'
+import { checkObjectName } from '../../kernel/storage/object-name.ts'
 import type {
   BackupCallOptions,
   BackupRange,

@@ -14,7 +14,7 @@ import type { Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { CacheError } from '../../kernel/errors.ts'
-import { countChild } from '../system/resident-memory.ts'
+import { countChild } from '../process/resident-memory.ts'
 import { IS_NODE } from '../system/runtime.ts'
 import type { FolderFiles } from './folder-files.ts'
 import {

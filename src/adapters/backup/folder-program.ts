@@ -4,8 +4,8 @@
  */
 
 import { Socket } from 'node:net'
+import { memoryUsage } from '../process/resident-memory.ts'
 import { allocationListeners } from '../system/allocated-bytes.ts'
-import { memoryUsage } from '../system/resident-memory.ts'
 import { FolderFiles } from './folder-files.ts'
 import { type FolderAnswer, type FolderRequest, FrameReader, PIPE_FD, writeFrame } from './folder-frames.ts'
 

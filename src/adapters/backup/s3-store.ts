@@ -4,7 +4,7 @@
  */
 
 import { CacheError, throwIfAborted } from '../../kernel/errors.ts'
-import { checkObjectName } from '../../kernel/object-name.ts'
+import { checkObjectName } from '../../kernel/storage/object-name.ts'
 import type {
   BackupCallOptions,
   BackupRange,

@@ -1,7 +1,7 @@
 /** The error for a connection that could not be made, or that broke. */
 
 import { CacheError, type ConnectionFailure } from '../../kernel/errors.ts'
-import { statusText } from './status-text.ts'
+import { statusText } from './client/status-text.ts'
 
 const UNREACHABLE_CODES: ReadonlySet<string> = new Set([
   'EHOSTUNREACH',

@@ -5,7 +5,7 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
-import { OWN_BUFFER_BYTES_MAX, SpareBuffers } from '../../kernel/spare-buffers.ts'
+import { OWN_BUFFER_BYTES_MAX, SpareBuffers } from '../../kernel/memory/spare-buffers.ts'
 import { bigEndianAt, PREFIX_BYTES } from './message-framing.ts'
 
 const SPARES = new SpareBuffers()

@@ -11,7 +11,7 @@
  */
 
 import { MessageChannel } from 'node:worker_threads'
-import { freeBuffer } from '../../kernel/free-buffer.ts'
+import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
 
 export class SpentReads {
   readonly #isAlone: () => boolean

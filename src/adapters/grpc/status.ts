@@ -2,7 +2,7 @@
 
 import type { StatusObject } from '@grpc/grpc-js'
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
-import { statusText } from './status-text.ts'
+import { statusText } from './client/status-text.ts'
 
 /**
  * The gRPC status codes that the client distinguishes. The codes are repeated here because @grpc/grpc-js is slow to

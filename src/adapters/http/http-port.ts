@@ -9,10 +9,10 @@
 import { createServer as createHttpServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { createServer, type Server, type Socket } from 'node:net'
 import type { Address } from '../../kernel/address.ts'
+import { callerOf, Shares } from '../../kernel/memory/shares.ts'
 import type { ReportRefusal } from '../../kernel/refusal-log.ts'
-import { callerOf, Shares } from '../../kernel/shares.ts'
-import { type HttpReply, type HttpRequest, TOKEN_HEADER } from '../../wire/http.ts'
-import { listenError } from '../system/listen-error.ts'
+import { type HttpReply, type HttpRequest, TOKEN_HEADER } from '../../wire/services/http.ts'
+import { listenError } from '../process/listen-error.ts'
 import { TlsPort, type TlsPortOptions } from '../tls/tls-port.ts'
 
 export interface HttpPortOptions {

@@ -5,11 +5,11 @@
  */
 
 import type { JWK } from 'jose'
-import type { Backoff } from '../../kernel/backoff.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { GrowingLimit } from '../../kernel/growing-limit.ts'
 import type { Log } from '../../kernel/log.ts'
+import type { Backoff } from '../../kernel/timing/backoff.ts'
+import { GrowingLimit } from '../../kernel/timing/growing-limit.ts'
 import type { TokenKeys } from '../../security/signed-tokens.ts'
 import { keysOfSet, readKeys } from './verification-keys.ts'
 

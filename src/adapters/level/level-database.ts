@@ -13,7 +13,7 @@
 import { access, constants, link, readdir, readFile, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { Level } from 'level'
-import type { DurableChange, DurableStore } from '../../kernel/durable-store.ts'
+import type { DurableChange, DurableStore } from '../../kernel/storage/durable-store.ts'
 import { makeFolder, syncFolders } from '../files/synced-folder.ts'
 import { changesBehindHole } from './log-salvage.ts'
 

@@ -4,7 +4,7 @@
  *
  * - LevelDB syncs only the current log file. To make the data in earlier log files durable, the store compacts an empty
  *   range, which flushes LevelDB's memory to tables.
- * - After a failed change, the database is reopened before the next change (kernel/reopenable.ts). Earlier data is
+ * - After a failed change, the database is reopened before the next change (kernel/storage/reopenable.ts). Earlier data is
  *   kept, and checksums show whether a snapshot is complete. Running reads resume at their last key.
  * - Every operation has a deadline. Compaction has a long deadline, because its duration depends on the amount of data.
  *   A range is cleared in batches.
@@ -14,9 +14,9 @@
 
 import { access, constants, statfs } from 'node:fs/promises'
 import { Level } from 'level'
-import type { DurableChange } from '../../kernel/durable-store.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { Reopenable } from '../../kernel/reopenable.ts'
+import type { DurableChange } from '../../kernel/storage/durable-store.ts'
+import { Reopenable } from '../../kernel/storage/reopenable.ts'
 import type { SnapshotStore } from '../../snapshot/snapshot-store.ts'
 import { makeFolder } from '../files/synced-folder.ts'
 import { noteAllocated } from '../system/allocated-bytes.ts'

@@ -2,14 +2,14 @@
  * Durable storage in a folder, based on LevelDB (https://github.com/google/leveldb), which provides a log with
  * checksums, atomic batches and strict write order.
  *
- * - Confirmed writes are kept, even if earlier or later writes fail: see kernel/checked-store.ts. The store recovers
+ * - Confirmed writes are kept, even if earlier or later writes fail: see kernel/storage/checked-store.ts. The store recovers
  *   once the disk works again.
  * - Every operation has a deadline, so that a hanging disk blocks no caller. An operation that misses its deadline is
  *   reported as failed, but may still take effect.
  */
 
-import { CheckedStore } from '../../kernel/checked-store.ts'
-import type { DurableChange, DurableStore } from '../../kernel/durable-store.ts'
+import { CheckedStore } from '../../kernel/storage/checked-store.ts'
+import type { DurableChange, DurableStore } from '../../kernel/storage/durable-store.ts'
 import { systemScheduler } from '../system/scheduler.ts'
 import { LevelDatabase } from './level-database.ts'
 import { diskError, openError } from './level-errors.ts'

@@ -11,7 +11,7 @@
  * The formats are described in leveldb/doc/log_format.md and at the top of leveldb/db/write_batch.cc.
  */
 
-import type { DurableChange } from '../../kernel/durable-store.ts'
+import type { DurableChange } from '../../kernel/storage/durable-store.ts'
 
 const BLOCK_BYTES = 32 * 1024
 /** The size of a log fragment's header, which holds the checksum, the length and the type. */

@@ -10,7 +10,7 @@
 
 import { connect, isIP, type Socket } from 'node:net'
 import { type ConnectionOptions, connect as connectTls } from 'node:tls'
-import { within } from '../../kernel/sleep.ts'
+import { within } from '../../kernel/timing/sleep.ts'
 import { systemScheduler } from '../system/scheduler.ts'
 
 /** The fields of a `pg` client that describe its session. */

@@ -1,6 +1,6 @@
 /** Formats metrics in the text format of Prometheus (https://prometheus.io/docs/instrumenting/exposition_formats/). */
 
-import { escapeExceptNewlines } from '../../kernel/one-line.ts'
+import { escapeExceptNewlines } from '../../kernel/text/one-line.ts'
 import type { MetricFamily, MetricSample } from '../../observability/metric-families.ts'
 
 /** @param families the metric families. Their names must be distinct, and so must the series within each family. */

@@ -12,8 +12,8 @@
  * has ended.
  */
 
-import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
+import type { LoopScheduler } from '../../kernel/timing/loop-scheduler.ts'
 import { inSharedContext } from './async-context.ts'
 import { systemClock } from './clock.ts'
 import { readTasks } from './read-tasks.ts'

@@ -9,7 +9,7 @@
 
 import type { Socket } from 'node:net'
 import { createServer, type Server, type TLSSocket } from 'node:tls'
-import { TaskQueue } from '../../kernel/task-queue.ts'
+import { TaskQueue } from '../../kernel/timing/task-queue.ts'
 import type { RemoteTls } from '../../wire/transport.ts'
 import { systemScheduler } from '../system/scheduler.ts'
 import { type CertificateFiles, TLS_VERSION_MIN } from './certificate-files.ts'

@@ -14,7 +14,7 @@
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { AccessControl, Entry } from '../../client/operations/entry.ts'
 import { CacheError, serializationError } from '../../kernel/errors.ts'
-import type { RegionMessage } from '../../wire/admin.ts'
+import type { RegionMessage } from '../../wire/services/admin.ts'
 import { type LargeIntegers, type ParsedJson, parseExactJson } from './exact-json.ts'
 import { ReadableValues, type WrittenValue } from './readable-value.ts'
 import { parseExpiryMs, parseTtl, type ReadTtl } from './times.ts'

@@ -12,7 +12,7 @@ import type { Cache } from '../../client/cache.ts'
 import type { RawValue } from '../../client/codecs/raw-value.ts'
 import type { Entry } from '../../client/operations/entry.ts'
 import { throwIfAborted } from '../../kernel/errors.ts'
-import type { RegionMessage } from '../../wire/admin.ts'
+import type { RegionMessage } from '../../wire/services/admin.ts'
 import { EntryLines, endLine, headLine } from './entry-line.ts'
 import { RateLimiter, type TimePorts } from './rate-limiter.ts'
 

@@ -3,8 +3,8 @@
 import type { Clock } from '../../kernel/clock.ts'
 import { throwIfAborted } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { sleep } from '../../kernel/sleep.ts'
-import { Throttle } from '../../kernel/throttle.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
+import { Throttle } from '../../kernel/timing/throttle.ts'
 
 /**
  * The maximum unused time in milliseconds that can be saved up as credit, so that a pause is not followed by a large

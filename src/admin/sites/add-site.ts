@@ -24,7 +24,7 @@ import {
   SITE_MODES,
   type SiteMode,
 } from '../../topology/sites.ts'
-import type { SitesMessage } from '../../wire/admin.ts'
+import type { SitesMessage } from '../../wire/services/admin.ts'
 import { fitsNumber, planCreation, renumber } from './matching-regions.ts'
 import {
   absent,

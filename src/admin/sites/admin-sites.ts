@@ -2,10 +2,10 @@
 
 import { invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { checkType, integerIn, isOptionsObject } from '../../kernel/option-checks.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { type SiteLink, siteEmptyings, siteLinks } from '../../observability/cluster/site-links.ts'
-import type { ListSitesReply, SitesMessage } from '../../wire/admin.ts'
-import type { SiteEmptying } from '../../wire/site-status.ts'
+import type { ListSitesReply, SitesMessage } from '../../wire/services/admin.ts'
+import type { SiteEmptying } from '../../wire/services/site-status.ts'
 import { type Listing, listing } from '../inspection.ts'
 import type { AdminLink } from '../link.ts'
 

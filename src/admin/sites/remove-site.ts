@@ -5,7 +5,7 @@
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import { isSender } from '../../topology/sites.ts'
-import type { SitesMessage } from '../../wire/admin.ts'
+import type { SitesMessage } from '../../wire/services/admin.ts'
 import {
   absent,
   carryOut,

@@ -14,7 +14,7 @@ import {
   warnOfUnknown,
 } from '../../kernel/option-checks.ts'
 import { isJoining, NO_SITES } from '../../topology/sites.ts'
-import type { ListSitesReply, SiteRegionMessage, SitesMessage } from '../../wire/admin.ts'
+import type { ListSitesReply, SiteRegionMessage, SitesMessage } from '../../wire/services/admin.ts'
 import type { Admin } from '../admin.ts'
 import { checkList } from '../link.ts'
 

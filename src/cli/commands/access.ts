@@ -1,7 +1,7 @@
 /** `ringcache access`: shows and changes what callers may do, and says whether a role may do something. */
 
 import { PERMISSIONS } from '../../security/access.ts'
-import type { AccessRuleMessage, AdminApi } from '../../wire/admin.ts'
+import type { AccessRuleMessage, AdminApi } from '../../wire/services/admin.ts'
 import { listed } from '../arguments/listed.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'

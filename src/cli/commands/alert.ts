@@ -1,8 +1,8 @@
 /** `ringcache alert`: lists and changes the alerts of a running cluster. */
 
 import type { AlertChanges } from '../../admin/alerts.ts'
-import { typedDuration } from '../../kernel/unit-text.ts'
-import type { AlertMessage } from '../../wire/admin.ts'
+import { typedDuration } from '../../kernel/text/unit-text.ts'
+import type { AlertMessage } from '../../wire/services/admin.ts'
 import { timeToLive } from '../arguments/quantities.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'

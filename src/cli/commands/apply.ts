@@ -5,7 +5,7 @@ import { type Applied, type LiveSettings, planOf, type Step } from '../../config
 import { loadEarlierConfig } from '../../config/earlier-config.ts'
 import { isSameAccess } from '../../config/grants.ts'
 import { loadClusterConfig } from '../../config/load.ts'
-import type { AdminApi } from '../../wire/admin.ts'
+import type { AdminApi } from '../../wire/services/admin.ts'
 import type { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions, withCluster } from '../connection/connection.ts'
 import { print, report } from '../terminal/output.ts'

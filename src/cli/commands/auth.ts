@@ -2,7 +2,7 @@
 
 import { InvalidArgumentError } from 'commander'
 import { systemClock } from '../../adapters/system/clock.ts'
-import type { RevokedReply } from '../../wire/admin.ts'
+import type { RevokedReply } from '../../wire/services/admin.ts'
 import { duration } from '../arguments/quantities.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'

@@ -5,7 +5,7 @@
  */
 
 import { toCacheError } from '../../kernel/errors.ts'
-import type { AdminApi } from '../../wire/admin.ts'
+import type { AdminApi } from '../../wire/services/admin.ts'
 import type { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { canAsk, confirm } from '../terminal/confirmation.ts'

@@ -2,8 +2,8 @@
 
 import type { VerifiedReplicas, VerifyProgress } from '../../admin/verify.ts'
 import { toCacheError } from '../../kernel/errors.ts'
-import type { ClusterSafeReply, RebalanceReply } from '../../wire/admin.ts'
-import { REPAIR_ADVICE } from '../../wire/admin-inspection.ts'
+import type { ClusterSafeReply, RebalanceReply } from '../../wire/services/admin.ts'
+import { REPAIR_ADVICE } from '../../wire/services/admin-inspection.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'

@@ -2,7 +2,7 @@
 
 import type { ClusterEvent, Events } from '../../admin/events.ts'
 import type { SilentNode } from '../../admin/every-node.ts'
-import { escapeControlCharacters } from '../../kernel/one-line.ts'
+import { escapeControlCharacters } from '../../kernel/text/one-line.ts'
 import { listed } from '../arguments/listed.ts'
 import { duration } from '../arguments/quantities.ts'
 import { wholeNumber } from '../arguments/whole-number.ts'

@@ -3,7 +3,7 @@
 import { Option } from 'commander'
 import type { NewGroup } from '../../admin/groups.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
-import type { GroupMessage } from '../../wire/admin.ts'
+import type { GroupMessage } from '../../wire/services/admin.ts'
 import { listed } from '../arguments/listed.ts'
 import { wholeNumber } from '../arguments/whole-number.ts'
 import { Command } from '../command.ts'

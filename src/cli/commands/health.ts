@@ -3,8 +3,8 @@
  */
 
 import { Option } from 'commander'
-import { ALONE, LIVENESS, READINESS, REPLICAS } from '../../adapters/grpc/health.ts'
 import { checkHealth, type Health } from '../../adapters/grpc/health-check.ts'
+import { ALONE, LIVENESS, READINESS, REPLICAS } from '../../adapters/grpc/server/health.ts'
 import { loadClusterConfig } from '../../config/load.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { Command } from '../command.ts'

@@ -1,7 +1,7 @@
 /** `ringcache jobs`: the cluster's scheduled jobs and their results. */
 
 import { loadClusterConfig } from '../../config/load.ts'
-import type { EndedRunMessage, JobMessage, ListJobsReply, OpenRunMessage } from '../../wire/admin.ts'
+import type { EndedRunMessage, JobMessage, ListJobsReply, OpenRunMessage } from '../../wire/services/admin.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions, withAdmin } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'

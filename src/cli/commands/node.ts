@@ -3,7 +3,7 @@
 import type { Admin } from '../../admin/admin.ts'
 import type { WaitOptions } from '../../admin/link.ts'
 import type { FailoverResult } from '../../admin/moves.ts'
-import type { FailoverReply } from '../../wire/admin.ts'
+import type { FailoverReply } from '../../wire/services/admin.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { print, progressText, report } from '../terminal/output.ts'

@@ -1,7 +1,7 @@
 /** `ringcache proxy`: serves Redis clients until a signal stops it. */
 
 import { Option } from 'commander'
-import { limitHeapGrowth, optimizeSooner } from '../../adapters/system/v8-tuning.ts'
+import { limitHeapGrowth, optimizeSooner } from '../../adapters/process/v8-tuning.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Bytes } from '../../kernel/units.ts'
 import { LISTEN_DEFAULT, type ProxyOptions } from '../../proxy/options.ts'

@@ -1,7 +1,7 @@
 /** `ringcache cluster recover`: restores service after the loss of replicas or of a majority of the voters. */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import type { ForceRecoveryReply } from '../../wire/admin.ts'
+import type { ForceRecoveryReply } from '../../wire/services/admin.ts'
 import type { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { print, report } from '../terminal/output.ts'

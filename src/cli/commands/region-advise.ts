@@ -1,8 +1,8 @@
 /** `ringcache region advise`: estimates the hit ratio that regions would have at other sizes. */
 
 import { Option } from 'commander'
-import { roundedSize } from '../../kernel/unit-text.ts'
-import type { AdvisedSize, RegionAdvice } from '../../wire/admin-curves.ts'
+import { roundedSize } from '../../kernel/text/unit-text.ts'
+import type { AdvisedSize, RegionAdvice } from '../../wire/services/admin-curves.ts'
 import type { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
 import { EXIT } from '../exit-codes.ts'

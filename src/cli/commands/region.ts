@@ -3,7 +3,7 @@
 import { InvalidArgumentError, Option } from 'commander'
 import type { RegionUsage } from '../../admin/regions.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { roundedSize } from '../../kernel/unit-text.ts'
+import { roundedSize } from '../../kernel/text/unit-text.ts'
 import {
   CHANGEABLE_SETTINGS,
   DEFAULT_SETTINGS,
@@ -15,8 +15,8 @@ import {
   type SettingName,
   settingOf,
 } from '../../topology/region-settings.ts'
-import type { RegionMessage } from '../../wire/admin.ts'
 import { RECORD_STATES } from '../../wire/pending.ts'
+import type { RegionMessage } from '../../wire/services/admin.ts'
 import { size, timeToLive } from '../arguments/quantities.ts'
 import { Command } from '../command.ts'
 import { countedStats, regionText, withCache } from '../connection/cache-access.ts'

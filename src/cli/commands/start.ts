@@ -1,8 +1,8 @@
 /** `ringcache start`: runs one node of a cluster in this process until it is stopped. */
 
 import { inspect } from 'node:util'
+import { optimizeSooner, sizeHeapForNode } from '../../adapters/process/v8-tuning.ts'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
-import { optimizeSooner, sizeHeapForNode } from '../../adapters/system/v8-tuning.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Command } from '../command.ts'
 import { NodeRun } from '../node-run.ts'

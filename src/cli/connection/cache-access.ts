@@ -3,7 +3,7 @@
  * works with values from any client.
  */
 
-import { GrpcDialer } from '../../adapters/grpc/dialer.ts'
+import { GrpcDialer } from '../../adapters/grpc/client/dialer.ts'
 import { keysFrom } from '../../adapters/keys/key-places.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { environmentToken } from '../../adapters/system/environment-token.ts'

@@ -5,7 +5,7 @@
 
 import type { AdminChannelPort } from '../../admin/admin-client.ts'
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
-import type { StatusReply } from '../../wire/admin.ts'
+import type { StatusReply } from '../../wire/services/admin.ts'
 
 export interface ExpectedCluster {
   readonly name: string

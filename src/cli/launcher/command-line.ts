@@ -1,7 +1,7 @@
 /** Commands that the launcher suggests, in a form that can be pasted into a shell. */
 
 import { resolve } from 'node:path'
-import { shellWord } from '../../kernel/one-line.ts'
+import { shellWord } from '../../kernel/text/one-line.ts'
 
 export const DEFAULT_CONFIG = 'cluster.yaml'
 

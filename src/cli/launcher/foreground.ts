@@ -5,7 +5,7 @@
 
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { report } from '../terminal/output.ts'
 import { type LocalCluster, stateOf, stopCluster } from './local-cluster.ts'
 import { runningIn } from './node-process.ts'

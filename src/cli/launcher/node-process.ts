@@ -12,13 +12,13 @@ import { fileURLToPath } from 'node:url'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import { sleep } from '../../kernel/sleep.ts'
 import {
   LAUNCHED_VARIABLE,
   OBSTRUCTED,
   type StartObstacle,
   UNOBSTRUCTED,
 } from '../../kernel/start-obstacle.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { DEFAULT_CONFIG } from './command-line.ts'
 import { cpuTimeOf, outputOf } from './work-signs.ts'
 

@@ -3,7 +3,7 @@
 import { join, relative } from 'node:path'
 import { dashboardUrl } from '../../config/http-url.ts'
 import { certificatesOf } from '../../config/tls.ts'
-import { escapeExceptNewlines } from '../../kernel/one-line.ts'
+import { escapeExceptNewlines } from '../../kernel/text/one-line.ts'
 import { ADMIN } from '../connection/tls.ts'
 import { table } from '../terminal/table.ts'
 import type { LocalCluster } from './local-cluster.ts'

@@ -9,8 +9,8 @@
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { sleep } from '../../kernel/sleep.ts'
 import type { StartObstacle } from '../../kernel/start-obstacle.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 
 /**
  * The state of a local node:

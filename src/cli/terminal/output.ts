@@ -4,8 +4,8 @@
 
 import { Option } from 'commander'
 import type { SilentNode } from '../../admin/every-node.ts'
-import { escapeExceptNewlines } from '../../kernel/one-line.ts'
-import type { ProgressMessage } from '../../wire/admin.ts'
+import { escapeExceptNewlines } from '../../kernel/text/one-line.ts'
+import type { ProgressMessage } from '../../wire/services/admin.ts'
 import { EXIT } from '../exit-codes.ts'
 import { shownJson } from './shown-text.ts'
 

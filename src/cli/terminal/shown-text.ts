@@ -3,7 +3,7 @@
  * screen, and invisible ones, which make two keys look the same. Both are shown as JSON escapes.
  */
 
-import { escapedCharacter } from '../../kernel/one-line.ts'
+import { escapedCharacter } from '../../kernel/text/one-line.ts'
 
 /**
  * Matches characters that must be escaped for display: control, format and private-use characters, lone surrogates, and

@@ -5,7 +5,7 @@
  * each row is one line with all columns, for `grep` and `awk`.
  */
 
-import { escapeControlCharacters } from '../../kernel/one-line.ts'
+import { escapeControlCharacters } from '../../kernel/text/one-line.ts'
 import { widthOf } from './shown-text.ts'
 
 type Cell = string | number

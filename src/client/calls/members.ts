@@ -8,7 +8,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { nextTurn } from '../../kernel/sleep.ts'
+import { nextTurn } from '../../kernel/timing/sleep.ts'
 import type { KeyReservation, ReservedList } from '../order/key-reservation.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
 import { type EntrySelection, ListIndex } from './list-index.ts'

@@ -7,7 +7,7 @@
  */
 
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { nextTurn, sleep } from '../../kernel/sleep.ts'
+import { nextTurn, sleep } from '../../kernel/timing/sleep.ts'
 import { overloadedError, type PendingBudget } from './pending.ts'
 
 /** Most operations in a portion. */

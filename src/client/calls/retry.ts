@@ -10,10 +10,10 @@
  * the call's timeout, which by default is long enough for a failover.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import type { CacheError, ErrorCode } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import type { Call } from './pending.ts'
 
 /** Returns the delay in milliseconds before retry number `attempt` (from 1), or false to give up. */

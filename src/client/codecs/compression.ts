@@ -6,8 +6,8 @@
 
 import { type ByteReader, varintBytes } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { freeBuffer } from '../../kernel/free-buffer.ts'
 import { word } from '../../kernel/hash.ts'
+import { freeBuffer } from '../../kernel/memory/free-buffer.ts'
 import { lz4 } from '../late-packages.ts'
 
 const PREFIX_BYTES = 4

@@ -3,7 +3,7 @@
  *
  * An operation is written into the open frame when it is issued. Normally that frame is sent at the end of the
  * event-loop turn, even if earlier frames are unanswered. It keeps filling until the next response in two cases
- * (kernel/round-trips.ts): the node has more than a round trip's worth of work, or its answer is overdue. So batches
+ * (kernel/timing/round-trips.ts): the node has more than a round trip's worth of work, or its answer is overdue. So batches
  * grow with the load without adding a round trip to any call. If the application awaits one call after the other, there is
  * nothing to batch, so a read of one key is sent at once. A write waits, so that an abort in its turn has a known outcome.
  *
@@ -16,11 +16,11 @@
  * was sent is cancelled at the node.
  */
 
-import type { Backoff } from '../../kernel/backoff.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { GrowingLimit } from '../../kernel/growing-limit.ts'
 import { onDemand, type Scheduler, type SleepingTimer, type Timer } from '../../kernel/scheduler.ts'
+import type { Backoff } from '../../kernel/timing/backoff.ts'
+import { GrowingLimit } from '../../kernel/timing/growing-limit.ts'
 import { FRAME_HEADROOM, finishFrame, sealFrame } from '../../wire/frames.ts'
 import { beginRequest, TIMED, unnumberRequest } from '../../wire/operations.ts'
 import type { FrameStream } from '../../wire/transport.ts'

@@ -1,10 +1,10 @@
 /** The dependencies of a connection to a node, and the events that it reports to its `NodeLink`. */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
-import type { SlowAddresses } from '../../kernel/connect-limit.ts'
 import type { CacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import type { SlowAddresses } from '../../kernel/timing/connect-limit.ts'
 import type { Welcome } from '../../wire/handshake.ts'
 import type { Dialer } from '../../wire/transport.ts'
 import type { Located } from '../../wire/tunnel.ts'

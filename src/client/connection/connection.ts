@@ -13,11 +13,11 @@
  * A malformed frame closes the stream and fails its unanswered operations.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
-import { ConnectLimit } from '../../kernel/connect-limit.ts'
 import { CacheError, errorCodeFromWire, toCacheError } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
+import { ConnectLimit } from '../../kernel/timing/connect-limit.ts'
 import type { NodePart } from '../../observability/call-observer.ts'
 import { FrameType } from '../../wire/frames.ts'
 import {

@@ -6,12 +6,12 @@
  * If the function fails, it is called again after 0.1 to 30 s. The last token stays in use until it expires.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { warnOfUnknown } from '../../kernel/option-checks.ts'
 import { type Random, uniform } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import { TOKEN_BYTES_MAX } from '../../wire/handshake.ts'
 
 /**

@@ -5,7 +5,7 @@
  * - A read overtakes no operation of this client in the same partition: while an operation is pending there, reads are
  *   sent behind it.
  * - An application that awaits one answer after the other stays in one turn of the event loop. Once a turn has lasted
- *   too long, reads are sent: the node answers those in the next turn (kernel/loop-scheduler.ts).
+ *   too long, reads are sent: the node answers those in the next turn (kernel/timing/loop-scheduler.ts).
  */
 
 import { ByteReader, type ByteWriter } from '../../kernel/bytes.ts'

@@ -6,9 +6,9 @@
  * moment to answer what was sent on it.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import { FrameType } from '../../wire/frames.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { decodeLocated, encodeLocate, type Target } from '../../wire/tunnel.ts'

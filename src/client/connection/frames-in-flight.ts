@@ -3,7 +3,7 @@
  * node that is busy or hangs. A node answers numbered frames in the order in which they were sent.
  */
 
-import { RoundTrips } from '../../kernel/round-trips.ts'
+import { RoundTrips } from '../../kernel/timing/round-trips.ts'
 
 interface SentFrame {
   readonly sentMs: number

@@ -3,7 +3,7 @@
  * that awaits them in a loop would otherwise starve timers and sockets.
  */
 
-import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
+import type { LoopScheduler } from '../../kernel/timing/loop-scheduler.ts'
 
 /** The least time between two checks of the current event-loop turn's duration. */
 const CHECK_INTERVAL_MS = 1

@@ -4,7 +4,7 @@
  */
 
 import type { CacheError } from '../../kernel/errors.ts'
-import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
+import type { LoopScheduler } from '../../kernel/timing/loop-scheduler.ts'
 import type { Call } from '../calls/pending.ts'
 
 /**

@@ -13,9 +13,9 @@
  * reconnection, under the usual rules for retries and for the order of calls.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import type { FrameStream, RelayRoute } from '../../wire/transport.ts'
 import { encodeRelay } from '../../wire/tunnel.ts'
 import type { ConnectionPorts } from './connection-ports.ts'

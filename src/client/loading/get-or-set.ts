@@ -16,7 +16,7 @@
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
-import { sleep, within } from '../../kernel/sleep.ts'
+import { sleep, within } from '../../kernel/timing/sleep.ts'
 import { FetchMode } from '../../wire/operations.ts'
 import { isRateLimitState } from '../codecs/rate-limit-state.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'

@@ -8,8 +8,8 @@
 
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { uniform } from '../../kernel/random.ts'
-import { isOutage } from '../../kernel/retrying.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
+import { isOutage } from '../../kernel/timing/retrying.ts'
 import { encodeTags, listOfTags } from '../calls/mutation.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'

@@ -12,7 +12,7 @@
 
 import type { LRUCache } from 'lru-cache'
 import type { Clock } from '../../kernel/clock.ts'
-import type { Sampler } from '../../kernel/sampler.ts'
+import type { Sampler } from '../../kernel/timing/sampler.ts'
 import type { ReadKind, Topology } from '../../topology/topology.ts'
 import { ReadCode } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'

@@ -5,8 +5,8 @@
 
 import type { Clock } from '../../kernel/clock.ts'
 import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
-import { Sampler } from '../../kernel/sampler.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/scheduler.ts'
+import { Sampler } from '../../kernel/timing/sampler.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'

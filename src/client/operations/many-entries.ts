@@ -6,7 +6,7 @@
 import { CacheError, type ErrorCode, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { isOptionsObject, isPromise } from '../../kernel/option-checks.ts'
-import { nextTurn } from '../../kernel/sleep.ts'
+import { nextTurn } from '../../kernel/timing/sleep.ts'
 import { addCallers, errorOfCall } from '../calls/call-error.ts'
 import { ManyWritesItem } from '../calls/many-writes.ts'
 import { Members } from '../calls/members.ts'

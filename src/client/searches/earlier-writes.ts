@@ -17,11 +17,11 @@
  */
 
 import { CacheError, quoteKey, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
-import { Glob } from '../../kernel/glob.ts'
-import { GlobIndex } from '../../kernel/glob-index.ts'
+import { Glob } from '../../kernel/glob/glob.ts'
+import { GlobIndex } from '../../kernel/glob/glob-index.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
-import { within } from '../../kernel/sleep.ts'
+import { within } from '../../kernel/timing/sleep.ts'
 import { Flag, RECORD_VERSION, writeBefore } from '../../wire/operations.ts'
 import { Members } from '../calls/members.ts'
 import type { WriteDefaults } from '../calls/mutation.ts'

@@ -10,9 +10,9 @@
  *   `close` flushes them.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import type { WriteMode } from '../../topology/region-settings.ts'
 import { LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
 import { holdLock, tryLockUntilExpiry } from '../locks/locking-calls.ts'

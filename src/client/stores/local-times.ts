@@ -8,7 +8,7 @@
  */
 
 import { types } from 'node:util'
-import { localOffsetMs, localTime, withLocalTime } from '../../kernel/local-time.ts'
+import { localOffsetMs, localTime, withLocalTime } from '../../kernel/text/local-time.ts'
 
 export type Row = Readonly<Record<string, unknown>>
 

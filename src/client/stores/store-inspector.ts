@@ -5,7 +5,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import { compareVersions, type Version } from '../../kernel/ids.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { type RecordState, SettleMode } from '../../wire/pending.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { type PendingRecord, PendingRecords } from './pending-records.ts'

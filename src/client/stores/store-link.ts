@@ -6,11 +6,11 @@
  * cause such as a lock.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import type { ClientCore } from '../client-core.ts'
 import { Breaker } from '../loading/breaker.ts'
 import type { RegionMeter } from '../observing/region-meter.ts'

@@ -7,10 +7,10 @@
  * - A permanently refused record is replaced and not merged, because its write would never have reached the table.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import { compareVersions } from '../../kernel/ids.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { WriteOutcome } from '../calls/mutation.ts'
 import type { RawValue } from '../codecs/raw-value.ts'

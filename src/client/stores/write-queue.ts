@@ -5,7 +5,7 @@
  */
 
 import { CacheError, quoteKey, throwIfAborted } from '../../kernel/errors.ts'
-import { within } from '../../kernel/sleep.ts'
+import { within } from '../../kernel/timing/sleep.ts'
 import { untilAborted } from '../calls/signals.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import type { FlushParts } from './flush-pass.ts'

@@ -12,10 +12,10 @@
  */
 
 import { isDeepStrictEqual } from 'node:util'
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { CacheError, quoteKey, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { SettleMode } from '../../wire/pending.ts'
 import type { WriteOutcome } from '../calls/mutation.ts'
 import type { SetResult } from '../calls/shown-entry.ts'

@@ -5,7 +5,7 @@
 
 import { type ErrorCode, invalidArgument, serializationError } from '../../kernel/errors.ts'
 import { checkType, numberIn } from '../../kernel/option-checks.ts'
-import { Throttle } from '../../kernel/throttle.ts'
+import { Throttle } from '../../kernel/timing/throttle.ts'
 import { Codec } from '../../wire/operations.ts'
 import { REWRITE_VERSION } from '../calls/protocol-version.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'

@@ -9,10 +9,10 @@
  * slow reader loses nothing that the nodes still have.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import { ChangeKind, type LogPosition, SectionState } from '../../wire/watching.ts'
 import type { CallServices, Deadline } from '../calls/call.ts'
 import type { Link } from '../calls/pending.ts'

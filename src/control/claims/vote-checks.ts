@@ -12,7 +12,7 @@ import type { TopologyLog } from '../../consensus/topology-log.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { voterName } from '../../topology/voters.ts'
-import type { ControlMessage, Vote } from '../../wire/control-frames.ts'
+import type { ControlMessage, Vote } from '../../wire/peers/control-frames.ts'
 import type { Claimant } from './record-claims.ts'
 
 export interface VoteChecksPorts {

@@ -6,8 +6,8 @@
 import { ByteReader } from '../../kernel/bytes.ts'
 import type { CacheError } from '../../kernel/errors.ts'
 import { type PeerIdentity, PeerStream, type PeerStreamPorts } from '../../membership/peer-stream.ts'
-import { type ControlMessage, decodeControl, encodeControl } from '../../wire/control-frames.ts'
-import type { PeerWelcome } from '../../wire/peer-frames.ts'
+import { type ControlMessage, decodeControl, encodeControl } from '../../wire/peers/control-frames.ts'
+import type { PeerWelcome } from '../../wire/peers/peer-frames.ts'
 import { canRead } from './message-level.ts'
 
 export interface ControlLinkHandler {

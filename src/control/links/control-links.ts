@@ -5,7 +5,7 @@
 import type { PeerIdentity, PeerStreamPorts } from '../../membership/peer-stream.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { voterName } from '../../topology/voters.ts'
-import type { ControlMessage } from '../../wire/control-frames.ts'
+import type { ControlMessage } from '../../wire/peers/control-frames.ts'
 import type { NodeOptions } from '../node-options.ts'
 import { ControlLink, type ControlLinkHandler } from './control-link.ts'
 

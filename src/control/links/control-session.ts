@@ -4,8 +4,8 @@
  */
 
 import { ByteReader } from '../../kernel/bytes.ts'
-import { type ControlMessage, decodeControl, encodeControl } from '../../wire/control-frames.ts'
-import type { PeerHello } from '../../wire/peer-frames.ts'
+import { type ControlMessage, decodeControl, encodeControl } from '../../wire/peers/control-frames.ts'
+import type { PeerHello } from '../../wire/peers/peer-frames.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { canRead } from './message-level.ts'
 

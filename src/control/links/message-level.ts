@@ -8,8 +8,8 @@ import { decodeChanges } from '../../topology/change-codec.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
 import { decodeTopology } from '../../topology/codec.ts'
 import { levelOf, levelOfChange } from '../../topology/feature-levels/features.ts'
-import type { ControlMessage } from '../../wire/control-frames.ts'
 import { type LevelRange, SUPPORTED_LEVELS } from '../../wire/feature-levels.ts'
+import type { ControlMessage } from '../../wire/peers/control-frames.ts'
 
 /** Whether a node with these feature levels can read the message. It is decoded only for nodes of older releases. */
 export function canRead(levels: LevelRange | undefined, message: ControlMessage): boolean {

@@ -2,7 +2,7 @@
  * The problems that a cluster can have, and how grave each is. The commands, the admin API and the dashboard show them.
  */
 
-import { shellWord } from '../../kernel/one-line.ts'
+import { shellWord } from '../../kernel/text/one-line.ts'
 
 /** The severities, the most severe first. */
 const SEVERITIES = ['critical', 'warning', 'info'] as const

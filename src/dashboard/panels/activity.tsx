@@ -2,11 +2,11 @@
 
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { countText, durationText, sizeText } from '../../kernel/figures.ts'
-import { escapeControlCharacters } from '../../kernel/one-line.ts'
-import type { SlowCause } from '../../wire/admin-inspection.ts'
-import type { Overview } from '../../wire/dashboard.ts'
+import { countText, durationText, sizeText } from '../../kernel/text/figures.ts'
+import { escapeControlCharacters } from '../../kernel/text/one-line.ts'
 import { callText } from '../../wire/operation-names.ts'
+import type { SlowCause } from '../../wire/services/admin-inspection.ts'
+import type { Overview } from '../../wire/services/dashboard.ts'
 import { request, usePoll } from '../api.ts'
 import { Badge, Gaps, Name, Panel, Table, Time, type Tone } from '../parts/elements.tsx'
 

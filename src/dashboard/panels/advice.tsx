@@ -4,8 +4,8 @@
  */
 
 import type { JSX } from 'preact'
-import { countText, percentText, sizeText } from '../../kernel/figures.ts'
-import type { AdvisedSize, RegionAdvice } from '../../wire/admin-curves.ts'
+import { countText, percentText, sizeText } from '../../kernel/text/figures.ts'
+import type { AdvisedSize, RegionAdvice } from '../../wire/services/admin-curves.ts'
 import { request, usePoll } from '../api.ts'
 import { Gaps, Panel } from '../parts/elements.tsx'
 

@@ -1,8 +1,8 @@
 /** The view of backups, their schedule, and the snapshots on the nodes' disks. */
 
 import type { JSX } from 'preact'
-import { countText, sizeText } from '../../kernel/figures.ts'
-import type { Overview } from '../../wire/dashboard.ts'
+import { countText, sizeText } from '../../kernel/text/figures.ts'
+import type { Overview } from '../../wire/services/dashboard.ts'
 import { LONG_TIMEOUT_MS, request, usePoll } from '../api.ts'
 import { Badge, Command, Panel, Table, Time } from '../parts/elements.tsx'
 

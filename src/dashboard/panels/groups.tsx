@@ -1,9 +1,9 @@
 /** The table of placement groups. */
 
 import type { JSX } from 'preact'
-import { escapeControlCharacters } from '../../kernel/one-line.ts'
-import type { GroupMessage } from '../../wire/admin.ts'
-import type { Overview } from '../../wire/dashboard.ts'
+import { escapeControlCharacters } from '../../kernel/text/one-line.ts'
+import type { GroupMessage } from '../../wire/services/admin.ts'
+import type { Overview } from '../../wire/services/dashboard.ts'
 import { Badge, Panel, Table } from '../parts/elements.tsx'
 
 export function Groups({ overview: { groups } }: { overview: Overview }): JSX.Element {

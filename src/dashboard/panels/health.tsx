@@ -1,8 +1,8 @@
 /** Shows whether the cluster is healthy and, if it is not, what the operator should do. */
 
 import type { JSX } from 'preact'
-import { escapeControlCharacters } from '../../kernel/one-line.ts'
-import type { Overview, Problem } from '../../wire/dashboard.ts'
+import { escapeControlCharacters } from '../../kernel/text/one-line.ts'
+import type { Overview, Problem } from '../../wire/services/dashboard.ts'
 import type { Failure } from '../api.ts'
 import { Badge, Command, type Tone } from '../parts/elements.tsx'
 

@@ -2,9 +2,9 @@
 
 import type { JSX } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { percentText } from '../../kernel/figures.ts'
-import type { KeyMessage } from '../../wire/admin-inspection.ts'
-import { KEYS_PER_PAGE, type ListedKeys, type Overview } from '../../wire/dashboard.ts'
+import { percentText } from '../../kernel/text/figures.ts'
+import type { KeyMessage } from '../../wire/services/admin-inspection.ts'
+import { KEYS_PER_PAGE, type ListedKeys, type Overview } from '../../wire/services/dashboard.ts'
 import { LONG_TIMEOUT_MS, type Polled, request } from '../api.ts'
 import { Panel } from '../parts/elements.tsx'
 import { KeyForm, type TypedKey } from '../parts/key-form.tsx'

@@ -1,8 +1,8 @@
 /** The table of nodes. */
 
 import type { JSX } from 'preact'
-import { countText, durationText, sizeText } from '../../kernel/figures.ts'
-import type { NodeRow, Overview } from '../../wire/dashboard.ts'
+import { countText, durationText, sizeText } from '../../kernel/text/figures.ts'
+import type { NodeRow, Overview } from '../../wire/services/dashboard.ts'
 import { Badge, Meter, Panel, Swatch, Table } from '../parts/elements.tsx'
 
 export function Nodes({ overview: { nodes, status } }: { overview: Overview }): JSX.Element {

@@ -4,8 +4,8 @@
  */
 
 import type { JSX } from 'preact'
-import { durationText } from '../../kernel/figures.ts'
-import type { NodeRow, Overview } from '../../wire/dashboard.ts'
+import { durationText } from '../../kernel/text/figures.ts'
+import type { NodeRow, Overview } from '../../wire/services/dashboard.ts'
 import { colourOf, Panel } from '../parts/elements.tsx'
 
 const RADIUS = 84

@@ -1,9 +1,9 @@
 /** Shows the state of replication from other sites. The panel appears only if a region is linked to another site. */
 
 import type { JSX } from 'preact'
-import { countText, durationText } from '../../kernel/figures.ts'
-import type { Overview } from '../../wire/dashboard.ts'
-import { LAGGING_MS } from '../../wire/site-status.ts'
+import { countText, durationText } from '../../kernel/text/figures.ts'
+import type { Overview } from '../../wire/services/dashboard.ts'
+import { LAGGING_MS } from '../../wire/services/site-status.ts'
 import { Badge, Name, Panel, Table } from '../parts/elements.tsx'
 
 export function Sites({ overview: { regions, siteLinks } }: { overview: Overview }): JSX.Element | null {

@@ -2,8 +2,8 @@
 
 import type { JSX } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
-import { countText, durationText, percentText, sizeText } from '../../kernel/figures.ts'
 import { applicationHitRatio } from '../../kernel/hit-ratio.ts'
+import { countText, durationText, percentText, sizeText } from '../../kernel/text/figures.ts'
 import {
   CHARTED_REGIONS_MAX,
   HISTORY_STEPS,
@@ -11,7 +11,7 @@ import {
   type Overview,
   type RegionLoad,
   STEP_MS,
-} from '../../wire/dashboard.ts'
+} from '../../wire/services/dashboard.ts'
 import { type Polled, request, usePoll } from '../api.ts'
 import { Chart, type ChartProps } from '../parts/chart.tsx'
 import { Gaps, Meter, Panel, Swatch, Table } from '../parts/elements.tsx'

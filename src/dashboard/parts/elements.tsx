@@ -2,9 +2,9 @@
 
 import type { ComponentChildren, JSX } from 'preact'
 import { useState } from 'preact/hooks'
-import { durationText } from '../../kernel/figures.ts'
-import { escapeControlCharacters } from '../../kernel/one-line.ts'
-import type { Gathered } from '../../wire/dashboard.ts'
+import { durationText } from '../../kernel/text/figures.ts'
+import { escapeControlCharacters } from '../../kernel/text/one-line.ts'
+import type { Gathered } from '../../wire/services/dashboard.ts'
 import type { Polled } from '../api.ts'
 
 export type Tone = 'good' | 'info' | 'warning' | 'critical'

@@ -1,7 +1,7 @@
 /** A form for choosing a region and entering a key or key prefix. */
 
 import type { JSX, Ref } from 'preact'
-import type { Overview } from '../../wire/dashboard.ts'
+import type { Overview } from '../../wire/services/dashboard.ts'
 
 export interface TypedKey {
   readonly region: string

@@ -1,4 +1,4 @@
-import type { MemoryAccount } from '../../kernel/memory-account.ts'
+import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
 
 export const NO_WORDS: Uint32Array = new Uint32Array(0)
 /** If an eviction policy fails to allocate memory, it tries again after this many new entries. */

@@ -8,7 +8,7 @@
  * first time, the sketch is reset instead, because the errors of many doublings would add up.
  */
 
-import type { MemoryAccount } from '../../kernel/memory-account.ts'
+import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
 import { NO_WORDS, RETRY_ENTRIES, replaceWords } from './charged-words.ts'
 
 const ROWS = 4

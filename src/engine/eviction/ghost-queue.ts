@@ -9,7 +9,7 @@
  * moving them would stall the node.
  */
 
-import type { MemoryAccount } from '../../kernel/memory-account.ts'
+import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
 import { NO_WORDS, RETRY_ENTRIES, replaceWords } from './charged-words.ts'
 
 const SLOTS_MIN = 64

@@ -1,4 +1,4 @@
-import type { MemoryAccount } from '../../kernel/memory-account.ts'
+import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
 import type { EntryIndex, EntryTable } from '../entry-table.ts'
 import type { EntryList } from './entry-list.ts'
 import type { InheritedEntries } from './inherited-entries.ts'

@@ -4,7 +4,7 @@
  */
 
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
-import { within } from '../../kernel/sleep.ts'
+import { within } from '../../kernel/timing/sleep.ts'
 
 interface Closable {
   close(): Promise<void>

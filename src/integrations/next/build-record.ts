@@ -24,7 +24,7 @@
 import { inSharedContext } from '../../adapters/system/async-context.ts'
 import type { Cache } from '../../client/cache.ts'
 import { toCacheError } from '../../kernel/errors.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { type Durations, EVERY_RESULT, type Freshness, staleMsOf } from './invalidations.ts'
 import { buildTagOf, hashIfTooLong, isPathTag } from './names.ts'
 import { isCacheClosed } from './notices.ts'

@@ -7,9 +7,9 @@
  * - If there are too many unconfirmed tags, they are replaced by the tag EVERY_RESULT, which all reads check.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { toCacheError } from '../../kernel/errors.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { timeToLive } from '../time-to-live.ts'
 import { isBuildTag } from './names.ts'
 import type { Notices } from './notices.ts'

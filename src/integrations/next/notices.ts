@@ -5,7 +5,7 @@
 
 import { inSharedContext } from '../../adapters/system/async-context.ts'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import type { NextPorts } from './ports.ts'
 
 const CHANNEL = 'next:invalidated'

@@ -3,7 +3,7 @@
 import { types } from 'node:util'
 import { formOf } from '../../client/codecs/value-form.ts'
 import { isRow, membersOf } from '../../client/stores/row-format.ts'
-import { localTime } from '../../kernel/local-time.ts'
+import { localTime } from '../../kernel/text/local-time.ts'
 import type { Column } from './catalog.ts'
 
 const OFFSET = /Z|[+-]\d\d:\d\d(:\d\d)?/

@@ -5,7 +5,7 @@
 
 import { types } from 'node:util'
 import { invalidArgument } from '../../kernel/errors.ts'
-import { localTime } from '../../kernel/local-time.ts'
+import { localTime } from '../../kernel/text/local-time.ts'
 import { misconfigured, quoted } from '../stores/store-calls.ts'
 import type { Column } from './catalog.ts'
 

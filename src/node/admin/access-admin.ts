@@ -8,7 +8,7 @@ import { ADMIN_ROLE } from '../../security/identity.ts'
 import { isSameRules } from '../../topology/apply-security.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { type AccessRule, NO_SECURITY, type Permission } from '../../topology/security-record.ts'
-import type * as api from '../../wire/admin.ts'
+import type * as api from '../../wire/services/admin.ts'
 import { commitChanges } from './topology-changes.ts'
 
 export interface AccessAdminPorts {

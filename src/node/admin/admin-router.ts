@@ -3,7 +3,7 @@
 import { CacheError } from '../../kernel/errors.ts'
 import { ADMIN_METHODS } from '../../security/admin-calls.ts'
 import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
-import type { AdminApi } from '../../wire/admin.ts'
+import type { AdminApi } from '../../wire/services/admin.ts'
 
 export class AdminRouter {
   readonly #parts: Partial<CalledAdmin>[] = []

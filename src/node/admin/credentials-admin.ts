@@ -7,7 +7,7 @@ import { isSecret } from '../../security/tokens.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { CREDENTIAL_ID_BYTES_MAX, type SecurityChange } from '../../topology/security-record.ts'
 import type { Topology } from '../../topology/topology.ts'
-import type * as api from '../../wire/admin.ts'
+import type * as api from '../../wire/services/admin.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 
 /** SHA-256 as openssl and browsers show it, with or without colons. */

@@ -9,7 +9,7 @@ import { isSupported } from '../../topology/feature-levels/features.ts'
 import { failoverOf, failoverTarget } from '../../topology/placement/failovers.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import type { NodeIndex, NodeRecord, Topology } from '../../topology/topology.ts'
-import type { AdminApi, FailoverNodeRequest, FailoverReply } from '../../wire/admin.ts'
+import type { AdminApi, FailoverNodeRequest, FailoverReply } from '../../wire/services/admin.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 
 export function failoverAdmin(control: ClusterControl): Pick<AdminApi, 'failoverNode'> {

@@ -14,7 +14,7 @@ import { FACTOR_MAX, GROUP_PARTITIONS, isSamePlacing, placingOf } from '../../to
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { PARTITIONS_MAX } from '../../topology/record-codec.ts'
 import type { GroupPlacing, GroupRecord, NodeRecord, Topology } from '../../topology/topology.ts'
-import type { AdminApi, GroupMessage } from '../../wire/admin.ts'
+import type { AdminApi, GroupMessage } from '../../wire/services/admin.ts'
 import { checkName } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 

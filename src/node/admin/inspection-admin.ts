@@ -11,8 +11,8 @@ import type { DataPlane } from '../../server/data-plane.ts'
 import { BigKeys } from '../../server/inspection/big-keys.ts'
 import { requestsOf } from '../../server/inspection/hot-keys.ts'
 import { entryOf, maySee } from '../../server/inspection/key-lookup.ts'
-import type * as api from '../../wire/admin.ts'
-import { HOT_WINDOW_MS_MAX, type KeyMessage } from '../../wire/admin-inspection.ts'
+import type * as api from '../../wire/services/admin.ts'
+import { HOT_WINDOW_MS_MAX, type KeyMessage } from '../../wire/services/admin-inspection.ts'
 import type { NodeContext } from '../node-context.ts'
 
 const LIMIT_DEFAULT = 100

@@ -5,7 +5,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import { isName, NAME_ALLOWED } from '../../kernel/ids.ts'
 import type { EndedRun, JobRecord, OpenRun } from '../../topology/jobs.ts'
-import type * as api from '../../wire/admin.ts'
+import type * as api from '../../wire/services/admin.ts'
 import type { NodeJobs } from '../jobs/node-jobs.ts'
 
 const TIME_LIMIT_MAX_MS = 7 * 86_400_000

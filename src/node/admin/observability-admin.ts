@@ -1,7 +1,7 @@
 /** Serves events and metrics of this node to operators. */
 
 import type { NodeEvent } from '../../observability/event-log.ts'
-import type * as api from '../../wire/admin.ts'
+import type * as api from '../../wire/services/admin.ts'
 import type { NodeContext } from '../node-context.ts'
 
 export class ObservabilityAdmin implements Partial<api.AdminApi> {

@@ -7,7 +7,7 @@ import { type Finding, findingIfAny } from '../../control/rebalance/findings.ts'
 import { type EntryIndex, HASH_END } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { hashTagOf } from '../../kernel/key.ts'
-import { escapeControlCharacters, shortened } from '../../kernel/one-line.ts'
+import { escapeControlCharacters, shortened } from '../../kernel/text/one-line.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import type { RegionRecord } from '../../topology/topology.ts'
 

@@ -9,7 +9,7 @@ import { oneOf } from '../../kernel/option-checks.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { GAP_POLICIES, type RegionSites, SITE_MODES } from '../../topology/sites.ts'
 import { groupOf, type RegionRecord, type Topology } from '../../topology/topology.ts'
-import type { AdminApi, SiteRegionMessage, SitesMessage } from '../../wire/admin.ts'
+import type { AdminApi, SiteRegionMessage, SitesMessage } from '../../wire/services/admin.ts'
 import { findRegion } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 

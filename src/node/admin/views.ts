@@ -5,8 +5,13 @@ import { copiesToMove, type EtaEstimator, progressOf, stepsLeft } from '../../co
 import { levelOf } from '../../topology/feature-levels/features.ts'
 import { placeAsBefore, placeOnRing, wantedPlacement } from '../../topology/placement/placement.ts'
 import type { NodeRecord, RegionRecord, RingNode, Topology } from '../../topology/topology.ts'
-import type { NodeLoadMessage, NodeViewMessage, ProgressMessage, RegionMessage } from '../../wire/admin.ts'
 import { SUPPORTED_LEVELS } from '../../wire/feature-levels.ts'
+import type {
+  NodeLoadMessage,
+  NodeViewMessage,
+  ProgressMessage,
+  RegionMessage,
+} from '../../wire/services/admin.ts'
 
 export function progressView(topology: Topology, estimator: EtaEstimator, nowMs: number): ProgressMessage {
   const progress = progressOf(topology)

@@ -3,11 +3,11 @@
  * bounded.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { type ReportPorts, reportEvent } from '../events/report.ts'
 
 export interface WebhookPorts extends ReportPorts {

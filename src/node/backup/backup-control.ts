@@ -35,7 +35,7 @@ import type { BackupStore } from '../../snapshot/backup-store.ts'
 import type { Compression } from '../../snapshot/compression.ts'
 import { TimeSlicer } from '../../snapshot/time-slicer.ts'
 import type { Topology } from '../../topology/topology.ts'
-import type * as api from '../../wire/admin.ts'
+import type * as api from '../../wire/services/admin.ts'
 
 export interface BackupControlPorts {
   readonly compression: Compression

@@ -5,8 +5,8 @@
  */
 
 import type { Clock } from '../../kernel/clock.ts'
-import type { DurableChange, DurableStore } from '../../kernel/durable-store.ts'
 import { toCacheError } from '../../kernel/errors.ts'
+import type { DurableChange, DurableStore } from '../../kernel/storage/durable-store.ts'
 
 const PROBE_KEY = 'node/probe'
 /** The probe writes a whole block, because a full file system still accepts bytes that fit into a file's last block. */

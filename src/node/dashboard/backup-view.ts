@@ -1,10 +1,10 @@
 /** Gathers the jobs and the stored backups for the dashboard. Listing the backups needs the permission `admin`. */
 
 import { toCacheError } from '../../kernel/errors.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { May } from '../../security/access.ts'
 import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
-import type { Backups } from '../../wire/dashboard.ts'
+import type { Backups } from '../../wire/services/dashboard.ts'
 import type { NodeContext } from '../node-context.ts'
 
 const ROWS_MAX = 30

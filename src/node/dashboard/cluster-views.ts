@@ -13,7 +13,8 @@ import { siteLinks } from '../../observability/cluster/site-links.ts'
 import type { Caller } from '../../security/audited-admin.ts'
 import { starvedGroup } from '../../topology/placement/groups.ts'
 import type { Topology } from '../../topology/topology.ts'
-import type { AdminApi, AlertMessage } from '../../wire/admin.ts'
+import { UNREPORTED_VERSION } from '../../wire/release.ts'
+import type { AdminApi, AlertMessage } from '../../wire/services/admin.ts'
 import {
   type DashboardRoutes,
   HISTORY_STEPS,
@@ -23,8 +24,7 @@ import {
   type Rows,
   type Silence,
   STEP_MS,
-} from '../../wire/dashboard.ts'
-import { UNREPORTED_VERSION } from '../../wire/release.ts'
+} from '../../wire/services/dashboard.ts'
 import { Availability } from '../admin/availability.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
 import type { NodeContext } from '../node-context.ts'

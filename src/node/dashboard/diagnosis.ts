@@ -4,11 +4,11 @@
  */
 
 import { type Finding, messageOf, sortedBySeverity, startCommand } from '../../control/rebalance/findings.ts'
-import { countText, durationText, percentText, sizeText } from '../../kernel/figures.ts'
-import { escapeControlCharacters, shellWord, shortened } from '../../kernel/one-line.ts'
-import type { AlertMessage, BigKeyMessage, HotKeyMessage } from '../../wire/admin.ts'
-import type { KeyMessage } from '../../wire/admin-inspection.ts'
-import type { NodeRow, OnNode, Problem, RegionLoad } from '../../wire/dashboard.ts'
+import { countText, durationText, percentText, sizeText } from '../../kernel/text/figures.ts'
+import { escapeControlCharacters, shellWord, shortened } from '../../kernel/text/one-line.ts'
+import type { AlertMessage, BigKeyMessage, HotKeyMessage } from '../../wire/services/admin.ts'
+import type { KeyMessage } from '../../wire/services/admin-inspection.ts'
+import type { NodeRow, OnNode, Problem, RegionLoad } from '../../wire/services/dashboard.ts'
 
 export interface Symptoms {
   readonly nodes: readonly NodeRow[]

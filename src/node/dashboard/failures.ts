@@ -2,7 +2,7 @@
 
 import { EVENT_KINDS } from '../../observability/event-kinds.ts'
 import type { EventLog, NodeEvent } from '../../observability/event-log.ts'
-import type { Problem } from '../../wire/dashboard.ts'
+import type { Problem } from '../../wire/services/dashboard.ts'
 
 /** The recent failures of one node. The backup times let `openProblems` hide a failure after a later success. */
 export interface Failures {

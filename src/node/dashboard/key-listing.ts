@@ -2,7 +2,7 @@
 
 import type { Cache } from '../../client/cache.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { KEYS_PER_PAGE, type ListedKeys } from '../../wire/dashboard.ts'
+import { KEYS_PER_PAGE, type ListedKeys } from '../../wire/services/dashboard.ts'
 
 /** The time limit of a page. Without it, a pattern with few matches would make one request scan the whole region. */
 const PAGE_TIMEOUT_MS = 3_000

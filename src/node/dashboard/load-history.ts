@@ -4,7 +4,7 @@
  * steps, each missed step gets the average rate during the stall.
  */
 
-import { HISTORY_STEPS, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
+import { HISTORY_STEPS, type RegionLoad, STEP_MS } from '../../wire/services/dashboard.ts'
 
 /** The totals of one region since the node started. */
 export interface RegionCounts extends Omit<RegionLoad, 'p99Ms'> {

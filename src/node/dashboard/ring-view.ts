@@ -3,7 +3,7 @@
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
 import { isBlocked } from '../../topology/validity.ts'
-import type { Move, NodeRow } from '../../wire/dashboard.ts'
+import type { Move, NodeRow } from '../../wire/services/dashboard.ts'
 
 /**
  * Counts how many of the partitions led by `nodeId` lack copies (`incomplete`) or do not serve (`blocked`).

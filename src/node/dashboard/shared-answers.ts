@@ -9,7 +9,7 @@
 import type { Clock } from '../../kernel/clock.ts'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { within } from '../../kernel/sleep.ts'
+import { within } from '../../kernel/timing/sleep.ts'
 
 /** The result of the last finished call. Both fields are missing while the first call is still under way. */
 export interface Answer<Reply> {

@@ -6,7 +6,7 @@
  * decide only which event is raised. Without a note, a loss is reported.
  */
 
-import type { DurableStore } from '../../kernel/durable-store.ts'
+import type { DurableStore } from '../../kernel/storage/durable-store.ts'
 import { isUp } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeCore } from '../node-core.ts'

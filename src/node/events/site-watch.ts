@@ -2,11 +2,16 @@
  * Turns the state of the replication from and to other sites (clusters) into metrics, events, and values for alerts.
  */
 
-import { durationText } from '../../kernel/figures.ts'
+import { durationText } from '../../kernel/text/figures.ts'
 import { SITE_COUNTS, SITE_EMPTIED, SITE_LAG, type SiteLink } from '../../observability/cluster/site-links.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
-import { EMPTYING_CAUSES, LAGGING_MS, type SiteDelivery, type SiteEmptying } from '../../wire/site-status.ts'
+import {
+  EMPTYING_CAUSES,
+  LAGGING_MS,
+  type SiteDelivery,
+  type SiteEmptying,
+} from '../../wire/services/site-status.ts'
 import { type ReportPorts, reportEvent } from './report.ts'
 
 /** Counts are taken over this many checks, which is a minute if `check` is called every two seconds. */

@@ -6,7 +6,7 @@ import type { Atomic } from '../../client/operations/atomic.ts'
 import type { RateLimitResult } from '../../client/operations/rate-limit.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import type * as api from '../../wire/cache-service.ts'
+import type * as api from '../../wire/services/cache-service.ts'
 import {
   conditionOf,
   counterOptions,

@@ -7,10 +7,10 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
-import type { TransferBudget } from '../../kernel/transfer-budget.ts'
+import type { TransferBudget } from '../../kernel/memory/transfer-budget.ts'
 import type { Callers } from '../../security/callers.ts'
 import type { Identity } from '../../security/identity.ts'
-import type { CacheCalls, CallContext } from '../../wire/cache-service.ts'
+import type { CacheCalls, CallContext } from '../../wire/services/cache-service.ts'
 import { Gateway } from './gateway.ts'
 import type { GatewayClient, RegionClients } from './gateway-client.ts'
 

@@ -10,10 +10,10 @@
 import { type DetachedLock, DetachedLocks } from '../../client/locks/detached-locks.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
-import type * as api from '../../wire/cache-service.ts'
 import { SESSION } from '../../wire/handshake.ts'
 import { requireEnd, struct, text, varint } from '../../wire/layouts.ts'
 import { fencingToken, LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
+import type * as api from '../../wire/services/cache-service.ts'
 import type { RegionClients } from './gateway-client.ts'
 import { callOptions } from './request-options.ts'
 

@@ -3,7 +3,7 @@
  * is sent, because its value may be much larger once it is decompressed.
  */
 
-import type { StreamContext, SubscribeReply, WatchReply } from '../../wire/cache-streams.ts'
+import type { StreamContext, SubscribeReply, WatchReply } from '../../wire/services/cache-streams.ts'
 
 const STREAM_BYTES_MAX = 1024 * 1024
 /**

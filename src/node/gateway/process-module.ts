@@ -1,7 +1,7 @@
 /** Serves the gRPC API for callers without the ringcache client: the calls of proto/cache.proto, and the admin API. */
 
-import { ordinaryServices } from '../../adapters/grpc/ordinary-services.ts'
 import { protoFolder } from '../../adapters/grpc/proto-folder.ts'
+import { ordinaryServices } from '../../adapters/grpc/server/ordinary-services.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 import type { ProcessContext } from '../process/process-context.ts'

@@ -9,7 +9,7 @@ import type {
 import type { RateLimitOptions } from '../../client/options/methods.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { Durability, ReadKind } from '../../topology/topology.ts'
-import type * as api from '../../wire/cache-service.ts'
+import type * as api from '../../wire/services/cache-service.ts'
 
 /** Upper bound of an operation's timeout, even if the caller would wait longer. */
 const TIMEOUT_MAX_MS = 30_000

@@ -8,13 +8,13 @@ import { RawValue } from '../../client/codecs/raw-value.ts'
 import type { RateLimitResult } from '../../client/operations/rate-limit.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { Codec } from '../../wire/operations.ts'
 import type {
   EncodingName,
   GetAndDeleteReply,
   RateLimitReply,
   ValueMessage,
-} from '../../wire/cache-service.ts'
-import { Codec } from '../../wire/operations.ts'
+} from '../../wire/services/cache-service.ts'
 
 const ENCODING_BY_CODEC: Readonly<Record<number, EncodingName>> = {
   [Codec.bytes]: 'BYTES',

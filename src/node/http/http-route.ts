@@ -1,7 +1,7 @@
 /** What a module adds to the HTTP port with `ProcessContext.serveHttp`. Routes answer GET and HEAD. */
 
 import type { Caller } from '../../security/audited-admin.ts'
-import type { HttpReply } from '../../wire/http.ts'
+import type { HttpReply } from '../../wire/services/http.ts'
 
 /** A CacheError that `answer` throws becomes an HTTP error status, with `{ code, message }` in JSON. */
 export type HttpRoute = { readonly path: string } & (

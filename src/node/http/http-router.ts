@@ -17,7 +17,7 @@ import type { Callers } from '../../security/callers.ts'
 import { requirePermission } from '../../security/guarded-admin.ts'
 import type { Identity } from '../../security/identity.ts'
 import { bearerTokenOf } from '../../security/tokens.ts'
-import type { HttpReply, HttpRequest } from '../../wire/http.ts'
+import type { HttpReply, HttpRequest } from '../../wire/services/http.ts'
 import { type HttpRoute, jsonReply } from './http-route.ts'
 
 export interface HttpRouterPorts {

@@ -2,7 +2,7 @@
 
 import type { HttpPort } from '../../adapters/http/http-port.ts'
 import { prometheusText } from '../../adapters/prometheus/exposition.ts'
-import type { HttpReply } from '../../wire/http.ts'
+import type { HttpReply } from '../../wire/services/http.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 import { findNode } from '../process/node-setup.ts'

@@ -7,7 +7,7 @@
  */
 
 import { isUp } from '../../topology/topology.ts'
-import type { AdminApi } from '../../wire/admin.ts'
+import type { AdminApi } from '../../wire/services/admin.ts'
 import type { NodeContext } from '../node-context.ts'
 
 interface ProbedProcess {

@@ -9,7 +9,7 @@ import type { JobContext, JobKind, JobSpec } from '../../jobs/job-kind.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { nextTurn } from '../../kernel/sleep.ts'
+import { nextTurn } from '../../kernel/timing/sleep.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { type FanOutPorts, runOnEachNode, WORK_SLICE_MS, type WorkReply } from './fan-out.ts'
 

@@ -13,7 +13,7 @@ import type { NodeCalls } from '../../control/node-calls.ts'
 import type { JobContext } from '../../jobs/job-kind.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
 
 /** A node's reply about its share of the work. `state` is passed back to it with the next call. */

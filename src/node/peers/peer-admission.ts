@@ -10,7 +10,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { AcceptingProof, PeerAccess } from '../../membership/peer-access.ts'
 import { FrameType } from '../../wire/frames.ts'
-import { decodePeerHello, type PeerHello, type Prove } from '../../wire/peer-frames.ts'
+import { decodePeerHello, type PeerHello, type Prove } from '../../wire/peers/peer-frames.ts'
 import type { Remote, RemoteCertificate } from '../../wire/transport.ts'
 
 export interface PeerAdmissionPorts {

@@ -10,7 +10,7 @@ import type { CacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import { type PeerIdentity, PeerStream, type PeerStreamPorts } from '../../membership/peer-stream.ts'
 import { FrameType, unexpectedFrame } from '../../wire/frames.ts'
-import { type Ack, decodeAck, decodeResume, type ReplicaPosition } from '../../wire/peer-frames.ts'
+import { type Ack, decodeAck, decodeResume, type ReplicaPosition } from '../../wire/peers/peer-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 
 /** The process a link leads to. */

@@ -25,7 +25,7 @@ import {
   encodeStageState,
   type PeerHello,
   type Prove,
-} from '../../wire/peer-frames.ts'
+} from '../../wire/peers/peer-frames.ts'
 import type { AcceptTunnel, FrameHandler, FrameStream, Remote } from '../../wire/transport.ts'
 import { incomingTunnel } from '../relay/incoming-tunnel.ts'
 import { PeerAdmission, type PeerAdmissionPorts } from './peer-admission.ts'

@@ -3,7 +3,7 @@
  * A joining node keeps optimizing early, because V8 would otherwise delay the code of its first calls long after the join.
  */
 
-import { delayOptimization, pauseOptimization } from '../../adapters/system/v8-tuning.ts'
+import { delayOptimization, pauseOptimization } from '../../adapters/process/v8-tuning.ts'
 import { progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import type { NodeModule } from '../node-module.ts'
 

@@ -11,7 +11,7 @@ import { type Difference, differences, edits } from '../../config/differences.ts
 import { loadClusterConfig, type Surroundings } from '../../config/load.ts'
 import { type Finding, sortedBySeverity } from '../../control/rebalance/findings.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
-import { within } from '../../kernel/sleep.ts'
+import { within } from '../../kernel/timing/sleep.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { isStray } from '../conditions/start-obstacle.ts'
 import type { NodeContext } from '../node-context.ts'

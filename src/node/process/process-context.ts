@@ -1,9 +1,9 @@
 /** What a node that listens on a port offers to its modules, in addition to `NodeContext`. */
 
-import type { LateService } from '../../adapters/grpc/server.ts'
+import type { LateService } from '../../adapters/grpc/server/server.ts'
 import type { NodeTls } from '../../adapters/tls/node-tls.ts'
 import type { ClusterConfig } from '../../config/cluster-config.ts'
-import type { TransferBudget } from '../../kernel/transfer-budget.ts'
+import type { TransferBudget } from '../../kernel/memory/transfer-budget.ts'
 import type { CalledAdmin } from '../../security/audited-admin.ts'
 import type { VouchedToken } from '../../security/callers.ts'
 import type { Compression } from '../../snapshot/compression.ts'

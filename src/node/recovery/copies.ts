@@ -8,7 +8,7 @@ import {
   type CopiesRequest,
 } from '../../control/copy-positions.ts'
 import type { SpareCopies } from '../../replication/state/replicas/spare-copies.ts'
-import type { ForceRecoveryReply } from '../../wire/admin.ts'
+import type { ForceRecoveryReply } from '../../wire/services/admin.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 

@@ -13,10 +13,10 @@
 
 import { createHash } from 'node:crypto'
 import type { CallHandler, CallOptions } from '../../control/node-calls.ts'
-import type { Backoff } from '../../kernel/backoff.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import { GrowingLimit } from '../../kernel/growing-limit.ts'
+import type { Backoff } from '../../kernel/timing/backoff.ts'
+import { GrowingLimit } from '../../kernel/timing/growing-limit.ts'
 import type { Authenticator } from '../../security/authenticator.ts'
 import { ANYONE, type Identity } from '../../security/identity.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'

@@ -11,7 +11,7 @@
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { within } from '../../kernel/sleep.ts'
+import { within } from '../../kernel/timing/sleep.ts'
 
 export interface LastSnapshotPorts {
   readonly clock: Clock

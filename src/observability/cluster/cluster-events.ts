@@ -7,7 +7,7 @@
  * time.
  */
 
-import type { EventMessage } from '../../wire/admin.ts'
+import type { EventMessage } from '../../wire/services/admin.ts'
 
 /**
  * Two reports can describe the same event only if their timestamps differ by at most this much. Nodes see an event

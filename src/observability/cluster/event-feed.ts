@@ -3,7 +3,7 @@
  * that node's events, because the new process numbers them from 1 again.
  */
 
-import type { EventMessage, ListEventsReply, ListEventsRequest } from '../../wire/admin.ts'
+import type { EventMessage, ListEventsReply, ListEventsRequest } from '../../wire/services/admin.ts'
 import { ClusterEventFilter } from './cluster-events.ts'
 
 export interface FeedOptions {

@@ -3,8 +3,8 @@
  * callers must apply their own limit.
  */
 
-import type * as api from '../../wire/admin.ts'
-import type { KeyMessage } from '../../wire/admin-inspection.ts'
+import type * as api from '../../wire/services/admin.ts'
+import type { KeyMessage } from '../../wire/services/admin-inspection.ts'
 
 /** An item with the node that reported it. For a hot key, `nodeId` is the node that serves the most requests. */
 export type OnNode<T> = T & { readonly nodeId: string }

@@ -1,6 +1,6 @@
 /** Merges the metrics of several nodes into one list of families; each sample is labelled with its node. */
 
-import type { GetMetricsReply, MetricFamilyMessage } from '../../wire/admin.ts'
+import type { GetMetricsReply, MetricFamilyMessage } from '../../wire/services/admin.ts'
 
 export function mergedMetrics(replies: readonly GetMetricsReply[]): readonly MetricFamilyMessage[] {
   const merged = new Map<string, MetricFamilyMessage>()

@@ -3,14 +3,14 @@
  * memory.
  */
 
-import { countText, percentText } from '../../kernel/figures.ts'
-import type { HitCurveMessage, ListHitCurvesReply, RegionMessage } from '../../wire/admin.ts'
+import { countText, percentText } from '../../kernel/text/figures.ts'
+import type { HitCurveMessage, ListHitCurvesReply, RegionMessage } from '../../wire/services/admin.ts'
 import {
   type AdvisedSize,
   CURRENT_SIZE_INDEX,
   type RegionAdvice,
   SIZE_FACTORS,
-} from '../../wire/admin-curves.ts'
+} from '../../wire/services/admin-curves.ts'
 
 type Region = Pick<RegionMessage, 'name' | 'sizeBytes' | 'maxEntries' | 'policy'>
 type Count = 'reads' | 'hits' | 'unseenHits' | 'sampledReads' | 'sampledKeys' | 'bytes'

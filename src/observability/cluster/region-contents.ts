@@ -2,7 +2,7 @@
  * Computes the entries and bytes of each region from the nodes' metrics. Each entry is counted once, at its primary.
  */
 
-import type { GetMetricsReply } from '../../wire/admin.ts'
+import type { GetMetricsReply } from '../../wire/services/admin.ts'
 
 export interface RegionContents {
   readonly entries: number

@@ -1,6 +1,6 @@
 /** Aggregates the metrics about replication from other sites over all nodes of a cluster. */
 
-import type { EmptyingCause, SiteEmptying, SiteLinkStatus } from '../../wire/site-status.ts'
+import type { EmptyingCause, SiteEmptying, SiteLinkStatus } from '../../wire/services/site-status.ts'
 import type { MetricFamily } from '../metric-families.ts'
 import type { MetricName } from '../metrics.ts'
 

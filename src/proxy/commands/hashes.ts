@@ -3,7 +3,7 @@
  */
 
 import { encodePattern } from '../../client/searches/scan.ts'
-import { Glob } from '../../kernel/glob.ts'
+import { Glob } from '../../kernel/glob/glob.ts'
 import { integerBetween, type Random } from '../../kernel/random.ts'
 import type { Draft, Step } from '../data/draft.ts'
 import { Hash } from '../data/hash.ts'

@@ -8,10 +8,10 @@
  */
 
 import type { Cache } from '../../client/cache.ts'
-import { backoffMs } from '../../kernel/backoff.ts'
 import { quoteKey } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { backoffMs } from '../../kernel/timing/backoff.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { PIPELINE_MAX } from '../limits.ts'
 import { toReplyError } from '../resp/errors.ts'
 import { type Reply, ReplyError } from '../resp/reply.ts'

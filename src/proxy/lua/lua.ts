@@ -8,7 +8,7 @@
 import type { Clock } from '../../kernel/clock.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { nextTurn } from '../../kernel/sleep.ts'
+import { nextTurn } from '../../kernel/timing/sleep.ts'
 import { REQUEST_BYTES_MAX } from '../limits.ts'
 import { overloaded, Refusal } from '../resp/errors.ts'
 import type { Host, Interpreter, LuaValue } from './interpreter.ts'

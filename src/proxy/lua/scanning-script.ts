@@ -12,7 +12,7 @@
  */
 
 import type { Clock } from '../../kernel/clock.ts'
-import { Glob } from '../../kernel/glob.ts'
+import { Glob } from '../../kernel/glob/glob.ts'
 import { DATA_COMMANDS } from '../commands/data-commands.ts'
 import type { Database } from '../data/database.ts'
 import { Draft, type Step } from '../data/draft.ts'

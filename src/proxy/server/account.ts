@@ -5,7 +5,7 @@
 
 import type { CacheClient } from '../../client/cache-client.ts'
 import { toCacheError } from '../../kernel/errors.ts'
-import { sleep } from '../../kernel/sleep.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
 import { Database } from '../data/database.ts'
 import type { ExecutorPorts } from '../data/executor.ts'
 import type { Value } from '../data/values.ts'

@@ -1,7 +1,7 @@
 /** The commands that publish messages, subscribe to them, and count subscribers. */
 
 import { toCacheError } from '../../kernel/errors.ts'
-import { Glob } from '../../kernel/glob.ts'
+import { Glob } from '../../kernel/glob/glob.ts'
 import { channelOf } from '../data/names.ts'
 import { PIPELINE_MAX } from '../limits.ts'
 import { quoted, unsupported } from '../resp/errors.ts'

@@ -14,7 +14,7 @@ import {
   CompareStatus,
   encodeCompare,
   encodeCompared,
-} from '../../wire/replica-frames.ts'
+} from '../../wire/peers/replica-frames.ts'
 import type { LogSender } from '../followers/log-sender.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { ChangeBatcher } from '../state/cluster/change-batcher.ts'

@@ -11,7 +11,7 @@
 
 import type { Engine, EntryIndex, LargeValue } from '../../engine/engine.ts'
 import type { ByteWriter } from '../../kernel/bytes.ts'
-import { HeldCode, writeListed } from '../../wire/replica-frames.ts'
+import { HeldCode, writeListed } from '../../wire/peers/replica-frames.ts'
 import { EntryEncoder } from '../log/entry-encoder.ts'
 import type { HeldVersions } from './held-versions.ts'
 import { hasUniqueHash } from './sync-target.ts'

@@ -20,7 +20,12 @@
 import type { ByteWriter } from '../../kernel/bytes.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { FrameType, REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
-import { beginSyncFrame, encodeSyncBegin, type SyncName, writeSyncEnd } from '../../wire/replica-frames.ts'
+import {
+  beginSyncFrame,
+  encodeSyncBegin,
+  type SyncName,
+  writeSyncEnd,
+} from '../../wire/peers/replica-frames.ts'
 import type { LogSender } from '../followers/log-sender.ts'
 import { writeWatermark } from '../followers/session-watermarks.ts'
 import type { LargeValueSender } from '../large-values/large-value-sender.ts'

@@ -11,11 +11,11 @@
  * Limits: `sessionsMax` concurrent attempts; NODE_WINDOW_BYTES per learner; one slice of work per event-loop turn.
  */
 
-import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
+import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
 import {
@@ -26,7 +26,7 @@ import {
   type SyncName,
   type SyncState,
   SyncStatus,
-} from '../../wire/replica-frames.ts'
+} from '../../wire/peers/replica-frames.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { BulkPace } from '../large-values/bulk-pace.ts'
 import type { LargeValueSender } from '../large-values/large-value-sender.ts'

@@ -33,7 +33,7 @@ import {
   type SyncName,
   SyncStatus,
   writeListed,
-} from '../../wire/replica-frames.ts'
+} from '../../wire/peers/replica-frames.ts'
 import { concludeCopy } from '../followers/caught-up-learner.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
 import { mergeWatermark } from '../followers/session-watermarks.ts'

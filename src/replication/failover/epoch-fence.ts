@@ -17,7 +17,7 @@ import {
   encodePositions,
   type Position,
   PositionStatus,
-} from '../../wire/replica-frames.ts'
+} from '../../wire/peers/replica-frames.ts'
 import { invalidationStampFrames } from '../followers/invalidation-stamp-frames.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'

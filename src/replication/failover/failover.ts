@@ -24,7 +24,12 @@ import {
   type PartitionRecord,
   type UnsettledSet,
 } from '../../topology/topology.ts'
-import { decodeTailHead, encodeFetchTail, type Position, TailStatus } from '../../wire/replica-frames.ts'
+import {
+  decodeTailHead,
+  encodeFetchTail,
+  type Position,
+  TailStatus,
+} from '../../wire/peers/replica-frames.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { LogFollower } from '../log/log-follower.ts'
 import type { SavedLogs } from '../log/saved-log.ts'

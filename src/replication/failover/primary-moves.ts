@@ -11,10 +11,10 @@
  * step fails or takes too long, this node continues to serve, but still steps down if the proposal commits later.
  */
 
-import type { Backoff } from '../../kernel/backoff.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import { GrowingLimit } from '../../kernel/growing-limit.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import type { Backoff } from '../../kernel/timing/backoff.ts'
+import { GrowingLimit } from '../../kernel/timing/growing-limit.ts'
 import type { NodeAt } from '../../topology/changes.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'

@@ -13,14 +13,14 @@
  * Cost: one timer, which runs about once per `silentAfterMs` while no peer is silent.
  */
 
-import { GrowingLimit } from '../../kernel/growing-limit.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { alignedMs, type Timer } from '../../kernel/scheduler.ts'
+import { GrowingLimit } from '../../kernel/timing/growing-limit.ts'
 import type { NodeAt } from '../../topology/changes.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, majorityOf, type NodeIndex, type PartitionRecord } from '../../topology/topology.ts'
 import { FrameType } from '../../wire/frames.ts'
-import { encodeSilence, type Silence } from '../../wire/silence-frames.ts'
+import { encodeSilence, type Silence } from '../../wire/peers/silence-frames.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { ChangeBatcher } from '../state/cluster/change-batcher.ts'
 import type { NodeState } from '../state/node-state.ts'

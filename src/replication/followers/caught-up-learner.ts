@@ -6,7 +6,7 @@
  */
 
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
-import { encodeSyncState, SyncStatus } from '../../wire/replica-frames.ts'
+import { encodeSyncState, SyncStatus } from '../../wire/peers/replica-frames.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { differingBuckets } from '../state/replicas/digests.ts'
 import type { Replica } from '../state/replicas/replica.ts'

@@ -17,7 +17,7 @@ import {
   type RejectedPartition,
   Rejection,
   type ReplicaPosition,
-} from '../../wire/peer-frames.ts'
+} from '../../wire/peers/peer-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import { CarriedValue } from '../large-values/carried-value.ts'
 import type { LogFollower } from '../log/log-follower.ts'

@@ -18,19 +18,24 @@
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
-import { RoundTrips } from '../../kernel/round-trips.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import { unboxed } from '../../kernel/small-integer.ts'
+import { RoundTrips } from '../../kernel/timing/round-trips.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { beginFrame, FrameType, REQUEST_FRAME_BYTES_TARGET, sendFrame } from '../../wire/frames.ts'
-import { type Ack, type RejectedPartition, Rejection, type ReplicaPosition } from '../../wire/peer-frames.ts'
+import {
+  type Ack,
+  type RejectedPartition,
+  Rejection,
+  type ReplicaPosition,
+} from '../../wire/peers/peer-frames.ts'
 import {
   ASKS_PER_FRAME,
   type Ask,
   encodeAsk,
   type Position,
   PositionStatus,
-} from '../../wire/replica-frames.ts'
+} from '../../wire/peers/replica-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
 import type { SessionOutcomes } from '../state/clients/operation-table.ts'
@@ -289,7 +294,7 @@ export class LogSender {
 
   /**
    * Sends the records at once, because a write waits for them. But if the peer is busy and has a short round trip, or
-   * its answer is overdue, they wait for the next acknowledgement and share a frame (kernel/round-trips.ts).
+   * its answer is overdue, they wait for the next acknowledgement and share a frame (kernel/timing/round-trips.ts).
    */
   flushUnlessBusy(): void {
     if (this.#replicasToAsk.size === 0 && this.#isWorthWaiting()) this.#flushesAfterAck = true

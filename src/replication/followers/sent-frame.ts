@@ -4,7 +4,7 @@
  */
 
 import { DOWNLOAD_CHUNK_BYTES, FrameType } from '../../wire/frames.ts'
-import { encodeStageHead } from '../../wire/peer-frames.ts'
+import { encodeStageHead } from '../../wire/peers/peer-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
 

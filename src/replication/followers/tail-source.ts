@@ -7,7 +7,7 @@
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { finishFrame, REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
-import { beginTail, type FetchTail, TailStatus } from '../../wire/replica-frames.ts'
+import { beginTail, type FetchTail, TailStatus } from '../../wire/peers/replica-frames.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
 import { NO_RECORD } from '../state/replicas/backlog.ts'
 import type { ReplicaTable } from '../state/replicas/replica-table.ts'

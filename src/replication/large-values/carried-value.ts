@@ -9,7 +9,7 @@
 import { type Engine, INLINE_VALUE_BYTES_MAX } from '../../engine/engine.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { MEDIUM_VALUE_BYTES_MAX } from '../../wire/frames.ts'
-import type { StageChunk } from '../../wire/peer-frames.ts'
+import type { StageChunk } from '../../wire/peers/peer-frames.ts'
 import type { StagedValue } from './large-value-sender.ts'
 
 export class CarriedValue {

@@ -9,7 +9,7 @@
 import { type Engine, INLINE_VALUE_BYTES_MAX, type LargeValue } from '../../engine/engine.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
-import type { StageChunk } from '../../wire/peer-frames.ts'
+import type { StageChunk } from '../../wire/peers/peer-frames.ts'
 
 interface Stage {
   readonly value: LargeValue

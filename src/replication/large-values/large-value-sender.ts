@@ -17,7 +17,7 @@ import type { LargeValue } from '../../engine/engine.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { FrameType, UPLOAD_CHUNK_BYTES } from '../../wire/frames.ts'
-import { encodeStageHead, encodeStageState } from '../../wire/peer-frames.ts'
+import { encodeStageHead, encodeStageState } from '../../wire/peers/peer-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import type { BulkPace, StreamThrottle } from './bulk-pace.ts'
 

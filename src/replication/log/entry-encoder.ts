@@ -2,7 +2,7 @@
 
 import type { Engine, EntryIndex, LargeValue } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
-import { HeldCode } from '../../wire/replica-frames.ts'
+import { HeldCode } from '../../wire/peers/replica-frames.ts'
 import { type SetFields, writeSetStart } from './effects.ts'
 
 export class EntryEncoder {

@@ -20,7 +20,7 @@ import {
   type MemoryQuota,
   UNLIMITED,
   UNLIMITED_BYTES,
-} from '../../wire/memory-quota-frame.ts'
+} from '../../wire/peers/memory-quota-frame.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
 import type { NodeState } from '../state/node-state.ts'

@@ -9,7 +9,7 @@
 import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
-import { type MemoryQuota, UNLIMITED_BYTES } from '../../wire/memory-quota-frame.ts'
+import { type MemoryQuota, UNLIMITED_BYTES } from '../../wire/peers/memory-quota-frame.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 

@@ -5,7 +5,7 @@
 import type { Engine } from '../../engine/engine.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import type { Log } from '../../kernel/log.ts'
-import type { MemoryAccount } from '../../kernel/memory-account.ts'
+import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { FillLeases } from './clients/fill-leases.ts'

@@ -2,7 +2,7 @@
  * Replication settings of a node.
  */
 
-import type { FailureTimes } from '../../kernel/failure-times.ts'
+import type { FailureTimes } from '../../kernel/timing/failure-times.ts'
 
 export interface ReplicationOptions {
   /** The size of the buffer of recent log records, from which followers catch up, in bytes. Default 64 MiB. */

@@ -13,7 +13,7 @@
  * each of about 90 past periods.
  */
 
-import { HOT_WINDOW_MS_MAX } from '../../wire/admin-inspection.ts'
+import { HOT_WINDOW_MS_MAX } from '../../wire/services/admin-inspection.ts'
 
 export type RequestKind = 'reads' | 'writes' | 'nearHits'
 

@@ -4,7 +4,7 @@
  * full log drops the fastest entry of its older half.
  */
 
-import type { SlowCallMessage } from '../../wire/admin.ts'
+import type { SlowCallMessage } from '../../wire/services/admin.ts'
 
 export const SLOW_MS: number = 10
 const ENTRIES_MAX = 256

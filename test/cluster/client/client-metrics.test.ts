@@ -2,7 +2,7 @@
 
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { clientMetrics, prometheusText } from '../../../src/index.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { createTestCluster, memoryStore, type TestCluster } from '../../../src/testing/index.ts'
 import { openObserved } from '../../support/clients/observed-client.ts'
 import { sized } from '../../support/runner/test-size.ts'

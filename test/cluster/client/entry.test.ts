@@ -8,7 +8,7 @@ import { CacheClient } from '../../../src/client/cache-client.ts'
 import { RegionHandle } from '../../../src/client/calls/target.ts'
 import { ClientCore } from '../../../src/client/client-core.ts'
 import { type ConnectOptions, resolveSettings } from '../../../src/client/options/client-options.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { sized } from '../../support/runner/test-size.ts'
 

@@ -4,7 +4,7 @@
  */
 
 import { describe, expect, it } from 'vitest'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { openStored } from './stores/stored-cluster.ts'
 
 const LISTS: (<T>(members: T[]) => Iterable<T>)[] = [

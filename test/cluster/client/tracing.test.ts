@@ -15,7 +15,7 @@ import {
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { type CallMessage, connect, type DataStore } from '../../../src/index.ts'
 import { startTracing, type TracingOptions } from '../../../src/integrations/otel.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { createTestCluster, memoryStore, type TestCluster } from '../../../src/testing/index.ts'
 import { openObserved } from '../../support/clients/observed-client.ts'
 import { PATIENT } from '../../support/runner/patience.ts'

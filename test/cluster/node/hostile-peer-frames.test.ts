@@ -14,15 +14,15 @@ import {
   writeSetStart,
 } from '../../../src/replication/log/effects.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
-import { type ControlMessage, encodeControl } from '../../../src/wire/control-frames.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame } from '../../../src/wire/frames.ts'
+import { type ControlMessage, encodeControl } from '../../../src/wire/peers/control-frames.ts'
 import {
   encodeAck,
   encodePeerWelcome,
   encodeResume,
   encodeStageState,
-} from '../../../src/wire/peer-frames.ts'
-import { beginSyncFrame, writeListed } from '../../../src/wire/replica-frames.ts'
+} from '../../../src/wire/peers/peer-frames.ts'
+import { beginSyncFrame, writeListed } from '../../../src/wire/peers/replica-frames.ts'
 import type { Lane } from '../../../src/wire/transport.ts'
 import { LoneNode } from '../../support/clusters/lone-node.ts'
 import { mutated, noise } from '../../support/generators/hostile-bytes.ts'

@@ -15,7 +15,7 @@ import {
 import { encodeTopology } from '../../../src/topology/codec.ts'
 import type { PartitionRecord } from '../../../src/topology/topology.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType } from '../../../src/wire/frames.ts'
-import { decodeAck, decodeResume, Rejection } from '../../../src/wire/peer-frames.ts'
+import { decodeAck, decodeResume, Rejection } from '../../../src/wire/peers/peer-frames.ts'
 import { LoneNode } from '../../support/clusters/lone-node.ts'
 import { DirectStream } from '../../support/protocol/direct-stream.ts'
 import { stageBody } from '../../support/protocol/stage-body.ts'

@@ -2,7 +2,7 @@
 
 import { EventEmitter } from 'node:events'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/index.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { Warmer, type WarmerOptions } from '../../../src/warming/index.ts'

@@ -4,7 +4,7 @@ import { describe, expect, it, vi } from 'vitest'
 import { z } from 'zod'
 import type { Cache } from '../../../src/client/cache.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { memoryStore } from '../../../src/testing/memory-data-store.ts'
 import { Warmer, type WarmOptions, type WarmProgress } from '../../../src/warming/index.ts'
 import {

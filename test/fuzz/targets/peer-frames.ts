@@ -3,10 +3,10 @@
 import { TagInvalidations } from '../../../src/engine/tag-invalidations.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { Effect, readEffect } from '../../../src/replication/log/effects.ts'
-import { decodeControl, encodeControl } from '../../../src/wire/control-frames.ts'
 import { FrameType, openFrame } from '../../../src/wire/frames.ts'
-import { decodeGossip, encodeGossip } from '../../../src/wire/gossip-frames.ts'
-import { decodeMemoryQuota, encodeMemoryQuota } from '../../../src/wire/memory-quota-frame.ts'
+import { decodeControl, encodeControl } from '../../../src/wire/peers/control-frames.ts'
+import { decodeGossip, encodeGossip } from '../../../src/wire/peers/gossip-frames.ts'
+import { decodeMemoryQuota, encodeMemoryQuota } from '../../../src/wire/peers/memory-quota-frame.ts'
 import {
   decodeAck,
   decodePeerHello,
@@ -17,7 +17,7 @@ import {
   encodePeerHello,
   encodePeerWelcome,
   encodeResume,
-} from '../../../src/wire/peer-frames.ts'
+} from '../../../src/wire/peers/peer-frames.ts'
 import {
   decodeAsk,
   decodeCompare,
@@ -39,8 +39,8 @@ import {
   encodeVerified,
   encodeVerify,
   readSyncName,
-} from '../../../src/wire/replica-frames.ts'
-import { decodeSilence, encodeSilence } from '../../../src/wire/silence-frames.ts'
+} from '../../../src/wire/peers/replica-frames.ts'
+import { decodeSilence, encodeSilence } from '../../../src/wire/peers/silence-frames.ts'
 import { type Target, target } from '../target.ts'
 import { golden } from './golden.ts'
 

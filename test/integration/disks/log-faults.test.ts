@@ -3,7 +3,7 @@
 import { closeSync, openSync, readFileSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
-import { GrpcDialer } from '../../../src/adapters/grpc/dialer.ts'
+import { GrpcDialer } from '../../../src/adapters/grpc/client/dialer.ts'
 import { connect } from '../../../src/client/connect.ts'
 import { encodeHello } from '../../../src/wire/handshake.ts'
 import { Launched, MAIN } from '../../harness/launch.ts'

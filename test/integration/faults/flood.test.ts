@@ -6,7 +6,7 @@
 
 import { platform } from 'node:os'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
-import { GrpcDialer } from '../../../src/adapters/grpc/dialer.ts'
+import { GrpcDialer } from '../../../src/adapters/grpc/client/dialer.ts'
 import { Keepalive } from '../../../src/adapters/grpc/keepalive.ts'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
 import { sealFrame } from '../../../src/wire/frames.ts'

@@ -1,8 +1,8 @@
 /** A child process that runs only the gossip protocol, over gRPC. Tests kill and suspend this process. */
 
 import { readSync } from 'node:fs'
-import { GrpcDialer } from '../../../src/adapters/grpc/dialer.ts'
-import { GrpcServer } from '../../../src/adapters/grpc/server.ts'
+import { GrpcDialer } from '../../../src/adapters/grpc/client/dialer.ts'
+import { GrpcServer } from '../../../src/adapters/grpc/server/server.ts'
 import { systemClock } from '../../../src/adapters/system/clock.ts'
 import { systemRandom } from '../../../src/adapters/system/random.ts'
 import { systemScheduler } from '../../../src/adapters/system/scheduler.ts'

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
 import { connect } from '../../../src/client/connect.ts'
-import type { EndedRunMessage, ListJobsReply } from '../../../src/wire/admin.ts'
+import type { EndedRunMessage, ListJobsReply } from '../../../src/wire/services/admin.ts'
 import { startNodeProcesses } from '../../harness/node-processes.ts'
 import { ObservedNode } from '../../support/clusters/observed-node.ts'
 import { resultOf } from '../../support/processes/commands.ts'

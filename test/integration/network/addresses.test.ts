@@ -1,7 +1,7 @@
 /** Tests real nodes and clients that reach each other through forwarded ports. */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { GrpcDialer } from '../../../src/adapters/grpc/dialer.ts'
+import { GrpcDialer } from '../../../src/adapters/grpc/client/dialer.ts'
 import { OFFER } from '../../../src/adapters/grpc/direct/frames.ts'
 import { connectAdmin } from '../../../src/admin/connect.ts'
 import { connect } from '../../../src/client/connect.ts'

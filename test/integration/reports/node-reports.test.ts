@@ -7,7 +7,7 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import type { Overview } from '../../../src/wire/dashboard.ts'
+import type { Overview } from '../../../src/wire/services/dashboard.ts'
 import { launchCommand, type Printed, type Running } from '../../harness/launch.ts'
 import { runCommand } from '../../support/processes/commands.ts'
 import { PATIENT_COMMAND } from '../../support/runner/patience.ts'

@@ -7,11 +7,11 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { BootstrapRegion } from '../../../src/control/node-options.ts'
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { InspectionAdmin } from '../../../src/node/admin/inspection-admin.ts'
 import { regionAdvice } from '../../../src/observability/cluster/region-advice.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
-import { type RegionAdvice, SIZE_FACTORS } from '../../../src/wire/admin-curves.ts'
+import { type RegionAdvice, SIZE_FACTORS } from '../../../src/wire/services/admin-curves.ts'
 
 const KEYS = 3000
 const BATCH = 50

@@ -20,7 +20,7 @@ import { KeyvRingcache } from '../../../src/integrations/keyv.ts'
 import { handlerOver } from '../../../src/integrations/next/handler.ts'
 import { unstorageDriver } from '../../../src/integrations/unstorage.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/index.ts'
 import { OUTAGES, timed } from '../../support/workloads/outages.ts'
 

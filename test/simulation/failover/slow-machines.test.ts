@@ -4,10 +4,10 @@
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
-import { CheckedStore } from '../../../src/kernel/checked-store.ts'
-import type { DurableStore } from '../../../src/kernel/durable-store.ts'
 import { every } from '../../../src/kernel/scheduler.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { CheckedStore } from '../../../src/kernel/storage/checked-store.ts'
+import type { DurableStore } from '../../../src/kernel/storage/durable-store.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import {
   ClusterAuthenticator,

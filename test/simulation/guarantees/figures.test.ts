@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { MetricSample } from '../../../src/observability/metric-families.ts'
 import type { MetricName } from '../../../src/observability/metrics.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/index.ts'

@@ -5,7 +5,7 @@
  */
 
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 import { AimedFaults } from './aimed-faults.ts'
 import { type Coverage, noCoverage } from './coverage.ts'

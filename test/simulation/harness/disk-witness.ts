@@ -3,7 +3,7 @@
  * last synced value or a value written later. The Paxos promises of a voter depend on this.
  */
 
-import type { DurableStore } from '../../../src/kernel/durable-store.ts'
+import type { DurableStore } from '../../../src/kernel/storage/durable-store.ts'
 import type { SimulatedDisk } from '../../../src/testing/simulated-disk.ts'
 
 type Value = Uint8Array | undefined

@@ -8,7 +8,7 @@ import type { Cache } from '../../../src/client/cache.ts'
 import type { Lock } from '../../../src/client/locks/lock.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { LockState } from './lock-state.ts'
 

@@ -14,7 +14,7 @@
 import type { Cache } from '../../../src/client/cache.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { DataPlane } from '../../../src/server/data-plane.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'

@@ -11,7 +11,7 @@ import type { Cache } from '../../../src/client/cache.ts'
 import type { Subscription } from '../../../src/client/messages/subscription.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 
 const CHANNELS = ['news-0', 'news-1', 'news-2', 'talk']

@@ -10,7 +10,7 @@
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
 import { groupOf, majorityOf, type Topology } from '../../../src/topology/topology.ts'

@@ -9,7 +9,7 @@
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { direct, type Synchronizer, synchronizer } from '../../../src/sites/index.ts'
 import { TestCluster, type TestClusterOptions } from '../../../src/testing/test-cluster.ts'
 import { link } from '../../support/sites/sites.ts'

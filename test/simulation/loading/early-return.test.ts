@@ -9,7 +9,7 @@ import type { CacheClient } from '../../../src/client/cache-client.ts'
 import type { NotStored } from '../../../src/client/connection/connection-status.ts'
 import { BACKGROUND_BYTES_MAX, BACKGROUND_STORES_MAX } from '../../../src/client/loading/background-stores.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import {
   createTestCluster,
   type TestCluster,

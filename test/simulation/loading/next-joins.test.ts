@@ -9,7 +9,7 @@ import { expect, it } from 'vitest'
 import { handlerOver } from '../../../src/integrations/next/handler.ts'
 import { NESTING_MAX } from '../../../src/integrations/next/results.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/index.ts'
 import { isFull } from '../../support/runner/test-size.ts'
 

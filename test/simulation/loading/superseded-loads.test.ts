@@ -6,7 +6,7 @@
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { GetOrSetOptions, Loader } from '../../../src/client/loading/load-options.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { ROUND_TRIP_MS, timedCluster } from '../harness/timed-calls.ts'
 
 const LOAD_MS = 300

@@ -20,8 +20,8 @@ import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/rando
 import { createTestCluster, TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 import { levelOf } from '../../../src/topology/feature-levels/features.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
-import { decodeControl } from '../../../src/wire/control-frames.ts'
 import { FIRST_LEVEL, type LevelRange, SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
+import { decodeControl } from '../../../src/wire/peers/control-frames.ts'
 import { isFull, sized } from '../../support/runner/test-size.ts'
 import { unhealed } from '../harness/healing.ts'
 

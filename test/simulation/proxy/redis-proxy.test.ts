@@ -6,7 +6,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { integerBetween } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import {
   createTestCluster,
   type TestClusterOptions,

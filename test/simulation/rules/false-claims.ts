@@ -6,8 +6,8 @@
 import type { Epoch } from '../../../src/kernel/ids.ts'
 import { every } from '../../../src/kernel/scheduler.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
-import { type Ballot, type ControlMessage, encodeControl } from '../../../src/wire/control-frames.ts'
-import { encodeAsk } from '../../../src/wire/replica-frames.ts'
+import { type Ballot, type ControlMessage, encodeControl } from '../../../src/wire/peers/control-frames.ts'
+import { encodeAsk } from '../../../src/wire/peers/replica-frames.ts'
 import { clusterSchedule, type RuleCluster } from './cluster-schedule.ts'
 import type { Schedule } from './schedule.ts'
 

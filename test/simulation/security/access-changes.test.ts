@@ -5,7 +5,7 @@ import { AccessAdmin } from '../../../src/node/admin/access-admin.ts'
 import { ClusterSecurity } from '../../../src/node/backup/security-target.ts'
 import type { Identity } from '../../../src/security/identity.ts'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
-import type { AccessRuleMessage, ChangeAccessRequest } from '../../../src/wire/admin.ts'
+import type { AccessRuleMessage, ChangeAccessRequest } from '../../../src/wire/services/admin.ts'
 import { GuardedCluster, rule } from '../../support/clusters/guarded-cluster.ts'
 
 let guarded: GuardedCluster

@@ -5,7 +5,7 @@
 
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { Identity } from '../../../src/security/identity.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 

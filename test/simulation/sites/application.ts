@@ -5,7 +5,7 @@
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { Site } from './site.ts'
 import type { Value, Write } from './witness.ts'

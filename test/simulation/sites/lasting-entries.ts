@@ -2,7 +2,7 @@
  * Writes entries that are never changed afterwards, and checks that every site still has them after graceful restarts.
  */
 
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { Member } from './rest.ts'
 import type { World } from './world.ts'
 

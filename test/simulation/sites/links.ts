@@ -3,7 +3,7 @@
  * sites, use these links.
  */
 
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { Site } from './site.ts'
 import type { World } from './world.ts'
 

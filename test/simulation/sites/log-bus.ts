@@ -7,7 +7,7 @@
  */
 
 import { CacheError } from '../../../src/kernel/errors.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { Bus, BusContext } from '../../../src/sites/bus.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { SimulatedNetwork } from '../../../src/testing/simulated-network.ts'

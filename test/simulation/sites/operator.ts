@@ -6,7 +6,7 @@
 import { addSite } from '../../../src/admin/sites/add-site.ts'
 import { promoteSite, removeSite } from '../../../src/admin/sites/remove-site.ts'
 import type { Site as AdminSite } from '../../../src/admin/sites/site.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { adminOf } from '../../support/sites/sites.ts'
 import type { Site } from './site.ts'
 import { REGION, type World } from './world.ts'

@@ -4,7 +4,7 @@
  */
 
 import type { Entry } from '../../../src/client/operations/entry.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { Application } from './application.ts'
 import type { Site } from './site.ts'
 import type { Synchronizers } from './synchronizers.ts'

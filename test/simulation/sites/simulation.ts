@@ -4,7 +4,7 @@
  * added, removed or promoted meanwhile. witness.ts checks each read, and rest.ts checks the state after the faults.
  */
 
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { noCoverage } from '../harness/coverage.ts'
 import { PARTLY_HEALED_MS_MAX } from '../harness/partly-healed.ts'
 import type { RunOptions } from '../harness/scenario.ts'

@@ -4,7 +4,7 @@
  */
 
 import { ByteReader } from '../../../src/kernel/bytes.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { Bus, ConflictVersions, Synchronizer, SynchronizerStatus } from '../../../src/sites/index.ts'
 import { direct, synchronizer } from '../../../src/sites/index.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'

@@ -5,7 +5,7 @@
 
 import { BackupRun, type BackupRunPorts } from '../../../src/backup/backup-run.ts'
 import { PartAgent } from '../../../src/backup/part-agent.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { requireTopology } from '../../../src/node/admin/topology-changes.ts'
 import { partSourceOf } from '../../../src/node/backup/part-source.ts'
 import type { NodeCore } from '../../../src/node/node-core.ts'

@@ -2,7 +2,7 @@
 
 import type { DataStore } from '../../../src/client/stores/data-store.ts'
 import type { Scheduler } from '../../../src/kernel/scheduler.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { memoryStore } from '../../../src/testing/memory-data-store.ts'
 import { busyKeys, type Workload } from './workload.ts'
 

@@ -7,7 +7,7 @@
  */
 
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
 import { Addresses } from '../harness/addresses.ts'
 import { ClientCuts } from '../harness/client-cuts.ts'

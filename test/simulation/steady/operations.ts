@@ -6,7 +6,7 @@
 
 import type { Admin } from '../../../src/admin/admin.ts'
 import type { Random } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { AccessAdmin } from '../../../src/node/admin/access-admin.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
 import { adminOf } from '../../harness/admin-on-cluster.ts'

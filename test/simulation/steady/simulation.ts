@@ -10,7 +10,7 @@
  */
 
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 import { noCoverage } from '../harness/coverage.ts'
 import { RunLog } from '../harness/run-log.ts'

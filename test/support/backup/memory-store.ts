@@ -1,7 +1,7 @@
 /** An in-memory backup store, which a test can make hang, fail or corrupt data. */
 
 import { CacheError, throwIfAborted } from '../../../src/kernel/errors.ts'
-import { checkObjectName } from '../../../src/kernel/object-name.ts'
+import { checkObjectName } from '../../../src/kernel/storage/object-name.ts'
 import type {
   BackupCallOptions,
   BackupRange,

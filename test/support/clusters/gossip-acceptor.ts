@@ -7,7 +7,7 @@ import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { toCacheError } from '../../../src/kernel/errors.ts'
 import type { Gossip } from '../../../src/membership/gossip.ts'
 import { encodeError } from '../../../src/wire/handshake.ts'
-import { decodePeerHello } from '../../../src/wire/peer-frames.ts'
+import { decodePeerHello } from '../../../src/wire/peers/peer-frames.ts'
 import type { FrameHandler, FrameStream } from '../../../src/wire/transport.ts'
 
 export function acceptGossip(gossip: Gossip, stream: FrameStream): FrameHandler {

@@ -3,7 +3,12 @@
 import { AdminChannel } from '../../../src/adapters/grpc/admin-channel.ts'
 import { adminServiceOf, loadProtos } from '../../../src/adapters/grpc/proto.ts'
 import { adminClient } from '../../../src/admin/admin-client.ts'
-import type { AdminApi, EventMessage, GetMetricsReply, ListEventsReply } from '../../../src/wire/admin.ts'
+import type {
+  AdminApi,
+  EventMessage,
+  GetMetricsReply,
+  ListEventsReply,
+} from '../../../src/wire/services/admin.ts'
 import { PATIENT } from '../runner/patience.ts'
 
 export class ObservedNode implements Disposable {

@@ -4,7 +4,7 @@
  */
 
 import { FRAME_HEADROOM, joinFrame } from '../../../src/wire/frames.ts'
-import { encodeStageHead } from '../../../src/wire/peer-frames.ts'
+import { encodeStageHead } from '../../../src/wire/peers/peer-frames.ts'
 
 export function stageBody(
   stageId: number,

@@ -7,9 +7,9 @@ import { type NodeOptions, SINGLE_NODE } from '../../../src/control/node-options
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import type { Incarnation, NodeId } from '../../../src/kernel/ids.ts'
 import { type Log, silentLog } from '../../../src/kernel/log.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
-import { TaskQueue } from '../../../src/kernel/task-queue.ts'
+import { TaskQueue } from '../../../src/kernel/timing/task-queue.ts'
 import { LogReceiver } from '../../../src/replication/followers/log-receiver.ts'
 import { NO_AUDIT } from '../../../src/security/audit.ts'
 import { Callers } from '../../../src/security/callers.ts'
@@ -29,7 +29,7 @@ import {
   decodeStage,
   encodeResume,
   encodeStageState,
-} from '../../../src/wire/peer-frames.ts'
+} from '../../../src/wire/peers/peer-frames.ts'
 import type { FrameHandler, FrameStream } from '../../../src/wire/transport.ts'
 
 export interface ReplicaNodePorts {

@@ -1,7 +1,7 @@
 /** Simulated clients that read and write a few keys, one operation at a time, and record the results in a history. */
 
 import { integerBetween, randomHex, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { HistoryRecorder, HistoryValue, OpenOperation } from '../../../src/testing/history.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { Codec, ReadCode } from '../../../src/wire/operations.ts'

@@ -7,14 +7,14 @@ import { onTestFinished } from 'vitest'
 import type { AddSiteOptions } from '../../../src/admin/sites/add-site.ts'
 import type { Cache } from '../../../src/client/cache.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { type Bus, direct, type Synchronizer, synchronizer } from '../../../src/sites/index.ts'
 import {
   createTestCluster,
   type TestCluster,
   type TestClusterOptions,
 } from '../../../src/testing/test-cluster.ts'
-import type { SiteLinkStatus } from '../../../src/wire/site-status.ts'
+import type { SiteLinkStatus } from '../../../src/wire/services/site-status.ts'
 import { link } from './sites.ts'
 
 export interface LinkedOptions {

@@ -10,7 +10,7 @@ import { AdminService } from '../../../src/node/admin/admin-service.ts'
 import { groupsAdmin } from '../../../src/node/admin/groups-admin.ts'
 import { sitesAdmin } from '../../../src/node/admin/sites-admin.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
-import type { AdminApi } from '../../../src/wire/admin.ts'
+import type { AdminApi } from '../../../src/wire/services/admin.ts'
 
 /**
  * Returns an admin client for a test cluster. Its calls bypass the network. `before` runs ahead of each call, and can

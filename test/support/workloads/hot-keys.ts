@@ -2,7 +2,7 @@
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { InspectionAdmin } from '../../../src/node/admin/inspection-admin.ts'
 import { mergedHotKeys } from '../../../src/observability/cluster/merged-inspection.ts'
 import { OWN_PROCESS } from '../../../src/security/identity.ts'

@@ -5,7 +5,7 @@ import { closeSync, openSync, read, type write } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { FileOutput, WAITING_BYTES_MAX } from '../../../src/adapters/system/log-output.ts'
+import { FileOutput, WAITING_BYTES_MAX } from '../../../src/adapters/process/log-output.ts'
 import { folderForTest } from '../../support/runner/temporary-folder.ts'
 
 type Written = (error: NodeJS.ErrnoException | null, bytes: number) => void

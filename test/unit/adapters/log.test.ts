@@ -3,7 +3,7 @@
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { createSystemLog, type SystemLog } from '../../../src/adapters/system/log.ts'
+import { createSystemLog, type SystemLog } from '../../../src/adapters/process/log.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { folderForTest } from '../../support/runner/temporary-folder.ts'
 

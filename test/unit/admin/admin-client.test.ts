@@ -3,7 +3,7 @@
 import { expect, it } from 'vitest'
 import { type AdminChannelPort, adminClient } from '../../../src/admin/admin-client.ts'
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
-import type { AdminApi } from '../../../src/wire/admin.ts'
+import type { AdminApi } from '../../../src/wire/services/admin.ts'
 
 class Channel implements AdminChannelPort {
   readonly address: string

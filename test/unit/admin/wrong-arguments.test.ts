@@ -14,7 +14,7 @@ import { IgnoredArguments } from '../../../src/kernel/option-checks.ts'
 import { handlingOf } from '../../../src/security/admin-calls.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { NO_SITES } from '../../../src/topology/sites.ts'
-import type { AdminApi } from '../../../src/wire/admin.ts'
+import type { AdminApi } from '../../../src/wire/services/admin.ts'
 import {
   callMethod,
   isRecord,

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, it } from 'vitest'
-import { collect } from '../../../src/adapters/system/v8-tuning.ts'
+import { collect } from '../../../src/adapters/process/v8-tuning.ts'
 import { WatchedStore } from '../../../src/backup/watched-store.ts'
 import type { BackupStore } from '../../../src/snapshot/backup-store.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'

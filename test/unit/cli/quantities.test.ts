@@ -3,7 +3,7 @@
 import { InvalidArgumentError } from 'commander'
 import { describe, expect, it } from 'vitest'
 import { duration, entryTimeToLive, size, timeToLive } from '../../../src/cli/arguments/quantities.ts'
-import { roundedSize, typedDuration, typedSize } from '../../../src/kernel/unit-text.ts'
+import { roundedSize, typedDuration, typedSize } from '../../../src/kernel/text/unit-text.ts'
 
 describe('a duration', () => {
   it.each([

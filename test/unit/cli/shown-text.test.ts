@@ -6,7 +6,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { shownJson, shownText, widthOf, withoutHidden } from '../../../src/cli/terminal/shown-text.ts'
-import { escapeControlCharacters, escapeExceptNewlines } from '../../../src/kernel/one-line.ts'
+import { escapeControlCharacters, escapeExceptNewlines } from '../../../src/kernel/text/one-line.ts'
 
 const ACTIVE = /(?!\n)[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/u
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { ListIndex } from '../../../src/client/calls/list-index.ts'
-import { Glob } from '../../../src/kernel/glob.ts'
+import { Glob } from '../../../src/kernel/glob/glob.ts'
 
 const textOf = (...units: string[]) => fc.string({ unit: fc.constantFrom(...units), maxLength: 4 })
 

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { SharedQuery } from '../../../src/client/stores/shared-query.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 function databaseThatTakes(queryMs: number) {

@@ -8,7 +8,7 @@ import { describe, expect, it } from 'vitest'
 import { Acceptor, type AcceptorState } from '../../../src/consensus/acceptor.ts'
 import { Proposer, type ProposerStep } from '../../../src/consensus/proposer.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import type { Vote } from '../../../src/wire/control-frames.ts'
+import type { Vote } from '../../../src/wire/peers/control-frames.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
 const SLOT = 8

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { VoterContact } from '../../../src/consensus/voter-contact.ts'
-import type { Contacted } from '../../../src/wire/control-frames.ts'
+import type { Contacted } from '../../../src/wire/peers/control-frames.ts'
 
 const VOTERS = ['a', 'b', 'c']
 

@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest'
 import { type CallLink, NodeCalls } from '../../../src/control/node-calls.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
-import type { ControlMessage } from '../../../src/wire/control-frames.ts'
+import type { ControlMessage } from '../../../src/wire/peers/control-frames.ts'
 
 type Call = Extract<ControlMessage, { kind: 'call' }>
 

@@ -5,7 +5,7 @@
 
 import { expect, it } from 'vitest'
 import { Engine, EntryDraft, type EntryIndex } from '../../../src/engine/engine.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 
 const KIB = 1024
 const MIB = 1024 * KIB

@@ -8,7 +8,7 @@ import { describe, expect, it } from 'vitest'
 import { Engine, EntryDraft, NO_ENTRY } from '../../../src/engine/engine.ts'
 import { EVICTION_POLICIES, type EvictionPolicyName } from '../../../src/engine/eviction/policy.ts'
 import { LINKED_PER_SLICE } from '../../../src/engine/index-builder.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 import { sized } from '../../support/runner/test-size.ts'
 

@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest'
 import { Freshness } from '../../../src/engine/freshness.ts'
 import { InvalidationStamps, WHOLE_TABLE } from '../../../src/engine/invalidation-stamps.ts'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 import { sized } from '../../support/runner/test-size.ts'
 

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { type LargeValue, LargeValues } from '../../../src/engine/large-value.ts'
 import { SegmentPool } from '../../../src/engine/segment-pool.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
 const SEGMENT_BYTES = 128 * 1024

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { chargeMemory, type Segment, SegmentPool } from '../../../src/engine/segment-pool.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
-import { HEAP_ALLOCATOR } from '../../../src/kernel/process-memory.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
+import { HEAP_ALLOCATOR } from '../../../src/kernel/memory/process-memory.ts'
 
 const MIB = 1024 * 1024
 

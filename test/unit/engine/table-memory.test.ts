@@ -2,7 +2,7 @@
 
 import { expect, it } from 'vitest'
 import { Engine, EntryDraft, NO_ENTRY } from '../../../src/engine/engine.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 import { sized } from '../../support/runner/test-size.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { hashBits, LEAF_PAIRS_MAX, MergeSpace, TAGGED_END, TagIndex } from '../../../src/engine/tag-index.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
 
 const HASH_STEP = 64

@@ -11,7 +11,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'vitest'
 import { Engine, EntryDraft, Freshness, NO_ENTRY, TagInvalidations } from '../../../src/engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 import { sized } from '../../support/runner/test-size.ts'
 

@@ -2,7 +2,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { EntryTable } from '../../../src/engine/entry-table.ts'
 import { TimingWheel } from '../../../src/engine/timing-wheel.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
 /** Creates a timing wheel with one entry for each expiry time. The entries have no keys or values. */

@@ -16,16 +16,16 @@ import { EffectKind } from '../../../src/replication/log/effects.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
 import type { RegionSettings } from '../../../src/topology/region-settings.ts'
 import type { PartitionRecord, Topology } from '../../../src/topology/topology.ts'
-import { encodeControl } from '../../../src/wire/control-frames.ts'
 import { FRAME_HEADROOM, FrameType, joinFrame, openFrame } from '../../../src/wire/frames.ts'
 import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
 import { LoopbackNetwork } from '../../../src/wire/loopback.ts'
+import { encodeControl } from '../../../src/wire/peers/control-frames.ts'
 import {
   encodeAck,
   encodePeerWelcome,
   encodeResume,
   encodeStageState,
-} from '../../../src/wire/peer-frames.ts'
+} from '../../../src/wire/peers/peer-frames.ts'
 import {
   decodeAsk,
   encodePositions,
@@ -33,7 +33,7 @@ import {
   PositionStatus,
   readSyncName,
   SyncStatus,
-} from '../../../src/wire/replica-frames.ts'
+} from '../../../src/wire/peers/replica-frames.ts'
 import type { Dialer, FrameStream } from '../../../src/wire/transport.ts'
 import { partitionOfKey } from '../../support/clusters/cluster-bench.ts'
 import { LoneNode } from '../../support/clusters/lone-node.ts'

@@ -10,14 +10,14 @@ import { RecordKind } from '../../../src/snapshot/stored-record.ts'
 import { decodeChanges } from '../../../src/topology/change-codec.ts'
 import { FRAME_HEADROOM, FrameType } from '../../../src/wire/frames.ts'
 import { Opcode, Operation, readOperation } from '../../../src/wire/operations.ts'
-import { decodeAck } from '../../../src/wire/peer-frames.ts'
+import { decodeAck } from '../../../src/wire/peers/peer-frames.ts'
 import {
   decodeSyncState,
   decodeTailHead,
   encodeFetchTail,
   SyncStatus,
   TailStatus,
-} from '../../../src/wire/replica-frames.ts'
+} from '../../../src/wire/peers/replica-frames.ts'
 import { Status } from '../../../src/wire/results.ts'
 import { stageBody } from '../../support/protocol/stage-body.ts'
 import { clearSamples } from './clear-samples.ts'

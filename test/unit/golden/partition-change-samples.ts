@@ -6,7 +6,7 @@
 import { ConsensusStore } from '../../../src/consensus/consensus-store.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import type { Epoch, PartitionEpoch } from '../../../src/kernel/ids.ts'
-import { MemoryStore } from '../../../src/kernel/memory-store.ts'
+import { MemoryStore } from '../../../src/kernel/storage/memory-store.ts'
 import { encodeTopology } from '../../../src/topology/codec.ts'
 import {
   changedPartitions,

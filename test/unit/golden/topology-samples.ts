@@ -10,7 +10,7 @@ import type {
   PartitionEpoch,
   RegionId,
 } from '../../../src/kernel/ids.ts'
-import { MemoryStore } from '../../../src/kernel/memory-store.ts'
+import { MemoryStore } from '../../../src/kernel/storage/memory-store.ts'
 import { decodeChanges, encodeChanges } from '../../../src/topology/change-codec.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
 import { decodeTopology, encodeTopology } from '../../../src/topology/codec.ts'

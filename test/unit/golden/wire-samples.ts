@@ -3,20 +3,8 @@
 import { PING, PONG } from '../../../src/adapters/grpc/stream-pings.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { ERROR_KINDS, type ErrorCode } from '../../../src/kernel/errors.ts'
-import {
-  type ControlMessage,
-  decodeControl,
-  encodeControl,
-  type Vote,
-} from '../../../src/wire/control-frames.ts'
 import { FIRST_LEVEL, type LevelRange } from '../../../src/wire/feature-levels.ts'
 import { beginFrame, FrameType, finishFrame, openFrame } from '../../../src/wire/frames.ts'
-import {
-  decodeGossip,
-  encodeGossip,
-  type GossipMessage,
-  type MemberRecord,
-} from '../../../src/wire/gossip-frames.ts'
 import {
   decodeError,
   decodeHello,
@@ -28,12 +16,24 @@ import {
   encodeWelcome,
 } from '../../../src/wire/handshake.ts'
 import { encodeFrame, uint8 } from '../../../src/wire/layouts.ts'
+import { beginRequest } from '../../../src/wire/operations.ts'
+import {
+  type ControlMessage,
+  decodeControl,
+  encodeControl,
+  type Vote,
+} from '../../../src/wire/peers/control-frames.ts'
+import {
+  decodeGossip,
+  encodeGossip,
+  type GossipMessage,
+  type MemberRecord,
+} from '../../../src/wire/peers/gossip-frames.ts'
 import {
   decodeMemoryQuota,
   encodeMemoryQuota,
   UNLIMITED_BYTES,
-} from '../../../src/wire/memory-quota-frame.ts'
-import { beginRequest } from '../../../src/wire/operations.ts'
+} from '../../../src/wire/peers/memory-quota-frame.ts'
 import {
   decodeAck,
   decodePeerHello,
@@ -48,13 +48,13 @@ import {
   encodeStageState,
   type PeerHello,
   Rejection,
-} from '../../../src/wire/peer-frames.ts'
+} from '../../../src/wire/peers/peer-frames.ts'
 import {
   decodePeerProof,
   encodePeerChallenge,
   encodePeerProof,
   readProof,
-} from '../../../src/wire/peer-proof.ts'
+} from '../../../src/wire/peers/peer-proof.ts'
 import {
   beginSyncFrame,
   beginTail,
@@ -87,9 +87,9 @@ import {
   TailStatus,
   writeListed,
   writeSyncEnd,
-} from '../../../src/wire/replica-frames.ts'
+} from '../../../src/wire/peers/replica-frames.ts'
+import { decodeSilence, encodeSilence } from '../../../src/wire/peers/silence-frames.ts'
 import { readErrorResult, writeErrorResult } from '../../../src/wire/results.ts'
-import { decodeSilence, encodeSilence } from '../../../src/wire/silence-frames.ts'
 import type { Lane } from '../../../src/wire/transport.ts'
 import {
   decodeLocate,

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it, vi } from 'vitest'
-import { Glob } from '../../../src/kernel/glob.ts'
-import { GlobIndex } from '../../../src/kernel/glob-index.ts'
+import { Glob } from '../../../src/kernel/glob/glob.ts'
+import { GlobIndex } from '../../../src/kernel/glob/glob-index.ts'
 
 const bytesOf = (...units: string[]) =>
   fc.string({ unit: fc.constantFrom(...units), maxLength: 7 }).map((text) => Buffer.from(text))

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { elementsOf, Glob } from '../../../src/kernel/glob.ts'
-import { GlobAutomaton } from '../../../src/kernel/glob-automaton.ts'
+import { elementsOf, Glob } from '../../../src/kernel/glob/glob.ts'
+import { GlobAutomaton } from '../../../src/kernel/glob/glob-automaton.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
 const encoder = new TextEncoder()

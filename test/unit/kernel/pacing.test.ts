@@ -1,9 +1,9 @@
 import { getEventListeners } from 'node:events'
 import { describe, expect, it } from 'vitest'
-import { backoffMs } from '../../../src/kernel/backoff.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import { sleep, within } from '../../../src/kernel/sleep.ts'
-import { Throttle } from '../../../src/kernel/throttle.ts'
+import { backoffMs } from '../../../src/kernel/timing/backoff.ts'
+import { sleep, within } from '../../../src/kernel/timing/sleep.ts'
+import { Throttle } from '../../../src/kernel/timing/throttle.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 describe('a backoff', () => {

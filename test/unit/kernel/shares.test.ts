@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { callerOf, Shares } from '../../../src/kernel/shares.ts'
+import { callerOf, Shares } from '../../../src/kernel/memory/shares.ts'
 
 describe('a quota that callers share', () => {
   it('keeps a reserve for other callers when one caller has used up the regular quota', () => {

@@ -12,7 +12,7 @@ import {
   type GossipMessage,
   type GossipUpdate,
   type MemberRecord,
-} from '../../../src/wire/gossip-frames.ts'
+} from '../../../src/wire/peers/gossip-frames.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
 const SELF = { nodeId: 'n0', incarnation: '0000000000000000', address: 'h:0' }

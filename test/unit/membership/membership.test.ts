@@ -5,7 +5,7 @@ import { SeededRandom } from '../../../src/kernel/random.ts'
 import type { MembershipEffect, MembershipEvent } from '../../../src/membership/events.ts'
 import { Membership } from '../../../src/membership/membership.ts'
 import { resolveMembershipOptions } from '../../../src/membership/options.ts'
-import type { GossipMessage, GossipUpdate, MemberRecord } from '../../../src/wire/gossip-frames.ts'
+import type { GossipMessage, GossipUpdate, MemberRecord } from '../../../src/wire/peers/gossip-frames.ts'
 
 const NO_TOPOLOGY = { epoch: 0, hash: 0 }
 

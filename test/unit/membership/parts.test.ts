@@ -6,7 +6,7 @@ import { LoopLag } from '../../../src/membership/loop-lag.ts'
 import { MemberTable } from '../../../src/membership/member-table.ts'
 import { resolveMembershipOptions } from '../../../src/membership/options.ts'
 import { shuffled } from '../../../src/membership/prober.ts'
-import type { GossipUpdate } from '../../../src/wire/gossip-frames.ts'
+import type { GossipUpdate } from '../../../src/wire/peers/gossip-frames.ts'
 
 const ALIVE = { counter: 1, status: 'alive', proven: false } as const
 

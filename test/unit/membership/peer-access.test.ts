@@ -8,7 +8,7 @@ import {
   encodePeerHello,
   encodePeerWelcome,
   type PeerHello,
-} from '../../../src/wire/peer-frames.ts'
+} from '../../../src/wire/peers/peer-frames.ts'
 import { codeOf } from '../../support/clients/failures.ts'
 
 const OLD = 'the secret that is on its way out'

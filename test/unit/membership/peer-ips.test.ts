@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { PeerIps } from '../../../src/membership/peer-ips.ts'
-import type { PeerHello } from '../../../src/wire/peer-frames.ts'
+import type { PeerHello } from '../../../src/wire/peers/peer-frames.ts'
 
 const ADDRESS = 'cache-1.cache:7401'
 

@@ -6,7 +6,7 @@ import { PeerStream, type PeerStreamPolicy, type PeerTarget } from '../../../src
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { FRAME_HEADROOM, FrameType } from '../../../src/wire/frames.ts'
 import { encodeError } from '../../../src/wire/handshake.ts'
-import { decodePeerHello, encodePeerWelcome, type PeerHello } from '../../../src/wire/peer-frames.ts'
+import { decodePeerHello, encodePeerWelcome, type PeerHello } from '../../../src/wire/peers/peer-frames.ts'
 import { DirectStream } from '../../support/protocol/direct-stream.ts'
 
 const REFUSED = new CacheError('UNAVAILABLE', 'nothing listens', { failure: 'refused' })

@@ -9,7 +9,7 @@ import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { TopologyChange } from '../../../src/topology/changes.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { isUp } from '../../../src/topology/topology.ts'
-import type { AdminApi, RebalanceReply, RebalanceRequest } from '../../../src/wire/admin.ts'
+import type { AdminApi, RebalanceReply, RebalanceRequest } from '../../../src/wire/services/admin.ts'
 import { RebalanceCluster } from '../../support/clusters/rebalance-cluster.ts'
 
 class AdminFixture {

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { sleep } from '../../../src/kernel/sleep.ts'
+import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import { stopGracefully } from '../../../src/node/orderly-stop.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 

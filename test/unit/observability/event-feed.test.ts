@@ -3,7 +3,7 @@
 import { expect, it } from 'vitest'
 import { EventFeed } from '../../../src/observability/cluster/event-feed.ts'
 import { mergedMetrics } from '../../../src/observability/cluster/merged-metrics.ts'
-import type { EventMessage, ListEventsReply } from '../../../src/wire/admin.ts'
+import type { EventMessage, ListEventsReply } from '../../../src/wire/services/admin.ts'
 
 function reply(
   nodeId: string,

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { regionContents } from '../../../src/observability/cluster/region-contents.ts'
-import type { MetricFamilyMessage } from '../../../src/wire/admin.ts'
+import type { MetricFamilyMessage } from '../../../src/wire/services/admin.ts'
 
 const family = (name: string, counts: Readonly<Record<string, number>>): MetricFamilyMessage => ({
   name,

@@ -6,7 +6,7 @@
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { Engine, type LargeValue } from '../../../src/engine/engine.ts'
-import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { RangeStages } from '../../../src/replication/catch-up/range-stages.ts'
 import { BulkPace } from '../../../src/replication/large-values/bulk-pace.ts'

@@ -24,7 +24,7 @@ import { FRAME_BYTES_MAX, FrameType, INLINE_VALUE_BYTES_MAX, openFrame } from '.
 import { decodeHello, decodeWelcome } from '../../../src/wire/handshake.ts'
 import { LoopbackNetwork } from '../../../src/wire/loopback.ts'
 import { Codec, Flag, Opcode, Operation, readOperation, TTL_MS_MAX } from '../../../src/wire/operations.ts'
-import { Rejection } from '../../../src/wire/peer-frames.ts'
+import { Rejection } from '../../../src/wire/peers/peer-frames.ts'
 import { Status } from '../../../src/wire/results.ts'
 
 const ROOT = join(import.meta.dirname, '../../..')

@@ -4,7 +4,7 @@ import { ADMIN_METHODS } from '../../../src/security/admin-calls.ts'
 import type { AuditEntry } from '../../../src/security/audit.ts'
 import { auditedAdmin, type CalledAdmin } from '../../../src/security/audited-admin.ts'
 import type { Identity } from '../../../src/security/identity.ts'
-import type { StartBackupRunRequest } from '../../../src/wire/admin.ts'
+import type { StartBackupRunRequest } from '../../../src/wire/services/admin.ts'
 
 const ada: Identity = { name: 'ada', roles: ['operator'], proof: 'token', credential: 'ada-laptop' }
 const caller = { identity: ada, address: '127.0.0.1:50000' }

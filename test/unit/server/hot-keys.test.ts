@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { Sampler } from '../../../src/kernel/sampler.ts'
+import { Sampler } from '../../../src/kernel/timing/sampler.ts'
 import { HotKeys } from '../../../src/server/inspection/hot-keys.ts'
 
 it('sampling estimates the count of each key within 10 %, even for a periodic workload', () => {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import type { Scheduler } from '../../../src/kernel/scheduler.ts'
-import { TaskQueue } from '../../../src/kernel/task-queue.ts'
+import { TaskQueue } from '../../../src/kernel/timing/task-queue.ts'
 import { TimeSlice } from '../../../src/server/time-slice.ts'
 import { Opcode } from '../../../src/wire/operations.ts'
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import type { DurableStore } from '../../../src/kernel/durable-store.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
+import type { DurableStore } from '../../../src/kernel/storage/durable-store.ts'
 import { SimulatedDisk } from '../../../src/testing/simulated-disk.ts'
 import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'

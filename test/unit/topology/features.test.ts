@@ -23,7 +23,7 @@ import {
   decodePeerWelcome,
   encodePeerHello,
   encodePeerWelcome,
-} from '../../../src/wire/peer-frames.ts'
+} from '../../../src/wire/peers/peer-frames.ts'
 import { makeTopology, nodeNamed } from '../../support/clusters/topologies.ts'
 
 const FIRST = makeTopology({ nodes: 3 })

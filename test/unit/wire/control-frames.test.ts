@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
-import { type ControlMessage, decodeControl, encodeControl } from '../../../src/wire/control-frames.ts'
 import { openFrame } from '../../../src/wire/frames.ts'
+import { type ControlMessage, decodeControl, encodeControl } from '../../../src/wire/peers/control-frames.ts'
 import { mutated } from '../../support/generators/hostile-bytes.ts'
 import { sized } from '../../support/runner/test-size.ts'
 

@@ -12,7 +12,7 @@ import {
   type GossipUpdate,
   isGossipAnswer,
   type MemberRecord,
-} from '../../../src/wire/gossip-frames.ts'
+} from '../../../src/wire/peers/gossip-frames.ts'
 import { textOfBytes } from '../../support/generators/arbitrary-text.ts'
 import { mutated, noise } from '../../support/generators/hostile-bytes.ts'
 import { sized } from '../../support/runner/test-size.ts'

@@ -3,8 +3,8 @@
  * remaining bytes from the same version of the object.
  */
 
-import { type Backoff, backoffMs } from '../../../kernel/backoff.ts'
-import { sleep } from '../../../kernel/sleep.ts'
+import { type Backoff, backoffMs } from '../../../kernel/timing/backoff.ts'
+import { sleep } from '../../../kernel/timing/sleep.ts'
 import { noteAllocated } from '../../system/allocated-bytes.ts'
 import { systemRandom } from '../../system/random.ts'
 import { systemScheduler } from '../../system/scheduler.ts'

@@ -3,7 +3,7 @@
 import { encryptedWriter } from '../../../admin/export/encrypted-export.ts'
 import { Exporter } from '../../../admin/export/exporter.ts'
 import { CacheError, toCacheError } from '../../../kernel/errors.ts'
-import type { RegionMessage } from '../../../wire/admin.ts'
+import type { RegionMessage } from '../../../wire/services/admin.ts'
 import { listed } from '../../arguments/listed.ts'
 import { wholeNumber } from '../../arguments/whole-number.ts'
 import type { Command } from '../../command.ts'

@@ -9,7 +9,7 @@ import type { Cache } from '../../../client/cache.ts'
 import type { RawValue } from '../../../client/codecs/raw-value.ts'
 import type { Clock } from '../../../kernel/clock.ts'
 import type { Scheduler } from '../../../kernel/scheduler.ts'
-import type { AdminApi } from '../../../wire/admin.ts'
+import type { AdminApi } from '../../../wire/services/admin.ts'
 import { withCache } from '../../connection/cache-access.ts'
 import { type SharedOptions, withCluster } from '../../connection/connection.ts'
 

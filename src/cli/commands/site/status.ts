@@ -4,10 +4,10 @@
  */
 
 import { isSameList, type Site } from '../../../admin/sites/site.ts'
-import { durationText } from '../../../kernel/figures.ts'
+import { durationText } from '../../../kernel/text/figures.ts'
 import type { SiteLink } from '../../../observability/cluster/site-links.ts'
 import { isJoining } from '../../../topology/sites.ts'
-import { EMPTYING_CAUSES, LAGGING_MS, type SiteEmptying } from '../../../wire/site-status.ts'
+import { EMPTYING_CAUSES, LAGGING_MS, type SiteEmptying } from '../../../wire/services/site-status.ts'
 import { listed } from '../../arguments/listed.ts'
 import type { Command } from '../../command.ts'
 import { ClusterCommand } from '../../connection/connection.ts'

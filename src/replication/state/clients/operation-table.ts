@@ -13,7 +13,7 @@
  * - A counter below the watermark is refused as stale.
  * - A write is refused (OVERLOADED) before it is executed if the ring would span more than `windowMax` counters or the
  *   table would exceed `bytesMax`. So that one client cannot take everything, some bytes and sessions are reserved
- *   for client addresses that use little (kernel/shares.ts).
+ *   for client addresses that use little (kernel/memory/shares.ts).
  *
  * The limits apply where a primary admits a write. Followers store all that primaries logged, since a refusal would
  * contradict them. So a node stores at most what all primaries together admit.
@@ -23,7 +23,7 @@
  */
 
 import { CacheError } from '../../../kernel/errors.ts'
-import { Shares } from '../../../kernel/shares.ts'
+import { Shares } from '../../../kernel/memory/shares.ts'
 
 export interface OperationTableOptions {
   /** The most counters between a session's watermark and its newest write. Default 131,072. */
@@ -100,7 +100,7 @@ export class SessionOutcomes {
   lastWriteMs: number = Number.NEGATIVE_INFINITY
   /** Whether this node keeps the session as a follower, for SESSION_GRACE_MS longer. */
   hasGrace = false
-  /** The address that opened the session (kernel/shares.ts). Empty if the session is known from a peer's log. */
+  /** The address that opened the session (kernel/memory/shares.ts). Empty if the session is known from a peer's log. */
   readonly host: string
   readonly #limits: SharedLimits
   #heldBytes = 0

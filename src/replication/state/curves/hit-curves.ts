@@ -11,7 +11,7 @@ import { type Engine, type EntryIndex, NO_ENTRY } from '../../../engine/engine.t
 import { ByteReader, ByteWriter } from '../../../kernel/bytes.ts'
 import type { Clock } from '../../../kernel/clock.ts'
 import type { RegionRecord } from '../../../topology/topology.ts'
-import type { HitCurveMessage } from '../../../wire/admin.ts'
+import type { HitCurveMessage } from '../../../wire/services/admin.ts'
 import type { RegionTable } from '../regions/region-table.ts'
 import type { Replica } from '../replicas/replica.ts'
 import { SLOT_BYTES, TAGS_MAX } from './miniature-caches.ts'

@@ -7,7 +7,7 @@
  * Slot 0 holds no key. It is the head of each cache's circular list. Only `grow` allocates memory.
  */
 
-import { SIZE_FACTORS } from '../../../wire/admin-curves.ts'
+import { SIZE_FACTORS } from '../../../wire/services/admin-curves.ts'
 
 export const NO_SLOT = 0
 export const CACHE_COUNT: number = SIZE_FACTORS.length

@@ -11,7 +11,7 @@
  */
 
 import type { RegionStats } from '../../../engine/engine.ts'
-import { CURRENT_SIZE_INDEX, SIZE_FACTORS } from '../../../wire/admin-curves.ts'
+import { CURRENT_SIZE_INDEX, SIZE_FACTORS } from '../../../wire/services/admin-curves.ts'
 import { CACHE_COUNT, MiniatureCaches, NO_SLOT, TAGS_MAX } from './miniature-caches.ts'
 
 /** An entry of the real cache. */

@@ -16,7 +16,7 @@
 
 import { copyBytes } from '../../../engine/record.ts'
 import type { ByteWriter } from '../../../kernel/bytes.ts'
-import { type BufferAllocator, HEAP_ALLOCATOR } from '../../../kernel/process-memory.ts'
+import { type BufferAllocator, HEAP_ALLOCATOR } from '../../../kernel/memory/process-memory.ts'
 import { unboxed } from '../../../kernel/small-integer.ts'
 import { brokenInvariant } from '../invariant.ts'
 

@@ -14,7 +14,7 @@
  * that keeps the value but assigns a new version (of the expiry) must not be applied to an unverified entry (R45).
  */
 
-import type { SyncEnd } from '../../../wire/replica-frames.ts'
+import type { SyncEnd } from '../../../wire/peers/replica-frames.ts'
 
 export type LearnerPhase =
   | { readonly kind: 'waiting' }

@@ -9,9 +9,9 @@ import { CacheError } from '../../../kernel/errors.ts'
 import type { RoleTags } from '../../../kernel/role-tags.ts'
 import { isSender, type RegionSites, type SiteMember } from '../../../topology/sites.ts'
 import type { GroupRecord, RegionRecord } from '../../../topology/topology.ts'
+import type { EmptyingCause } from '../../../wire/services/site-status.ts'
 import { type Cursor, type Origin, type Position, withAdvancedCursor } from '../../../wire/site-changes.ts'
 import type { SiteConflict } from '../../../wire/site-requests.ts'
-import type { EmptyingCause } from '../../../wire/site-status.ts'
 
 /** The limit of conflicts that are queued until a synchronizer fetches them. Further conflicts are only counted. */
 const CONFLICTS_MAX = 1000

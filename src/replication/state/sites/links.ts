@@ -10,8 +10,13 @@ import type { Clock } from '../../../kernel/clock.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import { isLinked } from '../../../topology/sites.ts'
 import { groupOf, type Topology } from '../../../topology/topology.ts'
+import type {
+  EmptyingCause,
+  SiteDelivery,
+  SiteEmptying,
+  SiteLinkStatus,
+} from '../../../wire/services/site-status.ts'
 import { CURSORS, type Cursor } from '../../../wire/site-changes.ts'
-import type { EmptyingCause, SiteDelivery, SiteEmptying, SiteLinkStatus } from '../../../wire/site-status.ts'
 import { cursorRegionOf } from '../regions/hidden-regions.ts'
 import type { Replica } from '../replicas/replica.ts'
 import type { ReplicaTable } from '../replicas/replica-table.ts'

@@ -13,7 +13,7 @@ import { RawClientCore } from '../../../../src/client/raw-client.ts'
 import type { CacheError } from '../../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'
 import { createTestCluster, type TestCluster } from '../../../../src/testing/test-cluster.ts'
-import type { RegionMessage } from '../../../../src/wire/admin.ts'
+import type { RegionMessage } from '../../../../src/wire/services/admin.ts'
 import { cacheErrorOf } from '../../../support/clients/failures.ts'
 
 let cluster: TestCluster

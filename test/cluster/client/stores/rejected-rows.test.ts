@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { TableLocked } from '../../../../src/client/stores/table-store.ts'
-import { sleep } from '../../../../src/kernel/sleep.ts'
+import { sleep } from '../../../../src/kernel/timing/sleep.ts'
 import { ADA, openTable } from './stored-table.ts'
 
 const options = { flushInterval: 1000 }

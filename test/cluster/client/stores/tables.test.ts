@@ -6,7 +6,7 @@ import { resolveSettings } from '../../../../src/client/options/client-options.t
 import type { Row } from '../../../../src/client/stores/local-times.ts'
 import { PendingRecords } from '../../../../src/client/stores/pending-records.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'
-import { sleep } from '../../../../src/kernel/sleep.ts'
+import { sleep } from '../../../../src/kernel/timing/sleep.ts'
 import { FrameRecorder } from '../../../unit/golden/conversation.ts'
 import { ADA, openTable, type StoredTable } from './stored-table.ts'
 

@@ -7,8 +7,8 @@ import { once } from 'node:events'
 import { createServer, type ServerHttp2Stream } from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import { expect, it, onTestFinished, vi } from 'vitest'
-import { GrpcClientStream } from '../../../../src/adapters/grpc/client-stream.ts'
-import { GrpcDialer } from '../../../../src/adapters/grpc/dialer.ts'
+import { GrpcClientStream } from '../../../../src/adapters/grpc/client/client-stream.ts'
+import { GrpcDialer } from '../../../../src/adapters/grpc/client/dialer.ts'
 
 /** A gRPC message with a frame of one byte. */
 const ANSWER = Uint8Array.of(0, 0, 0, 0, 3, 0x0a, 1, 0xb2)

@@ -1,7 +1,7 @@
 /** Tests that a connection error states its reason once, without the empty resolution notes that grpc-js appends. */
 
 import { expect, it } from 'vitest'
-import { statusText } from '../../../../src/adapters/grpc/status-text.ts'
+import { statusText } from '../../../../src/adapters/grpc/client/status-text.ts'
 
 it.each([
   [

@@ -1,0 +1,24 @@
+/** Shows the transfer budget which connection a unary call belongs to, and whether the call waits for its caller. */
+
+import { constants, type ServerHttp2Stream } from 'node:http2'
+import type { TransferCaller } from '../../../kernel/memory/slow-callers.ts'
+
+export function transferCallerOf(stream: ServerHttp2Stream): TransferCaller {
+  return {
+    connection: stream.session ?? stream,
+    isAwaited: () => awaitsCaller(stream),
+    cancel: () => reset(stream),
+  }
+}
+
+/** Returns whether the caller has yet to send the rest of its request, or to read the rest of its reply. */
+export function awaitsCaller(stream: ServerHttp2Stream): boolean {
+  return !stream.readableEnded || stream.writableLength > 0
+}
+
+/** Ends the call at once, and drops its unsent reply. A gRPC client reports this as RESOURCE_EXHAUSTED. */
+function reset(stream: ServerHttp2Stream): void {
+  // `close` only sets the error code here, because it would wait until the caller has read the reply.
+  stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM)
+  stream.destroy()
+}

@@ -1,0 +1,47 @@
+/**
+ * Serves the server-streaming calls of proto/cache.proto. Authentication, deadlines and errors are handled as in
+ * unary-service.ts.
+ */
+
+import type { ServerWritableStream, UntypedServiceImplementation } from '@grpc/grpc-js'
+import { CacheError, toCacheError } from '../../../kernel/errors.ts'
+import type { Caller } from '../../../security/audited-admin.ts'
+import type { CacheStreams, StreamContext, StreamRequests } from '../../../wire/services/cache-streams.ts'
+import { type CallPorts, callerOf } from './call-caller.ts'
+import { contextOf, statusOf } from './unary-service.ts'
+
+/** The maximum number of open Subscribe and Watch streams. */
+const STREAMS_MAX = 1024
+
+export function streamMethods(streams: CacheStreams<Caller>, ports: CallPorts): UntypedServiceImplementation {
+  let open = 0
+
+  async function serve<Method extends keyof StreamRequests>(
+    method: Method,
+    call: ServerWritableStream<StreamRequests[Method], object>,
+  ): Promise<void> {
+    if (open >= STREAMS_MAX)
+      throw new CacheError(
+        'OVERLOADED',
+        `this node has ${open} streams of Subscribe and Watch, which is the limit: use patterns, or another node`,
+      )
+    open++
+    try {
+      const context: StreamContext = { ...contextOf(call), send: (reply, sent) => call.write(reply, sent) }
+      await streams(method, call.request, context, await callerOf(call, 'client.called', ports))
+    } finally {
+      open--
+    }
+  }
+
+  const handler =
+    <Method extends keyof StreamRequests>(method: Method) =>
+    (call: ServerWritableStream<StreamRequests[Method], object>): void => {
+      serve(method, call).catch((error: unknown) => {
+        ports.refused('a gRPC call', toCacheError(error), call.getPeer())
+        // Emitting `error` makes grpc-js end the stream with the given status.
+        if (!call.cancelled) call.emit('error', statusOf(toCacheError(error)))
+      })
+    }
+  return { subscribe: handler('subscribe'), watch: handler('watch') }
+}
