@@ -3,8 +3,10 @@
  * names here, and evaluates each of them when it is first required.
  */
 
+// biome-ignore-start lint/style/noCommonJs: only `require` loads a module synchronously on demand
 export const loadMsgpackr = (): typeof import('msgpackr') => require('msgpackr')
 export const loadLruCache = (): typeof import('lru-cache') => require('lru-cache')
+// biome-ignore-end lint/style/noCommonJs: see above
 
 /**
  * Loads lz4-napi if the application has installed it. Bundlers cannot follow `getBuiltinModule`, and so an application's

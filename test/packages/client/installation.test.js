@@ -113,7 +113,7 @@ test("Yarn installs the package with Plug'n'Play", async () => {
 for (const [format, ending] of Object.entries(ENDINGS)) {
   const filename = `bundle.${ending}`
 
-  test(`an ${format} bundle of esbuild needs no settings`, async () => {
+  test(`esbuild needs no settings for the format ${format}`, async () => {
     await build({ entryPoints: ['application.mjs'], format: 'cjs', outfile: 'required.cjs' })
     for (const entry of ['application.mjs', 'required.cjs']) {
       // The application's own `require` of a built-in module does not work in an ECMAScript bundle.
@@ -129,7 +129,7 @@ for (const [format, ending] of Object.entries(ENDINGS)) {
     }
   })
 
-  test(`an ${format} bundle of webpack needs no settings`, async () => {
+  test(`webpack needs no settings for the format ${format}`, async () => {
     const isModule = format === 'esm'
     const output = { path: emptyFolder(), filename, module: isModule }
     const stats = await promisify(webpack)({

@@ -53,6 +53,9 @@ export async function resolve(specifier, context, nextResolve) {
   const file = clientExports[specifier.replace(/^ringcache(?=\/|$)/, '.')]?.default
   if (file !== undefined && specifier.startsWith('ringcache'))
     return { url: pathToFileURL(join(clientPackage, file)).href, shortCircuit: true }
+  // The package takes the libraries of its integrations from this checkout.
+  if (!specifier.startsWith('.') && context.parentURL?.startsWith(pathToFileURL(clientPackage).href))
+    return nextResolve(specifier, { ...context, parentURL: import.meta.url })
   const resolved = await nextResolve(specifier, context)
   const inSource = resolved.url.startsWith(SOURCE) && resolved.url.slice(SOURCE.length)
   const isCopy =
