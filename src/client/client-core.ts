@@ -2,6 +2,7 @@
 
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
+import type { Version } from '../kernel/ids.ts'
 import type { ProcessHold } from '../kernel/process-hold.ts'
 import type { Random } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
@@ -33,6 +34,7 @@ import type { WaitGraph } from './deadlocks/wait-graph.ts'
 import { Features } from './features.ts'
 import { NearCaches } from './near/near-caches.ts'
 import { ClientMeter } from './observing/client-meter.ts'
+import { newVersion } from './operations/version-origin.ts'
 import { CallOptionsCheck } from './options/call-options.ts'
 import { type CallOptions, type ClientSettings, parseTimeoutMs } from './options/client-options.ts'
 import type { CallOrder } from './order/call-order.ts'
@@ -232,6 +234,11 @@ export class ClientCore implements CallServices {
 
   get valueBytesMax(): number {
     return this.router.nodes.find((link) => link.valueBytesMax > 0)?.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT
+  }
+
+  /** Returns a version of the connected cluster. Sites use it, because each package recognizes only its own versions. */
+  versionOf(partitionEpoch: number, sequence: number): Version {
+    return newVersion(partitionEpoch, sequence, this.router.topology.clusterId)
   }
 
   /**

@@ -13,7 +13,7 @@ import type { ClientSettings } from './options/client-options.ts'
 import { openKeys } from './options/encryption.ts'
 
 /**
- * All clients of the process share one graph, because a deadlock can involve the loaders or locks of several clients.
+ * All clients of this package share one graph, because a deadlock can involve the loaders or locks of several clients.
  */
 const waitGraph = new WaitGraph(newContextSlot())
 

@@ -85,10 +85,11 @@ async function setUp(api: typeof Otel, options: TracingOptions): Promise<() => P
     { defaultResource, detectResources, envDetector, resourceFromAttributes },
     { OTLPTraceExporter },
   ] = await Promise.all([
-    import('@opentelemetry/sdk-trace-node'),
-    import('@opentelemetry/resources'),
-    import('@opentelemetry/exporter-trace-otlp-http'),
-  ]).catch(missing(SDK))
+    // esbuild accepts a missing package only if its own import has a `catch`.
+    import('@opentelemetry/sdk-trace-node').catch(missing(SDK)),
+    import('@opentelemetry/resources').catch(missing(SDK)),
+    import('@opentelemetry/exporter-trace-otlp-http').catch(missing(SDK)),
+  ])
   // Check the SDK version at run time. The peer dependencies allow any version, so that an application with an older
   // SDK can still install this package.
   if (typeof resourceFromAttributes !== 'function')

@@ -8,7 +8,6 @@ import { setMaxListeners } from 'node:events'
 import type { Cache } from '../client/cache.ts'
 import type { CacheClient } from '../client/cache-client.ts'
 import { KeyFetchNeeded } from '../client/codecs/late-value.ts'
-import { newVersion } from '../client/operations/version-origin.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import { checkAwaited, checkType, integerIn, refuseUnknown } from '../kernel/option-checks.ts'
 import { isSender } from '../topology/sites.ts'
@@ -285,7 +284,7 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
       return { site, value: value as V, writtenAt: timeMs }
     }
     const versions = Object.assign([await decoded(winner), await decoded(loser)] as const, {
-      version: newVersion(version.epoch, version.sequence, core.router.topology.clusterId),
+      version: core.versionOf(version.epoch, version.sequence),
     })
     await Promise.all(
       [...this.#listeners].map(async (listener) => listener(stored.slice(handle.prefix.length), versions)),

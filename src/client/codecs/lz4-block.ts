@@ -89,7 +89,8 @@ function writeLongLength(block: Buffer, start: number, length: number): number {
  * @throws RangeError if the block is damaged
  */
 export function uncompressSync(block: Buffer): Buffer {
-  const raw = Buffer.allocUnsafe(block.readUInt32LE(0))
+  // The application may get these bytes as its value, so they must not lie in the pool that all buffers share.
+  const raw = Buffer.allocUnsafeSlow(block.readUInt32LE(0))
   let end = 0
   for (let at = PREFIX_BYTES; at < block.length; ) {
     // The condition of the loop keeps the index inside the block.

@@ -109,6 +109,14 @@ test("Yarn installs the package with Plug'n'Play", async () => {
   assert.equal(stdout, 'passed\n')
 })
 
+test('esbuild bundles the integrations whose optional libraries are not installed', async () => {
+  const entryPoints = ['cassandra', 'kafka', 'next', 'otel', 'postgres'].map(
+    (name) => `ringcache-client/${name}`,
+  )
+  const { warnings } = await build({ entryPoints, bundle: true, platform: 'node', outdir: emptyFolder() })
+  assert.deepEqual(warnings, [])
+})
+
 // lz4-napi is installed in this folder, so these tests also show that bundlers leave native code alone.
 for (const [format, ending] of Object.entries(ENDINGS)) {
   const filename = `bundle.${ending}`

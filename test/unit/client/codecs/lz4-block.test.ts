@@ -52,6 +52,11 @@ describe('LZ4 without the native package', () => {
     )
   })
 
+  it('returns the content in memory of its own, as lz4-napi does', () => {
+    for (const lz4 of [native, portable])
+      expect(lz4.uncompressSync(lz4.compressSync(Buffer.alloc(3000))).buffer.byteLength).toBe(3000)
+  })
+
   it('ends each block with five literals, as the format requires', () => {
     for (let count = 5; count < 40; count++) {
       const block = portable.compressSync(Buffer.alloc(count, 7))
