@@ -16,7 +16,7 @@ const PROTO = resolve(import.meta.dirname, '../../proto/admin.proto')
 
 const HEAD = `// Written by \`npm run docs\` from proto/admin.proto. Edit that file.
 
-import type { ErrorCode } from '../kernel/errors.ts'
+import type { ErrorCode } from '../../kernel/errors.ts'
 
 /** A message without fields. */
 export type Nothing = Readonly<Record<never, never>>`

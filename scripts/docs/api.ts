@@ -195,6 +195,7 @@ function membersOf(declaration: Declaration): Member[] {
       !(member.name && ts.isPrivateIdentifier(member.name)) &&
       !hasModifier(member, ts.SyntaxKind.PrivateKeyword) &&
       !ts.isSetAccessor(member) &&
+      !ts.isClassStaticBlockDeclaration(member) &&
       !(ts.isConstructorDeclaration(member) && isClientDeclaration(declaration)) &&
       !(
         ts.isMethodDeclaration(member) &&

@@ -244,7 +244,7 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
   './keyv': { refused: { KeyvRingcache: (more) => new KeyvRingcache({ nodes, ...more }).get('k') } },
   './next': {
     // The handler warns instead of throwing, because a cache failure must never fail a Next.js request.
-    warned: { createCacheHandler: (more) => createCacheHandler({ embedded: true, ...more }).get('k', []) },
+    warned: { createCacheHandler: (more) => createCacheHandler({ nodes, ...PATIENT, ...more }).get('k', []) },
   },
   './bentocache': {
     warned: {
