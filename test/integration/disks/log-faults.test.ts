@@ -125,7 +125,7 @@ it('a process terminates even if a write to its log hangs', async () => {
   const program = `
     import { execFileSync } from 'node:child_process'
     import { openSync } from 'node:fs'
-    import { createSystemLog } from ${JSON.stringify(join(MAIN, '../../adapters/system/log.js'))}
+    import { createSystemLog } from ${JSON.stringify(join(MAIN, '../../adapters/process/log.js'))}
     execFileSync('mkfifo', ['disk'])
     // Takes 64 KiB, and then holds whoever writes.
     const log = createSystemLog({ target: openSync('disk', 'r+') })

@@ -69,7 +69,9 @@ describe('the workload generator', () => {
     const { cache } = await openOwnCluster()
     const members = [...Reflect.ownKeys(cache), ...Reflect.ownKeys(Object.getPrototypeOf(cache))]
     const listed = [...Object.keys(CLIENT_CALLS), ...Reflect.ownKeys(NOT_DRAWN), ...INTERNAL_MEMBERS]
-    expect(members.map(String).sort()).toEqual(listed.map(String).sort())
+    // The mark by which the other package recognizes a client is not a call.
+    const names = members.map(String).filter((name) => !name.endsWith(' CacheClient)'))
+    expect(names.sort()).toEqual(listed.map(String).sort())
   })
 
   it('uses every client method within 500 seeds', () => {

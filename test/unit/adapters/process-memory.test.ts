@@ -3,7 +3,7 @@
 import { execFileSync } from 'node:child_process'
 import { describe, expect, it } from 'vitest'
 
-const FOLDER = new URL('../../../src/adapters/system', import.meta.url).href
+const FOLDER = new URL('../../../src/adapters', import.meta.url).href
 
 /**
  * Runs `body` as an async function in a child process that is set up like a node with 256 MB, and returns the result.
@@ -14,10 +14,10 @@ function run(body: string) {
     import { once } from 'node:events'
     import { setImmediate as nextTurn } from 'node:timers/promises'
     import { getHeapSpaceStatistics } from 'node:v8'
-    import { noteAllocated } from '${FOLDER}/allocated-bytes.ts'
-    import { SystemMemory } from '${FOLDER}/memory.ts'
-    import { countChild } from '${FOLDER}/resident-memory.ts'
-    import { sizeHeapForNode } from '${FOLDER}/v8-tuning.ts'
+    import { noteAllocated } from '${FOLDER}/system/allocated-bytes.ts'
+    import { SystemMemory } from '${FOLDER}/process/memory.ts'
+    import { countChild } from '${FOLDER}/process/resident-memory.ts'
+    import { sizeHeapForNode } from '${FOLDER}/process/v8-tuning.ts'
     const MIB = 2 ** 20
     sizeHeapForNode()
     const memory = new SystemMemory(256 * MIB, console)

@@ -1,12 +1,12 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { expect, it } from 'vitest'
 
-const FOLDER = new URL('../../../src/adapters/system', import.meta.url).href
+const FOLDER = new URL('../../../src/adapters', import.meta.url).href
 
 it('this Node.js release accepts every V8 flag that `optimizeSooner` sets, without printing a warning', () => {
   const program = `
     import { cachedDataVersionTag } from 'node:v8'
-    import { optimizeSooner } from '${FOLDER}/v8-tuning.ts'
+    import { optimizeSooner } from '${FOLDER}/process/v8-tuning.ts'
     const before = cachedDataVersionTag()
     optimizeSooner()
     // The tag is derived from V8's flags.
@@ -20,8 +20,8 @@ it("a topology change makes a node temporarily restore V8's default optimization
   const program = `
     import { mock } from 'node:test'
     import { cachedDataVersionTag } from 'node:v8'
-    import { optimizeSooner } from '${FOLDER}/v8-tuning.ts'
-    import { compilerModule } from '${FOLDER}/../../node/process/compiler-module.ts'
+    import { optimizeSooner } from '${FOLDER}/process/v8-tuning.ts'
+    import { compilerModule } from '${FOLDER}/../node/process/compiler-module.ts'
     import { makeTopology, withPartition } from '${new URL('../../support/clusters/topologies.ts', import.meta.url)}'
     const { onTopology, drain } = compilerModule()
     const topology = makeTopology({ nodes: 3 })
@@ -52,8 +52,8 @@ it("V8's optimizer pauses whenever a node begins to stop, and resumes shortly af
   const program = `
     import { mock } from 'node:test'
     import { setFlagsFromString } from 'node:v8'
-    import { optimizeSooner } from '${FOLDER}/v8-tuning.ts'
-    import { compilerModule } from '${FOLDER}/../../node/process/compiler-module.ts'
+    import { optimizeSooner } from '${FOLDER}/process/v8-tuning.ts'
+    import { compilerModule } from '${FOLDER}/../node/process/compiler-module.ts'
     mock.timers.enable({ apis: ['setTimeout'] })
     const onlyDuring = (n) => n + 1
     const alsoAfter = (n) => n + 2
