@@ -30,7 +30,7 @@ const RIGHT_BY_CHANCE = [
 /** The options that the two oldest releases ignored with any value, because they did not have them. */
 const LATER_OPTIONS: Record<string, RegExp> = {
   [RELEASES.first]: /: (tags|maxStaleness|replication|grace|accessControl|mode|version) |^close: /,
-  [RELEASES.withoutMarks]: /^region: version |^close: /,
+  [RELEASES.withoutMarks]: /^region: version |: replication |^close: /,
 }
 const ENCRYPTION = { encryption: { keys: [{ id: 'one', key: Buffer.alloc(32, 1) }] } }
 

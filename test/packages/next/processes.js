@@ -64,9 +64,9 @@ export function configure(addresses = []) {
   fs.writeFileSync('cluster.yaml', `nodes:\n${list.join('')}`)
   process.env.NODES = addresses.join()
   const guide = fs.readFileSync('node_modules/ringcache/docs/guide/nextjs.md', 'utf8')
-  const [handler, config] = [...guide.matchAll(/```js\n(.*?)```/gs)].map((match) =>
-    match[1].replace(/(?<=')ringcache(?=['/])/g, process.env.RINGCACHE_PACKAGE),
-  )
+  const forPackage = (code) => code.replace(/(?<=')ringcache(?=['/])/g, process.env.RINGCACHE_PACKAGE)
+  const [handler, config] = [...guide.matchAll(/```js\n(.*?)```/gs)].map((match) => forPackage(match[1]))
+  fs.writeFileSync('app/direct/route.js', forPackage(fs.readFileSync('app/direct/route.js', 'utf8')))
   // Use a long timeout, because a timeout counts as a cache miss and the test machine may stall for longer than the
   // default.
   const options = "process.env.NODES.split(','), timeout: process.env.TIMEOUT ?? '30s'"
