@@ -12,8 +12,10 @@
 import { systemClock, timeOriginMs } from '../adapters/system/clock.ts'
 import { systemRandom } from '../adapters/system/random.ts'
 import { backgroundScheduler } from '../adapters/system/scheduler.ts'
+import { toCacheError } from '../kernel/errors.ts'
 import { type CacheOrOptions, CacheSource } from './cache-source.ts'
 import { handlerOver, type NextCacheHandler } from './next/handler.ts'
+import type { NextPorts } from './next/ports.ts'
 
 export type { NextCacheHandler }
 
@@ -30,16 +32,13 @@ export type { NextCacheHandler }
 export function createCacheHandler(cache: CacheOrOptions): NextCacheHandler {
   const isOptions = (cache as unknown)?.constructor === Object
   const cluster = new CacheSource(isOptions ? { timeout: '1s', ...cache } : cache, 'createCacheHandler')
-  // During a build, each process uses its own embedded cache, so that its pages can share the result of a `fetch`.
   const isBuilding = process.env['NEXT_PHASE'] === 'phase-production-build'
-  const source = isBuilding ? new CacheSource({ embedded: true }, 'createCacheHandler') : cluster
   return handlerOver({
-    cache: () => source.cache(),
+    ...(isBuilding ? portsOfBuild() : { cache: () => cluster.cache(), warn }),
     clock: systemClock,
     scheduler: backgroundScheduler,
     random: systemRandom,
     timeOriginMs,
-    warn: (code, message) => process.emitWarning(message, { type: 'CacheWarning', code }),
     servesBuild: !isBuilding,
     buildOf: async ({ fs, serverDistDir }) => {
       if (isBuilding) return 'building'
@@ -50,4 +49,27 @@ export function createCacheHandler(cache: CacheOrOptions): NextCacheHandler {
       return `${buildId.trim()}:${process.env['NEXT_DEPLOYMENT_ID'] ?? ''}`
     },
   })
+}
+
+function warn(code: string, message: string): void {
+  process.emitWarning(message, { type: 'CacheWarning', code })
+}
+
+/**
+ * During a build, each process uses its own embedded cache, so that its pages can share the result of a `fetch`.
+ * ringcache-client refuses that option. Its builds render without a cache, which is no reason for a warning.
+ */
+function portsOfBuild(): Pick<NextPorts, 'cache' | 'warn'> {
+  const embedded = new CacheSource({ embedded: true }, 'createCacheHandler')
+  let lacksNode = false
+  return {
+    cache: () =>
+      embedded.cache().catch((error: unknown) => {
+        lacksNode = toCacheError(error).code === 'CONFIGURATION'
+        throw error
+      }),
+    warn: (code, message) => {
+      if (!lacksNode) warn(code, message)
+    },
+  }
 }
