@@ -182,7 +182,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'client-package',
-    minutes: 7,
+    minutes: 8,
     packages: words('next:client client runtimes:client'),
     covers: words(
       'scripts/pack-client.mjs scripts/client-package.json src/client-package/ src/client/other-package.ts',
