@@ -1,6 +1,7 @@
 /**
  * Detects loaders, stores and `withLock` callbacks that wait for real I/O, so that the simulation can wait for them.
- * Otherwise, virtual time would race ahead, and such calls would time out within milliseconds.
+ * Otherwise, virtual time would race ahead, and such calls would time out within milliseconds. The same applies to a
+ * request that a test sends to its application, and passes to `cluster.run`.
  *
  * A promise does not reveal what it waits for. A call is therefore assumed to do real I/O if the process gains a timer,
  * a request or a handle during the call, or has an open TCP connection, as with a database pool. A call that begins by
@@ -78,6 +79,17 @@ export class RealIo {
     }
     running.then(end, end)
     return running
+  }
+
+  /**
+   * Assumes for up to `DOUBT_MS` that `request` waits for the network, if the process has a TCP server or connection.
+   * The request has already begun, so the resources that it has added are unknown.
+   */
+  watchRequest(request: Promise<unknown>): void {
+    if (!resources().some((kind) => kind.startsWith('TCP'))) return
+    this.#real.set(request, { sinceMs: this.#waitedMs, countBefore: Number.POSITIVE_INFINITY })
+    const end = (): void => void this.#real.delete(request)
+    request.then(end, end)
   }
 
   #decide(): void {

@@ -323,11 +323,11 @@ export class TestCluster {
   }
 
   /**
-   * Advances time until `promise` settles, and returns its value. @throws Error after `limitMs` (default 60 s) of
-   * virtual time.
+   * Advances time until `promise` settles, and returns its value. The promise may also be that of a real HTTP request
+   * to your application. @throws Error after `limitMs` (default 60 s) of virtual time.
    */
   run<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
-    return this.time.until(promise, limitMs)
+    return this.time.until(promise, limitMs, () => this.#waitingCalls.isEmpty)
   }
 
   /** Advances time until `condition` holds. @throws Error after `limitMs` (default 10 s) of virtual time. */

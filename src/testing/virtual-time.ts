@@ -146,9 +146,11 @@ export class VirtualTime implements Clock, Scheduler {
   /**
    * Runs until `promise` settles and returns its value. While a loader waits for real I/O, time passes no faster than
    * real time.
+   * @param areClientsIdle tells whether no call of a client is under way. The promise then waits for something else,
+   * which may be a real request.
    * @throws Error when `limitMs` of virtual time pass first, or no task is left that could settle it.
    */
-  async until<T>(promise: Promise<T>, limitMs = 60_000): Promise<T> {
+  async until<T>(promise: Promise<T>, limitMs = 60_000, areClientsIdle?: () => boolean): Promise<T> {
     if (typeof promise?.finally !== 'function')
       throw invalidArgument('give the promise of a call, such as cluster.run(cache.get(key))')
     limitMs = timeLimitMs(limitMs, 60_000)
@@ -159,6 +161,7 @@ export class VirtualTime implements Clock, Scheduler {
     watched.catch(() => {})
     const untilMs = this.#nowMs + limitMs
     let waitedUntilMs = this.#nowMs
+    let isWatched = false
     await this.#settle()
     while (!settled) {
       const task = this.#heap[0]
@@ -166,6 +169,10 @@ export class VirtualTime implements Clock, Scheduler {
         throw new Error('virtual time: nothing is left to run and the promise has not settled')
       if (task.dueMs > untilMs)
         throw new Error(`virtual time: the promise has not settled within ${limitMs} ms`)
+      if (!isWatched && areClientsIdle?.()) {
+        isWatched = true
+        this.realIo.watchRequest(watched)
+      }
       if (this.realIo.isAwaited() && task.dueMs > waitedUntilMs) {
         waitedUntilMs = Math.max(waitedUntilMs, this.#nowMs) + REAL_STEP_MS
         await this.realIo.wait(REAL_STEP_MS)

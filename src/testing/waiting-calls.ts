@@ -21,6 +21,10 @@ export class WaitingCalls implements ProcessHold {
     process.off('beforeExit', warnIfWaiting).prependListener('beforeExit', warnIfWaiting)
   }
 
+  get isEmpty(): boolean {
+    return this.#holdCount === 0
+  }
+
   hold(): void {
     if (this.#holdCount++ === 0 && !this.#isClosed) waiting.add(this)
   }

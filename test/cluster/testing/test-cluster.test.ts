@@ -1,5 +1,6 @@
 import { once } from 'node:events'
 import { stat } from 'node:fs/promises'
+import { createServer as createHttpServer } from 'node:http'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { setTimeout as realSleep } from 'node:timers/promises'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
@@ -135,6 +136,44 @@ describe('a loader on a test cluster', () => {
     })
     await expect(cluster.run(loading)).rejects.toMatchObject({ code: 'TIMEOUT' })
     expect(cluster.time.realIo.isAwaited()).toBe(false)
+  })
+})
+
+describe('a real HTTP request to an application on a test cluster', () => {
+  /** Starts a server whose handler waits for real timers before and after it increments a counter. */
+  async function serving() {
+    const { cluster, cache } = await connected()
+    const server = createHttpServer(async (_request, response) => {
+      await realSleep(20)
+      const visits = await cache.increment('visits')
+      await realSleep(20)
+      response.end(String(visits))
+    })
+    onTestFinished(() => void server.close().closeAllConnections())
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+    return { cluster, cache, visit: () => fetch(url).then((response) => response.text()) }
+  }
+
+  it('settles in run, also on a reused connection and across a failover', async () => {
+    const { cluster, visit } = await serving()
+    expect(await cluster.run(visit())).toBe('1')
+    expect((await cluster.run(Promise.all([visit(), visit()]))).sort()).toEqual(['2', '3'])
+    cluster.killNode(cluster.nodes[0] as TestNode, { what: 'power' })
+    expect(await cluster.run(visit())).toBe('4')
+    expect(cluster.time.realIo.isAwaited()).toBe(false)
+  })
+
+  it('settles in run if it follows a call of the cache', async () => {
+    const { cluster, cache, visit } = await serving()
+    expect(await cluster.run(cache.increment('visits').then(visit))).toBe('2')
+  })
+
+  it('does not make direct calls of the cache wait for real time', async () => {
+    const { cluster, cache } = await serving()
+    const wait = vi.spyOn(cluster.time.realIo, 'wait')
+    await cluster.run(cache.set('a', 1).then(() => cache.get('a')))
+    expect(wait).not.toHaveBeenCalled()
   })
 })
 
