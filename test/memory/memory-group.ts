@@ -12,9 +12,11 @@ const IS_VERSION_2 = existsSync(join(ROOT, 'cgroup.controllers'))
 
 export class MemoryGroup implements AsyncDisposable {
   readonly #folder: string
+  #membersFolder: string
 
   constructor(name: string, limitBytes: number) {
     this.#folder = join(parentFolder(), `ringcache-${process.pid}-${name}`)
+    this.#membersFolder = this.#folder
     mkdirSync(this.#folder)
     try {
       this.#write(IS_VERSION_2 ? 'memory.max' : 'memory.limit_in_bytes', limitBytes)
@@ -38,15 +40,27 @@ export class MemoryGroup implements AsyncDisposable {
     return this.#figure(IS_VERSION_2 ? 'memory.events' : 'memory.oom_control', 'oom_kill')
   }
 
+  /** Reserves memory for the cgroup, as `docker run --memory-reservation` does. This is no limit. */
+  reserve(bytes: number): void {
+    this.#write(IS_VERSION_2 ? 'memory.low' : 'memory.soft_limit_in_bytes', bytes)
+  }
+
+  /** Makes later processes join a child cgroup without a limit of its own, like a service in a systemd slice. */
+  addChild(): void {
+    this.#membersFolder = join(this.#folder, 'child')
+    mkdirSync(this.#membersFolder)
+  }
+
   /** Wraps a command so that its process joins the cgroup before allocating any memory. */
   enclose(command: string, args: readonly string[]): { command: string; args: string[] } {
-    const members = join(this.#folder, 'cgroup.procs')
+    const members = join(this.#membersFolder, 'cgroup.procs')
     return { command: 'sh', args: ['-c', 'echo $$ > "$0" && exec "$@"', members, command, ...args] }
   }
 
   /** Waits until all processes in the cgroup have ended, and then removes the cgroup. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await until(() => read(this.#folder, 'cgroup.procs') === '', 20)
+    await until(() => read(this.#membersFolder, 'cgroup.procs') === '', 20)
+    if (this.#membersFolder !== this.#folder) rmdirSync(this.#membersFolder)
     rmdirSync(this.#folder)
   }
 

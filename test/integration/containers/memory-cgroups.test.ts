@@ -1,5 +1,22 @@
+import { execFileSync } from 'node:child_process'
 import { expect, it } from 'vitest'
 import { launchScript } from '../../harness/processes.ts'
+import { MemoryGroup } from '../../memory/memory-group.ts'
+import { MB } from '../../memory/values.ts'
+
+const LOAD = new URL('../../../src/config/load.ts', import.meta.url).href
+
+it.for([
+  ['its own limit', () => {}],
+  ['the limit of a parent cgroup', (group: MemoryGroup) => group.addChild()],
+  ['the limit, and not the reservation', (group: MemoryGroup) => group.reserve(256 * MB)],
+] as const)('a node in a cgroup finds %s', async ([, arrange]) => {
+  await using group = new MemoryGroup('limit', 768 * MB)
+  arrange(group)
+  const program = `import('${LOAD}').then((load) => process.stdout.write(String(load.currentSurroundings().memoryBytes)))`
+  const { command, args } = group.enclose(process.execPath, ['--import', 'tsx', '-e', program])
+  expect(Number(execFileSync(command, args, { encoding: 'utf8' }))).toBe(768 * MB)
+})
 
 // The seed selects which operation test/memory runs. Eight consecutive seeds cover each operation once.
 it.each([1, 2, 3, 4, 5, 6, 7, 8])(
