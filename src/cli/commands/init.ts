@@ -84,7 +84,7 @@ name: '${clusterNameOf(config)}'
 nodes:
 ${lines.join('\n')}
 
-# ${partitionCount} partitions spread the keys evenly over up to ${balancedNodesMax(partitionCount)} nodes. The number is fixed when the cluster first starts.
+# ${partitionCount} partitions spread the keys evenly over up to ${Math.min(balancedNodesMax(partitionCount), NODES_MAX)} nodes. The number is fixed when the cluster first starts.
 replication:
   partitions: ${partitionCount}
 
