@@ -6,7 +6,9 @@
  * expression equals the value.
  */
 
+import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
+import { createServer } from 'node:http'
 import { join } from 'node:path'
 import * as v8 from 'node:v8'
 import { transform } from 'esbuild'
@@ -69,8 +71,8 @@ export async function run<Variables>({ code }: Example, standIns: object): Promi
     target: 'es2022',
   })
   const declared = [...code.matchAll(/^(?:const|(?:async )?function) (\w+)/gm)].map(([, name]) => name)
-  const { serialize, deserialize } = v8
-  const imports = { ...ringcache, ...testing, serialize, deserialize, z, avro, connect: openCache }
+  const builtIns = { serialize: v8.serialize, deserialize: v8.deserialize, createServer, once }
+  const imports = { ...ringcache, ...testing, ...builtIns, z, avro, connect: openCache }
   const scope = { ...imports, expect, cache: await openCache(), ...standIns }
   const body = `return (async () => { ${outputText}; return { cache, ${declared.join(', ')} } })()`
   return new Function(...Object.keys(scope), body)(...Object.values(scope))

@@ -92,7 +92,8 @@ describe('every example in the guide', () => {
   it.for(EXAMPLES.filter(({ code }) => !code.includes('accessControl')))('runs: $name', async (example) => {
     vi.stubEnv('RINGCACHE_ENCRYPTION_KEYS', `2026-01:${randomBytes(32).toString('base64')}`)
     const given = createStubs()
-    await run(example, given)
+    // The examples about testing start their own server, and send real requests to it.
+    await run(example, example.name.startsWith('testing: ') ? { ...given, fetch } : given)
     expect(given.console.warn).not.toHaveBeenCalled()
   })
 
@@ -214,6 +215,33 @@ describe('the locks in the examples of the guide', () => {
     account.write(next.fencingToken, cents + 1)
     expect(account.read(next.fencingToken)).toBe(101)
   })
+})
+
+it('the scheduled job in the guide runs once for early, waiting and late processes, and again after a failure', async () => {
+  type Scheduled = { runOnce(run: string, job: () => Promise<unknown>): Promise<void> }
+  const cluster = await createTestCluster()
+  const start = async (host: string): Promise<Scheduled> => {
+    const given = { ...createStubs(), cache: await cluster.connect({}, host) }
+    const { code, name } = findExample('A scheduled job that runs once 1')
+    return run<Scheduled>({ name, code: code.replace(/^await .*$/m, '') }, given)
+  }
+  const processes = [await start('a'), await start('b'), await start('c')]
+  const runEverywhere = (name: string, job: () => Promise<unknown>) =>
+    cluster.run(Promise.allSettled(processes.map(({ runOnce }) => runOnce(name, job))))
+
+  // The longer job makes the other processes give up waiting for the lock.
+  for (const durationMs of [100, 25_000]) {
+    const job = vi.fn(() => new Promise<void>((resolve) => cluster.time.after(durationMs, resolve)))
+    const early = await runEverywhere(`run:${durationMs}`, job)
+    const late = await runEverywhere(`run:${durationMs}`, job)
+    expect([...early, ...late].filter(({ status }) => status === 'rejected')).toEqual([])
+    expect(job).toHaveBeenCalledTimes(1)
+  }
+
+  const failsOnce = vi.fn(async () => {}).mockRejectedValueOnce(new Error('the database is down'))
+  await runEverywhere('run:failing', failsOnce)
+  expect(failsOnce).toHaveBeenCalledTimes(2)
+  cluster.close()
 })
 
 describe('the messages in the examples of the guide', () => {

@@ -14,6 +14,7 @@ after(() => app.close().finally(close))
 const slow = new EventEmitter()
 app.get('/login', (request) => request.session.regenerate(['visits']).then(() => 'in'))
 app.get('/logout', (request) => request.session.destroy().then(() => 'out'))
+app.get('/plain', async () => 'plain')
 app.get('/slow', async (request) => {
   request.session.visits = 50
   await new Promise((resolve) => slow.emit('loaded', resolve))
@@ -76,4 +77,16 @@ test('the rate limiter refuses excess requests from one IP address, and still se
     assert.ok(Number(headers['retry-after']) >= 1)
   }
   assert.equal((await get('/')).statusCode, 200)
+})
+
+test('while the cluster is down, only requests that load or create a session fail, and they keep the cookie', async () => {
+  const first = await get('/')
+  await close()
+  // Calls wait for their timeout until the client has given up on the cluster.
+  await cache.get('any').catch(() => {})
+  assert.equal((await get('/plain')).body, 'plain')
+  for (const { statusCode, cookies } of [await get('/plain', first), await get('/')]) {
+    assert.equal(statusCode, 500)
+    assert.deepEqual(cookies, [])
+  }
 })
