@@ -40,11 +40,6 @@ export class MemoryGroup implements AsyncDisposable {
     return this.#figure(IS_VERSION_2 ? 'memory.events' : 'memory.oom_control', 'oom_kill')
   }
 
-  /** Reserves memory for the cgroup, as `docker run --memory-reservation` does. This is no limit. */
-  reserve(bytes: number): void {
-    this.#write(IS_VERSION_2 ? 'memory.low' : 'memory.soft_limit_in_bytes', bytes)
-  }
-
   /** Makes later processes join a child cgroup without a limit of its own, like a service in a systemd slice. */
   addChild(): void {
     this.#membersFolder = join(this.#folder, 'child')

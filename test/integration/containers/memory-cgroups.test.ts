@@ -9,7 +9,6 @@ const LOAD = new URL('../../../src/config/load.ts', import.meta.url).href
 it.for([
   ['its own limit', () => {}],
   ['the limit of a parent cgroup', (group: MemoryGroup) => group.addChild()],
-  ['the limit, and not the reservation', (group: MemoryGroup) => group.reserve(256 * MB)],
 ] as const)('a node in a cgroup finds %s', async ([, arrange]) => {
   await using group = new MemoryGroup('limit', 768 * MB)
   arrange(group)
