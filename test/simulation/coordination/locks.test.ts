@@ -212,6 +212,16 @@ it('a client that has waited for a minute gets the lock even if the primary hang
   expect((await cluster.run(next, 1000)).fencingToken).toBeGreaterThan(first.fencingToken)
 })
 
+it('LOCK_TIMEOUT names the wait after a restart of all nodes, during which nobody holds the lock', async () => {
+  const [one] = clients()
+  await cluster.run(one.set('k', 1))
+  for (const node of cluster.nodes) cluster.killNode(node)
+  for (const node of cluster.nodes) cluster.startNode(node)
+  await cluster.run(one.set('k', 1, { timeout: '30s' }))
+  await expect(cluster.run(one.lock('k'))).rejects.toThrow(/no lock is granted for 30 s/)
+  await cluster.run(one.lock('k', { waitTimeout: '30s' }))
+})
+
 it('lock rejects with LOCK_TIMEOUT after waitTimeout', async () => {
   const [one, other] = clients()
   await cluster.run(one.lock('k', { ttl: '30s' }))
