@@ -86,7 +86,8 @@ export class ClusterSwitch {
         ? 'correct the address'
         : 'if it was created anew, close this client and connect again'
       const finding = `belongs to the cluster ${otherTopology.clusterName} (${otherTopology.clusterId}), this client to ${ownTopology.clusterName} (${ownTopology.clusterId})`
-      if (adoptsNewCluster && this.#mayBeStaleAddress(link)) throw new CacheError('UNAVAILABLE', finding)
+      if (adoptsNewCluster && this.#mayBeStaleAddress(link, ownTopology))
+        throw new CacheError('UNAVAILABLE', finding)
       throw new CacheError('WRONG_CLUSTER', `${finding}: ${advice}`)
     }
     this.#foreignLinks.add(link)
@@ -124,12 +125,14 @@ export class ClusterSwitch {
    * Records that a cluster of another name answers on the link. A member that has moved may have left its IP address to
    * that cluster, so the client is wrong about its cluster only if this holds for all members.
    */
-  #mayBeStaleAddress(link: NodeLink): boolean {
+  #mayBeStaleAddress(link: NodeLink, own: Topology): boolean {
     const members = this.#links.byNodeIndex.filter((other) => other !== undefined)
     const others = members.filter((other) => other !== link && !this.#strangerLinks.has(other))
     if (!this.#strangerLinks.has(link)) for (const other of others) other.retryNow()
     this.#strangerLinks.add(link)
-    return members.includes(link) && others.length > 0
+    // A member that is reached at another address may return to the link of its own address, and inherit its error.
+    const isOfMember = members.includes(link) || own.nodes.some(({ address }) => address === link.address)
+    return isOfMember && others.length > 0
   }
 }
 

@@ -122,6 +122,34 @@ describe('a client whose cluster is replaced by a new cluster', () => {
     expect(codes).not.toContain('WRONG_CLUSTER')
   })
 
+  it('treats a member as unavailable if its address passed to another cluster while it was reached elsewhere', async () => {
+    const cluster = await createTestCluster()
+    const staging = await createTestCluster({ nodes: 1, site: 'staging', beside: cluster })
+    for (const one of [cluster, staging]) onTestFinished(() => one.close())
+    const [first, second] = cluster.nodes as [TestNode, TestNode]
+    const routes: Record<string, string> = { 'forwarded:7401': first.address }
+    cluster.network.resolve = (from, address) => (from === 'app' && routes[address]) || address
+    // While a node is relayed, the client keeps a link to each address that it was given.
+    cluster.network.cut('app', 'node-3')
+    const cache = await cluster.connect({ nodes: ['forwarded:7401', second.address, first.address], ...LONG })
+    const keys = Array.from({ length: 50 }, (_, i) => `k${i}`)
+    const errors: string[] = []
+    const readFor = async (durationMs: number): Promise<void> => {
+      for (let ms = 0; ms < durationMs; ms += 10) {
+        cache.mget(keys).catch((error) => errors.push(error.message))
+        await cluster.time.advance(10)
+      }
+    }
+    routes[first.address] = (staging.nodes[0] as TestNode).address
+    cluster.network.reset('app', 'node-1')
+    await readFor(3000)
+    routes['forwarded:7401'] = second.address
+    cluster.network.reset('app', 'node-1')
+    await readFor(3000)
+    await cluster.run(cache.mget(keys))
+    expect(errors).toEqual([])
+  })
+
   it.runIf(isFull)(
     'does not switch while the old cluster still runs, even if a node of another cluster answers first',
     async () => {
