@@ -32,7 +32,7 @@ function traceHashInChildProcess(seed: number): string | undefined {
   return /trace ([0-9a-f]{16})/.exec(output)?.[1]
 }
 
-it.for([1, 2, 3])('three nodes keep every invariant under the faults of seed %i', async (seed) => {
+it.for(isFull ? [1, 2, 3] : [3])('three nodes keep every invariant under the faults of seed %i', async (seed) => {
   const { violations, coverage } = await simulate(seed, { limits: { ...ANY_SIZE, nodesMax: 3 } })
   expect(violations).toEqual([])
   expect(coverage.faults).toBeGreaterThan(0)
