@@ -143,11 +143,15 @@ describe.for(['no TLS', 'client certificates', 'TLS and tokens'] as const)('with
 
   it.runIf(kind === 'no TLS')('carries more tunnels than a node admits streams of other nodes', async () => {
     const nodesOption = nodes.listenAddresses.slice(0, 1)
-    const clients = await Promise.all(
-      Array.from({ length: 180 }, () => connect({ ...options, nodes: nodesOption })),
-    )
+    const clients: Cache[] = []
+    const addClient = async (): Promise<void> => {
+      const cache = await connect({ ...options, nodes: nodesOption })
+      clients.push(cache)
+      await cache.mget(KEYS)
+    }
     try {
-      await Promise.all(clients.map((cache) => cache.mget(KEYS)))
+      // The clients share this process. If all began at once, they would stall it for longer than a handshake may take.
+      while (clients.length < 180) await Promise.all(Array.from({ length: 10 }, addClient))
       expect(await command('metrics show')).toMatch(
         /ringcache_relayed_clients\{[^}]*node="node2"[^}]*\} 18\d/,
       )
