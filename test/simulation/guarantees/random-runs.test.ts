@@ -32,11 +32,14 @@ function traceHashInChildProcess(seed: number): string | undefined {
   return /trace ([0-9a-f]{16})/.exec(output)?.[1]
 }
 
-it.for(isFull ? [1, 2, 3] : [3])('three nodes keep every invariant under the faults of seed %i', async (seed) => {
-  const { violations, coverage } = await simulate(seed, { limits: { ...ANY_SIZE, nodesMax: 3 } })
-  expect(violations).toEqual([])
-  expect(coverage.faults).toBeGreaterThan(0)
-})
+it.for(isFull ? [1, 2, 3] : [3])(
+  'three nodes keep every invariant under the faults of seed %i',
+  async (seed) => {
+    const { violations, coverage } = await simulate(seed, { limits: { ...ANY_SIZE, nodesMax: 3 } })
+    expect(violations).toEqual([])
+    expect(coverage.faults).toBeGreaterThan(0)
+  },
+)
 
 describe.runIf(isFull)('a cluster on virtual time, under faults', () => {
   it('keeps every invariant across a series of random runs', async () => {
