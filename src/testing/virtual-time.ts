@@ -168,7 +168,9 @@ export class VirtualTime implements Clock, Scheduler {
       if (task === undefined)
         throw new Error('virtual time: nothing is left to run and the promise has not settled')
       if (task.dueMs > untilMs)
-        throw new Error(`virtual time: the promise has not settled within ${limitMs} ms`)
+        throw new Error(
+          `virtual time: the promise has not settled within ${limitMs} ms. Pass a higher limit as the second argument, or use an embedded cache if the promise waits for a slow real request`,
+        )
       if (!isWatched && areClientsIdle?.()) {
         isWatched = true
         this.realIo.watchRequest(watched)
