@@ -3,9 +3,13 @@
  * failures by error code (`refusals`).
  */
 
+import type { ErrorCode } from '../kernel/errors.ts'
 import { Histogram } from '../observability/histogram.ts'
 import type { NodeContext } from './node-context.ts'
 import type { NodeModule } from './node-module.ts'
+
+/** The errors of calls that have waited until their time ran out, or until their client cancelled them. */
+const ERRORS_AFTER_A_WAIT: ReadonlySet<ErrorCode> = new Set(['TIMEOUT', 'OUTCOME_UNKNOWN', 'ABORTED'])
 
 export function callMetricsModule(node: NodeContext): NodeModule {
   /** The histograms of each existing region, by region id. */
@@ -16,7 +20,7 @@ export function callMetricsModule(node: NodeContext): NodeModule {
         const region = regions.get(regionId)
         if (region === undefined || kind === 'other') return
         // Refused calls are left out: they are fast and get retried, so they would hide the slow calls.
-        if (error !== undefined && error !== 'TIMEOUT' && error !== 'OUTCOME_UNKNOWN') return
+        if (error !== undefined && !ERRORS_AFTER_A_WAIT.has(error)) return
         region[kind] ??= new Histogram()
         region[kind].add(durationMs / 1000, weight)
       }),

@@ -21,15 +21,15 @@ interface Download {
 
 export class Downloads {
   readonly #stream: FrameStream
-  readonly #onSent: ((requestId: number) => void) | undefined
+  readonly #onEnded: ((requestId: number) => void) | undefined
   readonly #writer = new ByteWriter(HEADER_BYTES)
   readonly #active: Download[] = []
   /** Whether the stream's buffer is full. Nothing more is written until it drains. */
   #isFull = false
 
-  /** @param onSent called when the stream has taken the last chunk of a value */
-  constructor(stream: FrameStream, onSent?: (requestId: number) => void) {
-    this.#onSent = onSent
+  /** @param onEnded called when the stream has taken the last chunk of a value, or the download is cancelled */
+  constructor(stream: FrameStream, onEnded?: (requestId: number) => void) {
+    this.#onEnded = onEnded
     this.#stream = stream
   }
 
@@ -50,7 +50,9 @@ export class Downloads {
 
   cancel(requestId: number): void {
     const at = this.#active.findIndex((download) => download.requestId === requestId)
-    if (at >= 0) for (const download of this.#active.splice(at, 1)) download.value.release()
+    if (at < 0) return
+    for (const download of this.#active.splice(at, 1)) download.value.release()
+    this.#onEnded?.(requestId)
   }
 
   drained(): void {
@@ -73,7 +75,7 @@ export class Downloads {
         this.#active.push(download)
       }
       this.#isFull = !this.#stream.sendParts(head, views, () => value.release())
-      if (download.offset === value.totalBytes) this.#onSent?.(download.requestId)
+      if (download.offset === value.totalBytes) this.#onEnded?.(download.requestId)
     }
   }
 

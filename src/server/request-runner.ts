@@ -565,13 +565,13 @@ export class RequestRunner implements SessionHandlers {
     if (this.#uploadedWrites.isResting) this.#pauseOrResumeStream()
   }
 
+  /** A cancelled call stays timed until it is answered, because clients cancel exactly the calls that take too long. */
   #cancel(r: ByteReader): void {
     const hasQueued = !this.#requests.isEmpty
     while (r.remaining > 0) {
       const requestId = r.uint32()
       this.#uploadedWrites.cancel(requestId)
       this.#results.downloads.cancel(requestId)
-      this.calls.forget(requestId)
       if (hasQueued) this.#requests.cancel(requestId)
     }
   }

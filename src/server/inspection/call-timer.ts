@@ -178,14 +178,14 @@ export class CallTimer {
     this.#finish(call, this.#lastClockMs, error?.code)
   }
 
-  /** Called when an operation that waited has its answer, or the last chunk of its value was sent. */
+  /** Called when an operation that waited has its answer, or the transfer of its value has ended. */
   onAnswered(requestId: number, error?: CacheError): void {
     if (error !== undefined) this.#monitor.recordRefusal(error, this.#ports.address)
     const call = this.#takeWaitingCall(requestId)
     if (call !== undefined) this.#finish(call, this.#monitor.clock.monotonicMs(), error?.code)
   }
 
-  /** Stops timing an operation that was cancelled, or that waited on purpose. */
+  /** Stops timing an operation that waited on purpose. */
   forget(requestId: number): void {
     this.#takeWaitingCall(requestId)
   }

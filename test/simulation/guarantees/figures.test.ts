@@ -2,10 +2,12 @@
 
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
+import type { Cache, CallOptions } from '../../../src/index.ts'
 import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { MetricSample } from '../../../src/observability/metric-families.ts'
 import type { MetricName } from '../../../src/observability/metrics.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/index.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
 import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
 import { WatchedStore } from '../../support/databases/watched-store.ts'
 import { hotKeysOf } from '../../support/workloads/hot-keys.ts'
@@ -173,6 +175,40 @@ describe('the counters of a region', () => {
     const load = () => sleep(cluster.time, 300).then(() => 'loaded')
     await run(Promise.all([cache, await connect()].map((client) => client.getOrSet('k', load))))
     expect(countsOf(cluster)).toEqual({ misses: 1, hits: 1, sets: 1 })
+  })
+})
+
+describe.each(['its timeout', 'a signal'])('a call that is ended by %s', (ending) => {
+  const LARGE = Buffer.alloc(3 * 2 ** 20, 'x')
+  const CALLS: [string, (cache: Cache, options: CallOptions) => Promise<unknown>, number][] = [
+    ['set', (cache, options) => cache.set('k', 1, options), 1],
+    ['increment', (cache, options) => cache.increment('k', 1, options), 1],
+    ['delete', (cache, options) => cache.delete('large', options), 1],
+    ['atomic group', (cache, options) => cache.atomic().set('k', 1).execute(options), 1],
+    ['set of a large value', (cache, options) => cache.set('k', LARGE, options), 1],
+    ['linearizable read', (cache, options) => cache.get('k', { ...options, read: 'linearizable' }), 1],
+    // The node has answered this read without an error, and only the transfer of the value is stuck.
+    ['read of a large value', (cache, options) => cache.get('large', options), 0],
+  ]
+
+  it.each(CALLS)('shows in the latencies, the slow calls and the errors: %s', async (_, call, errors) => {
+    const { cluster, cache, run, time, failure } = await openOwnCluster({ compression: false })
+    await run(cache.set('large', LARGE))
+    const release = cluster.network.hold(
+      ({ from, to, type }) => from !== 'app' && (to !== 'app' || type === FrameType.value),
+    )
+    const abort = new AbortController()
+    if (ending === 'a signal') time.after(200, () => abort.abort())
+    // The timeout falls between two of the node's deadline checks, so that the cancellation arrives first.
+    await failure(call(cache, { timeout: 275, signal: abort.signal }))
+    await time.advance(200)
+    release()
+    await time.advance(5000)
+
+    const within = (le: string) => total(cluster, 'ringcache_request_duration_seconds', { le })
+    expect(within('+Inf') - within('0.1')).toBe(1)
+    expect(cluster.nodes.flatMap(({ core }) => core?.calls.slowLog.list() ?? [])).toHaveLength(1)
+    expect(total(cluster, 'ringcache_region_errors_total')).toBe(errors)
   })
 })
 
