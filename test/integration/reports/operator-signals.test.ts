@@ -27,7 +27,7 @@ import { startNodeCluster } from '../../support/clusters/node-cluster.ts'
 import { ObservedNode } from '../../support/clusters/observed-node.ts'
 import { recordedLog } from '../../support/clusters/recorded-log.ts'
 import { WatchedStore } from '../../support/databases/watched-store.ts'
-import { PATIENT } from '../../support/runner/patience.ts'
+import { PATIENT, until } from '../../support/runner/patience.ts'
 import { folderForTest } from '../../support/runner/temporary-folder.ts'
 import { SMALL_SITES } from '../../support/sites/site-processes.ts'
 
@@ -62,6 +62,8 @@ async function start(count: number, more: object = {}) {
   const cluster = await startNodeCluster(PORT, count, { replication: { partitions: 3 }, ...more }, log)
   onTestFinished(() => cluster.close())
   if (count > 2) await untilBalanced(cluster.addresses)
+  // A node can serve before it has its replication links, and only an open link can fall silent.
+  await until(() => cluster.nodes.every((node) => node.status().peers.every((peer) => peer.following)))
   const cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   onTestFinished(() => cache.close())
   const logged = (text: string) =>
