@@ -53,10 +53,9 @@ export const FAST_FILES: readonly string[] = [
   'integration/nodes/kill.test.ts',
   ...testsIn(
     'simulation',
-    `security/access call-order/call-order.property client/client guarantees/guarantees membership/membership
-    guarantees/random-runs proxy/redis-proxy-entries sites/imports tags/tags`,
+    `security/access client/client guarantees/guarantees membership/membership guarantees/random-runs sites/imports
+    tags/tags`,
   ),
-  'simulation/steady/planned.test.ts',
 ]
 
 /** The unit and cluster tests that `npm test` leaves out, because each takes seconds or starts processes. */
@@ -75,7 +74,8 @@ export const SLOW_FILES: readonly string[] = [
     replication/learners.simulated server/hostile-clients server/hostile-client-frames testing/test-cluster warming/across-sites
     client/direct-reads-of-members client/get-or-set client/invalidation client/messages client/stores/methods
     client/list-order client/wrong-arguments client/setup-arguments client/argument-mistakes
-    proxy/hash-reads proxy/rename
+    client/stores/write-through integrations/unstorage integrations/wrong-arguments
+    proxy/argument-budget proxy/hash-reads proxy/rename
     proxy/server replication/log-receiver server/operation-ids server/topology-push server/upload-drop warming/warm`,
   ),
 ]
