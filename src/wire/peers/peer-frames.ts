@@ -141,9 +141,11 @@ export function decodePeerHello(r: ByteReader): PeerHello & { readonly levels: L
   const versionMax = r.uint16()
   negotiate(versionMin, versionMax)
   const hello = { versionMin, versionMax, ...PEER_HELLO.read(r), levels: readLevels(r), nonce: readProof(r) }
-  if (r.remaining === 0) return hello
-  const located = { ...hello, ipAddresses: IP_ADDRESSES.read(r) }
-  return r.remaining === 0 ? located : { ...located, knownIps: KNOWN_IPS.read(r) }
+  // An empty list means the same as a missing one.
+  const ipAddresses = r.remaining === 0 ? [] : IP_ADDRESSES.read(r)
+  if (ipAddresses.length === 0) return hello
+  const knownIps = r.remaining === 0 ? [] : KNOWN_IPS.read(r)
+  return knownIps.length === 0 ? { ...hello, ipAddresses } : { ...hello, ipAddresses, knownIps }
 }
 
 /**

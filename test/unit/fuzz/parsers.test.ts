@@ -56,6 +56,9 @@ describe('regressions found by the fuzzer', () => {
     ['values', '01c709ffffff00c03f000000c0'],
     ['LZ4', 'ffffffffffffffff7f'],
     ['topology changes', '0128020873657373696f6e730764656661756c742007010001011001'],
+    // The first frame has an empty list of IP addresses, and the second an empty list of known ones.
+    ['PEER_HELLO', '21010001000000000000000000000301050000'],
+    ['PEER_HELLO', '21010001000000000000000000000301050001013100'],
   ])('the parser of %s handles the input %s', async (name, hex) => {
     expect(await problemOf(named(name), new Uint8Array(Buffer.from(hex, 'hex')))).toBeUndefined()
   })
