@@ -141,27 +141,29 @@ describe.for(['no TLS', 'client certificates', 'TLS and tokens'] as const)('with
       .toMatch(/^(?=.*"shop").*"127\.0\.0\.1:\d+"/)
   })
 
-  it.runIf(kind === 'no TLS')('carries more tunnels than a node admits streams of other nodes', async () => {
-    const nodesOption = nodes.listenAddresses.slice(0, 1)
-    const clients: Cache[] = []
-    const addClient = async (): Promise<void> => {
-      const cache = await connect({ ...options, nodes: nodesOption })
-      clients.push(cache)
-      await cache.mget(KEYS)
-    }
-    try {
-      // The clients share this process. If all began at once, they would stall it for longer than a handshake may take.
-      while (clients.length < 180) await Promise.all(Array.from({ length: 10 }, addClient))
-      expect(await command('metrics show')).toMatch(
-        /ringcache_relayed_clients\{[^}]*node="node2"[^}]*\} 18\d/,
-      )
-    } finally {
-      await Promise.all(clients.map((cache) => cache.close()))
-    }
-    await expect
-      .poll(() => command('metrics show'), { interval: 200 })
-      .not.toMatch(/^ringcache_relay_tunnels\S* \d\d/m)
-  })
+  // The limit does not depend on TLS, so one kind of cluster is enough.
+  if (kind === 'no TLS')
+    it('carries more tunnels than a node admits streams of other nodes', async () => {
+      const nodesOption = nodes.listenAddresses.slice(0, 1)
+      const clients: Cache[] = []
+      const addClient = async (): Promise<void> => {
+        const cache = await connect({ ...options, nodes: nodesOption })
+        clients.push(cache)
+        await cache.mget(KEYS)
+      }
+      try {
+        // The clients share this process. If all began at once, they would stall it for longer than a handshake may take.
+        while (clients.length < 180) await Promise.all(Array.from({ length: 10 }, addClient))
+        expect(await command('metrics show')).toMatch(
+          /ringcache_relayed_clients\{[^}]*node="node2"[^}]*\} 18\d/,
+        )
+      } finally {
+        await Promise.all(clients.map((cache) => cache.close()))
+      }
+      await expect
+        .poll(() => command('metrics show'), { interval: 200 })
+        .not.toMatch(/^ringcache_relay_tunnels\S* \d\d/m)
+    })
 
   it('serves the Redis proxy', async () => {
     await command('region create redis-0')
