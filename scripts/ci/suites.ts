@@ -147,7 +147,7 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'redis',
-    minutes: 3,
+    minutes: 5,
     files: [
       ...below('test', 'unit/proxy/ cluster/proxy/'),
       'test/services/redis-replays.test.ts',
@@ -215,6 +215,7 @@ export const SUITES: readonly Suite[] = [
     minutes: 5,
     files: [
       ...below('test/cluster', 'node/ replication/ security/ server/'),
+      'test/simulation/memory/',
       ...below(
         'test/unit',
         'consensus/ control/ jobs/ membership/ node/ observability/ replication/ security/ server/ sites/ topology/',
@@ -224,6 +225,12 @@ export const SUITES: readonly Suite[] = [
       'src',
       'consensus/ control/ jobs/ membership/ node/ replication/ security/ server/ topology/',
     ),
+  },
+  {
+    name: 'soak-calls',
+    minutes: 8,
+    files: below('test/simulation', 'call-order/ client/ steady/'),
+    covers: below('src/client', 'calls/ connection/'),
   },
   {
     name: 'soak-cluster',
