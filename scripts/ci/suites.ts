@@ -230,7 +230,10 @@ export const SUITES: readonly Suite[] = [
     name: 'soak-calls',
     minutes: 8,
     files: below('test/simulation', 'call-order/ client/ steady/'),
-    covers: below('src/client', 'calls/ connection/'),
+    covers: below(
+      'src',
+      'client/calls/ client/connection/ consensus/ control/ membership/ replication/ topology/',
+    ),
   },
   {
     name: 'soak-cluster',
