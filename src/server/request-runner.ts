@@ -565,7 +565,7 @@ export class RequestRunner implements SessionHandlers {
     if (this.#uploadedWrites.isResting) this.#pauseOrResumeStream()
   }
 
-  /** A cancelled call stays timed until it is answered, because clients cancel exactly the calls that take too long. */
+  /** Cancels calls, but keeps timing them. A client cancels each call that times out, and the metrics must show those. */
   #cancel(r: ByteReader): void {
     const hasQueued = !this.#requests.isEmpty
     while (r.remaining > 0) {
