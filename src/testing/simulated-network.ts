@@ -7,14 +7,16 @@
  * When a process crashes, its peers see their streams reset, and its machine refuses connections. A machine without
  * power stays silent instead. Its peers receive nothing until it is back and rejects their streams as unknown.
  *
- * The loss of single frames inside a stream is not simulated, because TCP hides it. A reset loses the frames in flight.
+ * The loss of single frames inside a stream is not simulated, because TCP hides it. A reset loses the frames in flight,
+ * unless `lingerMs` keeps them.
  */
 
 import { CacheError } from '../kernel/errors.ts'
 import { integerBetween, type Random, uniform } from '../kernel/random.ts'
-import { isLent, joinFrame, openFrame } from '../wire/frames.ts'
 import type { Accept, Dialer, DialOptions, FrameHandler, FrameStream, Lane } from '../wire/transport.ts'
 import type { SimulatedHost } from './simulated-host.ts'
+import { SimulatedResolver } from './simulated-resolver.ts'
+import { End, Pipe } from './simulated-stream.ts'
 import { openInTunnel } from './simulated-tunnel.ts'
 import type { VirtualTime } from './virtual-time.ts'
 
@@ -48,6 +50,9 @@ interface Listener {
   readonly accept: Accept
 }
 
+/** A connection takes one round trip each for TCP, TLS and HTTP/2. */
+const OPENING_ROUND_TRIPS = 3
+
 export class SimulatedNetwork {
   readonly #time: VirtualTime
   readonly #random: Random
@@ -57,6 +62,8 @@ export class SimulatedNetwork {
   readonly #cuts = new Set<string>()
   /** Additional latency per route, in milliseconds. */
   readonly #delays = new Map<string, number>()
+  readonly #roundTripsMs = new Map<string, number>()
+  readonly #resolvers = new WeakMap<SimulatedHost, SimulatedResolver>()
   /** Maps the listening address of each ended process to the name of its machine. */
   readonly #machines = new Map<string, string>()
   /** Machines without power. */
@@ -75,6 +82,13 @@ export class SimulatedNetwork {
    * machine from which its peer has connected.
    */
   resolve: ((from: string, address: string, ip?: string) => string | undefined) | undefined
+  /**
+   * Called when a stream breaks. Returns the time after which the frames in flight still reach the host `to`, as from
+   * the buffer of a proxy. Until then the stream looks open to that host. With 0, the frames are lost.
+   */
+  lingerMs: ((from: string, to: string) => number) | undefined
+  /** Returns how long the host `from` takes to look up an address, and whether it finds it. Two look-ups run at a time. */
+  lookUp: ((from: string, address: string) => { readonly ms: number; readonly isFound: boolean }) | undefined
 
   constructor(time: VirtualTime, random: Random, options: NetworkOptions = {}) {
     this.#time = time
@@ -104,7 +118,11 @@ export class SimulatedNetwork {
       open: (address, options, handler) =>
         options.relay === undefined
           ? this.#open(host, address, options, handler)
-          : openInTunnel(dialer, options.relay, options, handler),
+          : openInTunnel(dialer, options.relay, options, handler, (done) => {
+              const roundTripMs = this.roundTripMs(host.name)
+              if (roundTripMs === 0) done()
+              else host.after((OPENING_ROUND_TRIPS - 1) * roundTripMs, done)
+            }),
       close(): void {},
     }
     return dialer
@@ -164,12 +182,22 @@ export class SimulatedNetwork {
     else this.#delays.delete(`${from}>${to}`)
   }
 
+  /** Moves a host far away: each of its round trips takes `ms` longer, including those that open a connection. */
+  setRoundTrip(host: string, ms: number): void {
+    this.#roundTripsMs.set(host, ms)
+  }
+
+  roundTripMs(host: string): number {
+    return this.#roundTripsMs.size === 0 ? 0 : (this.#roundTripsMs.get(host) ?? 0)
+  }
+
   /**
    * Simulates a power failure: the machine disappears from the network without closing its streams. Call this together
    * with `host.crash()`, and instead of `network.crash()`.
    */
   powerOff(host: SimulatedHost): void {
     this.#unlistenAll(host)
+    this.#resolvers.delete(host)
     this.#poweredOff.add(host.name)
   }
 
@@ -191,7 +219,8 @@ export class SimulatedNetwork {
   /** Removes the host's listeners and resets its streams. Call this together with `host.crash()`. */
   crash(host: SimulatedHost): void {
     this.#unlistenAll(host)
-    for (const pipe of [...this.#streams]) if (pipe.from === host || pipe.to === host) pipe.reset()
+    this.#resolvers.delete(host)
+    for (const pipe of [...this.#streams]) if (pipe.from === host) pipe.reset()
   }
 
   /** Whether a link is cut or slow, or frames are held back. */
@@ -224,7 +253,29 @@ export class SimulatedNetwork {
     const near = new End(from, this.#options.bufferBytes)
     near.handler = handler
     const { connectTimeoutMs = 1000 } = options
-    const isTooSlow = this.openingMs >= connectTimeoutMs
+    const { lookUp } = this
+    if (lookUp === undefined || options.ip !== undefined) {
+      this.#connect(near, address, options, connectTimeoutMs)
+      return near
+    }
+    const resolver =
+      this.#resolvers.get(from) ?? new SimulatedResolver(from, (name) => lookUp(from.name, name))
+    this.#resolvers.set(from, resolver)
+    const untilMs = this.#time.monotonicMs() + connectTimeoutMs
+    const timer = from.after(connectTimeoutMs, () => near.fail(timedOut(address)))
+    resolver.lookUp(address, (isFound) => {
+      timer.cancel()
+      if (!isFound) near.fail(new CacheError('UNAVAILABLE', `${address} was not found`, { node: address }))
+      else if (!near.closed)
+        this.#connect(near, address, options, Math.max(0, untilMs - this.#time.monotonicMs()))
+    })
+    return near
+  }
+
+  #connect(near: End, address: string, options: DialOptions, connectTimeoutMs: number): void {
+    const from = near.host
+    const openingMs = this.openingMs + OPENING_ROUND_TRIPS * this.roundTripMs(from.name)
+    const isTooSlow = openingMs >= connectTimeoutMs
     const resolved = this.resolve === undefined ? address : this.resolve(from.name, address, options.ip)
     const isSilent = isTooSlow || resolved === undefined
     const reached = resolved ?? address
@@ -238,14 +289,7 @@ export class SimulatedNetwork {
           from.after(againMs - waitedMs, () => attempt(againMs))
           return
         }
-        from.after(connectTimeoutMs - waitedMs, () =>
-          near.fail(
-            new CacheError('UNAVAILABLE', `connecting to ${address} timed out`, {
-              node: address,
-              failure: 'timeout',
-            }),
-          ),
-        )
+        from.after(connectTimeoutMs - waitedMs, () => near.fail(timedOut(address)))
         return
       }
       if (listener === undefined || near.closed) {
@@ -271,268 +315,13 @@ export class SimulatedNetwork {
         far.start()
       })
     }
-    from.after(this.latencyMs() + (isTooSlow ? 0 : this.openingMs), () => attempt(0))
-    return near
+    from.after(this.latencyMs() + (isTooSlow ? 0 : openingMs), () => attempt(0))
   }
 }
 
-/** One end of a stream. */
-class End implements FrameStream {
-  readonly host: SimulatedHost
-  readonly #bufferBytes: number
-  handler: FrameHandler | undefined
-  closed = false
-  #pipe: Pipe | undefined
-  #incoming: Pipe | undefined
-  #early: Uint8Array[] = []
-  #paused = false
-  #inbox: Uint8Array[] = []
-  #full = false
-  #pendingClose = false
-  queuedBytes = 0
-  /** Bytes that arrived at the machine and were not yet read by the process. */
-  unreadBytes = 0
-  /**
-   * The incarnation of the process that owns this end. A crashed process receives nothing, not even the end of its
-   * streams.
-   */
-  readonly #incarnation: number
-
-  constructor(host: SimulatedHost, bufferBytes: number) {
-    this.host = host
-    this.#incarnation = host.life
-    this.#bufferBytes = bufferBytes
-  }
-
-  connect(pipe: Pipe, incoming: Pipe): void {
-    this.#pipe = pipe
-    this.#incoming = incoming
-    const early = this.#early
-    this.#early = []
-    for (const message of early) pipe.send(message)
-    if (this.#pendingClose) pipe.finish()
-  }
-
-  /** Delivers the frames that arrived before the accepting side had set its handler. */
-  start(): void {
-    this.resume()
-  }
-
-  send(message: Uint8Array): boolean {
-    if (this.closed) return true
-    this.queuedBytes += message.length
-    if (this.#pipe === undefined) this.#early.push(message)
-    else this.#pipe.send(message)
-    if (this.queuedBytes <= this.#bufferBytes) return true
-    // `#full` stays set until `handler.drained` is called, even if a later frame fits into the buffer.
-    this.#full = true
-    return false
-  }
-
-  sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent?: () => void): boolean {
-    const mayGoOn = this.send(joinFrame(head, parts))
-    sent?.()
-    return mayGoOn
-  }
-
-  checkAlive(answered: () => void): void {
-    this.#pipe?.signal(() => this.#incoming?.signal(answered))
-  }
-
-  sent(bytes: number): void {
-    this.queuedBytes -= bytes
-    if (this.#full && this.queuedBytes <= this.#bufferBytes / 2) {
-      this.#full = false
-      this.host.nextTurn(() => {
-        if (!this.closed && !this.#isDead) this.handler?.drained()
-      })
-    }
-  }
-
-  pause(): void {
-    this.#paused = true
-  }
-
-  resume(): void {
-    this.#paused = false
-    this.#drainSoon()
-  }
-
-  /** Accepts a frame that has reached the machine, and queues it for the process. */
-  arrive(body: Uint8Array): void {
-    this.unreadBytes += body.length
-    this.host.receive(() => {
-      if (this.closed) return
-      this.#inbox.push(body)
-      this.#drain()
-    })
-  }
-
-  #drainSoon(): void {
-    if (this.#inbox.length > 0) this.host.nextTurn(() => this.#drain())
-  }
-
-  #drain(): void {
-    while (!this.#paused && !this.closed && !this.#isDead && this.handler !== undefined) {
-      const body = this.#inbox.shift()
-      if (body === undefined) break
-      this.unreadBytes -= body.length
-      // For some frame types, the bytes are valid only until the handler returns, because a real socket reuses its
-      // buffer. Overwrite these bytes after the call, so that tests catch a handler that keeps them.
-      const lent = isLent(body[0]) ? new Uint8Array(body) : undefined
-      this.handler.frame(lent ?? body)
-      lent?.fill(0xee)
-    }
-    this.#incoming?.pump()
-  }
-
-  close(abort = false): void {
-    if (this.closed) return
-    this.closed = true
-    if (this.#pipe === undefined) this.#pendingClose = true
-    else if (abort) this.#pipe.reset()
-    else this.#pipe.finish()
-    this.host.nextTurn(() => this.#end(undefined))
-  }
-
-  /** Closes this end because the peer or the network has ended the stream. */
-  fail(error: CacheError | undefined): void {
-    if (this.closed) return
-    this.closed = true
-    this.host.receive(() => this.#end(error))
-  }
-
-  #end(error: CacheError | undefined): void {
-    const { handler } = this
-    this.handler = undefined
-    if (!this.#isDead) handler?.closed(error)
-  }
-
-  get #isDead(): boolean {
-    return this.#incarnation !== this.host.life
-  }
-}
-
-/** One direction of a stream: frames in flight, in order. */
-class Pipe {
-  readonly #network: SimulatedNetwork
-  readonly #time: VirtualTime
-  readonly #near: End
-  readonly #far: End
-  readonly #all: Set<Pipe>
-  readonly #route: string
-  readonly #queue: { body: Uint8Array | undefined; bytes: number; dueMs: number }[] = []
-  /** The signals of the transport that wait for the link to heal. */
-  #heldSignals: (() => void)[] = []
-  #lastDueMs = 0
-  #armed = false
-  #dead = false
-  twin: Pipe | undefined
-  readonly lane: Lane
-
-  constructor(network: SimulatedNetwork, time: VirtualTime, near: End, far: End, all: Set<Pipe>, lane: Lane) {
-    this.lane = lane
-    this.#network = network
-    this.#time = time
-    this.#near = near
-    this.#far = far
-    this.#all = all
-    this.#route = `${near.host.name}>${far.host.name}`
-    all.add(this)
-  }
-
-  get from(): SimulatedHost {
-    return this.#near.host
-  }
-
-  get to(): SimulatedHost {
-    return this.#far.host
-  }
-
-  send(message: Uint8Array): void {
-    this.#enqueue(openFrame(message).slice(), message.length)
-  }
-
-  /** Queues a graceful end of the stream after the frames in flight. */
-  finish(): void {
-    this.#enqueue(undefined, 0)
-  }
-
-  /** Runs `arrived` in the receiving process. Like a ping of HTTP/2, the signal also reaches a paused stream. */
-  signal(arrived: () => void): void {
-    this.#time.after(this.#network.latencyMs(this.#route), () => {
-      if (this.#dead) return
-      if (this.#network.isCut(this.from.name, this.to.name)) this.#heldSignals.push(arrived)
-      else this.to.receive(arrived)
-    })
-  }
-
-  reset(): void {
-    for (const pipe of [this, this.twin]) {
-      if (pipe === undefined || pipe.#dead) continue
-      pipe.#dead = true
-      pipe.#all.delete(pipe)
-      pipe.#queue.length = 0
-      const far = pipe.#far
-      this.#time.after(this.#network.latencyMs(), () =>
-        far.fail(
-          new CacheError('UNAVAILABLE', `the connection to ${pipe.from.name} was reset`, {
-            node: pipe.from.name,
-            failure: 'reset',
-          }),
-        ),
-      )
-    }
-  }
-
-  pump(): void {
-    if (this.#heldSignals.length > 0 && !this.#network.isCut(this.from.name, this.to.name))
-      for (const arrived of this.#heldSignals.splice(0)) this.signal(arrived)
-    if (this.#armed || this.#dead) return
-    const head = this.#queue[0]
-    if (head === undefined || this.#isHeldUp) return
-    this.#armed = true
-    this.#time.after(Math.max(0, head.dueMs - this.#time.monotonicMs()), () => {
-      this.#armed = false
-      if (this.#dead || this.#isHeldUp) return
-      if (head.body && this.#network.isHeld(this.from.name, this.to.name, this.lane, head.body)) return
-      const item = this.#queue.shift()
-      if (item === undefined) return
-      this.#near.sent(item.bytes)
-      const { body } = item
-      if (body === undefined) {
-        this.#end()
-      } else {
-        this.#network.onDelivery?.(this.from.name, this.to.name, body)
-        this.#far.arrive(body)
-      }
-      this.pump()
-    })
-  }
-
-  get #isHeldUp(): boolean {
-    return (
-      this.#far.unreadBytes >= this.#network.receiveBytes ||
-      this.#network.isCutOff(this.#route, this.from.name, this.to.name)
-    )
-  }
-
-  #end(): void {
-    this.#dead = true
-    this.#all.delete(this)
-    this.#far.fail(undefined)
-    const { twin } = this
-    if (twin !== undefined && !twin.#dead) {
-      twin.#dead = true
-      twin.#all.delete(twin)
-    }
-  }
-
-  #enqueue(body: Uint8Array | undefined, bytes: number): void {
-    if (this.#dead) return
-    const dueMs = Math.max(this.#lastDueMs, this.#time.monotonicMs() + this.#network.latencyMs(this.#route))
-    this.#lastDueMs = dueMs
-    this.#queue.push({ body, bytes, dueMs })
-    this.pump()
-  }
+function timedOut(address: string): CacheError {
+  return new CacheError('UNAVAILABLE', `connecting to ${address} timed out`, {
+    node: address,
+    failure: 'timeout',
+  })
 }

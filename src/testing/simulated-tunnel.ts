@@ -22,15 +22,22 @@ const Kind = { cache: 0, cluster: 1, piece: 2, lastPiece: 3, ping: 4, pong: 5 } 
 const PIECE_BYTES = TUNNEL_CHUNK_BYTES - 1
 const NOTHING = new Uint8Array(0)
 
+/** @param shakeHands waits for as long as the handshakes inside a real tunnel would take */
 export function openInTunnel(
   dialer: Dialer,
   relay: RelayRoute,
   { service, connectTimeoutMs }: DialOptions,
   handler: FrameHandler,
+  shakeHands: (done: () => void) => void,
 ): FrameStream {
   const stream = new TunnelledStream(() => handler)
   stream.handler = handler
-  stream.tunnel = openTunnel(dialer, relay, connectTimeoutMs, stream)
+  stream.tunnel = openTunnel(dialer, relay, connectTimeoutMs, {
+    opened: () => shakeHands(() => stream.opened()),
+    frame: (body) => stream.frame(body),
+    drained: () => stream.drained(),
+    closed: (error) => stream.closed(error),
+  })
   stream.sendChunk(Kind[service])
   return stream
 }

@@ -3,11 +3,12 @@
  *
  * - A node whose process has ended may return at a new IP address, as a pod does. Its name leads to the old address
  *   until the next process starts, and for as long as a host has cached that answer.
- * - A client may know only one address, a forwarded port or a load balancer, and reach none of the advertised ones.
+ * - A client may know only one address, a forwarded port or a load balancer, and perhaps reach no advertised one.
  */
 
 import { integerBetween, type Random, uniform } from '../../../src/kernel/random.ts'
 import { TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
+import { LoadBalancer } from './load-balancer.ts'
 
 /** The longest time for which a host caches the address of a name. */
 export const DNS_TTL_MS_MAX = 30_000
@@ -24,12 +25,15 @@ const OLD_ADDRESSES = [
   'leads to a cluster of another name',
 ] as const
 
-/** The only way of a client into the cluster. */
+/** What the advertised addresses do for a client that cannot reach them. */
+export const UNREACHABLE = ['are silent', 'refuse', 'are slowly found to be unknown'] as const
+const SLOW_LOOKUP_MS = 5000
+
+/** The only address that a client is given. */
 export interface Entrance {
-  /** The node whose port is forwarded, or undefined for a load balancer in front of all running nodes. */
+  /** The node whose port is forwarded, or undefined for the load balancer. */
   readonly node: TestNode | undefined
-  /** Whether the advertised addresses refuse the client's connections, instead of staying silent. */
-  readonly isRefusedElsewhere: boolean
+  readonly advertised: (typeof UNREACHABLE)[number] | 'answer'
 }
 
 export interface AddressParts {
@@ -41,6 +45,10 @@ export interface AddressParts {
   readonly hasDirectIps: boolean
   /** Returns whether a node whose process has just ended gives up its IP address. */
   moves(): boolean
+  /** Returns how long the next successful look-up takes. */
+  lookupMs(): number
+  /** Whether the balancer may keep sending all connections of a client to a stopped node, which no client can help. */
+  readonly mayStrandClients: boolean
   say(line: string): void
 }
 
@@ -70,35 +78,43 @@ export class Addresses {
   readonly #records = new Map<TestNode, DnsRecord>()
   readonly #caches = new Map<string, DnsCache>()
   readonly #entrances = new Map<string, Entrance>()
-  /** The nodes of other clusters that have taken over an address, by the name of the cluster and the id of the node. */
+  /** The nodes of other clusters that have taken over an address, by the name of the cluster and the ids of its nodes. */
   readonly #strangers = new Map<string, TestCluster>()
+  #balancer: LoadBalancer | undefined
 
   constructor(parts: AddressParts) {
     this.#parts = parts
     parts.cluster.network.resolve = (host, address, ip) =>
       ip !== undefined && parts.hasDirectIps ? address : this.#resolve(host, address)
+    parts.cluster.network.lookUp = (host, address) => {
+      const isFound =
+        address === ENTRANCE || this.#entrances.get(host)?.advertised !== 'are slowly found to be unknown'
+      return { isFound, ms: isFound ? parts.lookupMs() : SLOW_LOOKUP_MS }
+    }
   }
 
   /**
-   * Lets a client reach the cluster only through `entrance`.
+   * Gives a client only the address of `entrance`.
    * @returns the option `nodes` for that client
    */
   confine(host: string, entrance: Entrance): string[] {
     this.#entrances.set(host, entrance)
+    if (entrance.node === undefined) this.#balancer ??= this.#drawBalancer()
     this.#parts.say(
-      `${host} knows only ${entrance.node ? `a port of ${entrance.node.nodeId}` : 'a load balancer'}`,
+      `${host} knows only ${entrance.node ? `a port of ${entrance.node.nodeId}` : 'a load balancer'}, and the advertised addresses ${entrance.advertised}`,
     )
     return [ENTRANCE]
   }
 
   isConfined(host: string): boolean {
-    return this.#entrances.has(host)
+    return (this.#entrances.get(host)?.advertised ?? 'answer') !== 'answer'
   }
 
   /** Returns whether a new connection of `host` can lead to a running node, unless the link between them is cut. */
   leadsTo(host: string, node: TestNode): boolean {
     const entrance = this.#entrances.get(host)
-    if (entrance !== undefined) return (entrance.node ?? node) === node
+    if (this.isConfined(host))
+      return entrance?.node ? entrance.node === node : this.#balancer?.lists(node) === true
     return (this.#cached(host, node) ?? this.#current(node)).listener === node.address
   }
 
@@ -108,9 +124,24 @@ export class Addresses {
     return [...this.#caches.keys()].filter((host) => running.some((node) => !this.leadsTo(host, node)))
   }
 
+  /** Whether the load balancer has yet to notice that a node has started or stopped. */
+  get isBalancerBehind(): boolean {
+    return this.#parts.cluster.nodes.some(
+      (node) => this.#balancer?.lists(node) === (node.core?.state !== 'serving'),
+    )
+  }
+
   /** Empties the DNS caches of all hosts. */
   flush(): void {
     for (const { answers } of this.#caches.values()) answers.clear()
+  }
+
+  /** Returns the nodes of other clusters that have stopped serving, or whose cluster has replaced a process. */
+  disturbedStrangers(): string[] {
+    return [...this.#strangers.values()]
+      .flatMap(({ nodes }) => nodes)
+      .filter(({ core }) => core?.failure !== undefined || core?.control.isRemoved)
+      .map(({ nodeId }) => nodeId)
   }
 
   /** Ends the nodes of other clusters. Their addresses then refuse connections. */
@@ -119,14 +150,20 @@ export class Addresses {
     this.#strangers.clear()
   }
 
+  #drawBalancer(): LoadBalancer {
+    const { cluster, random, mayStrandClients, say } = this.#parts
+    const chooses = uniform(random) < 0.6 ? 'in turn' : 'by source'
+    const redispatches = uniform(random) < 0.3 || (chooses === 'by source' && !mayStrandClients)
+    const settings = { chooses, redispatches, noticeMs: integerBetween(random, 1000, 6000) } as const
+    say(`the load balancer has the settings ${JSON.stringify(settings)}`)
+    return new LoadBalancer(cluster, settings)
+  }
+
   #resolve(host: string, address: string): string | undefined {
     const { cluster } = this.#parts
     const entrance = this.#entrances.get(host)
-    if (entrance !== undefined) {
-      if (address !== ENTRANCE) return entrance.isRefusedElsewhere ? CLOSED_PORT : undefined
-      const node = entrance.node ?? this.#pick(cluster.nodes.filter(({ core }) => core !== undefined))
-      return node?.address ?? CLOSED_PORT
-    }
+    if (address === ENTRANCE) return entrance?.node?.address ?? this.#balancer?.choose(host)
+    if (this.isConfined(host)) return entrance?.advertised === 'refuse' ? CLOSED_PORT : undefined
     const node = cluster.nodes.find((one) => one.address === address)
     if (node === undefined) return address
     const current = this.#current(node)
@@ -136,11 +173,17 @@ export class Addresses {
       answers.set(node, { ip: current, untilMs: cluster.time.monotonicMs() + ttlMs })
     } else if (cached !== current) this.staleAnswers++
     const { listener } = cached ?? current
-    // A node that has no cluster yet cannot tell its own from another of the same name. Only credentials prevent that.
+    // A node without a cluster may join any cluster of its name in which its id is free. Only credentials prevent that.
     const isNew = cluster.nodes.some(
       ({ nodeId, core }) => nodeId === host && core?.control.topology === undefined,
     )
-    return isNew && listener?.startsWith(`${OWN_NAME}-`) ? CLOSED_PORT : listener
+    const twin = [...this.#strangers.values()].find(({ nodes }) =>
+      nodes.some((one) => one.address === listener),
+    )
+    const isFree = twin?.nodes.some(
+      ({ core }) => !core?.control.topology?.nodes.some(({ nodeId }) => nodeId === host),
+    )
+    return isNew && isFree ? CLOSED_PORT : listener
   }
 
   #cached(host: string, node: TestNode): IpAddress | undefined {
@@ -194,30 +237,41 @@ export class Addresses {
       case 'leads to another node':
         return this.#pick(cluster.nodes.filter((other) => other !== node))?.address
       case 'leads to a cluster of the same name':
-        return this.#stranger(OWN_NAME, node.nodeId)
+        return this.#twinOf(node)
       case 'leads to a cluster of another name':
-        return this.#stranger('other', node.nodeId)
+        return this.#stranger('other', [node.nodeId]).nodes[0]?.address
     }
   }
 
-  /**
-   * Returns the address of a cluster with one node, and starts that cluster on first use. Its node has the id of the
-   * node that has moved, as in a second installation of the same Helm chart.
-   */
-  #stranger(clusterName: string, nodeId: string): string {
-    const site = `${clusterName}-${nodeId}-stranger`
-    const address = `${site}-node-1:7401`
-    if (this.#strangers.has(site)) return address
+  /** Returns the address of the node with the same id in a second installation of the same Helm chart. */
+  #twinOf(node: TestNode): string | undefined {
+    const { nodes } = this.#parts.cluster
+    return this.#stranger(
+      OWN_NAME,
+      nodes.map(({ nodeId }) => nodeId),
+    ).nodes[nodes.indexOf(node)]?.address
+  }
+
+  /** Returns another cluster, which starts on first use. */
+  #stranger(clusterName: string, nodeIds: readonly string[]): TestCluster {
+    const site = `${clusterName}-${nodeIds.length}-${nodeIds[0]}-stranger`
+    const known = this.#strangers.get(site)
+    if (known !== undefined) return known
+    const nodes = nodeIds.map((nodeId, i) => ({ nodeId, address: `${site}-node-${i + 1}:7401`, zone: '' }))
     const cluster = new TestCluster({
       beside: this.#parts.cluster,
       site,
       seed: this.#parts.random.uint32(),
-      nodes: 1,
-      node: { clusterName, nodeId, nodes: [{ nodeId, address, zone: '' }] },
+      nodes: nodes.length,
+      eachNode: (host) => ({
+        clusterName,
+        nodes,
+        nodeId: nodes.find(({ address }) => address === `${host}:7401`)?.nodeId ?? '',
+      }),
     })
     for (const node of cluster.nodes) cluster.startNode(node)
     this.#strangers.set(site, cluster)
-    return address
+    return cluster
   }
 
   #pick<T>(choices: readonly T[]): T | undefined {

@@ -84,6 +84,8 @@ export interface Coverage {
   clientCuts: number
   /** The number of clients that knew only a forwarded port or a load balancer. */
   confined: number
+  /** The number of broken connections whose last frames arrived late. */
+  lingered: number
   /**
    * How often a client began to reach a node through a relay. `returned` counts how often it then went back to its own
    * connection.
@@ -150,6 +152,7 @@ export function noCoverage(): Coverage {
     staleAnswers: 0,
     clientCuts: 0,
     confined: 0,
+    lingered: 0,
     relayed: 0,
     returned: 0,
     checks: 0,
@@ -168,6 +171,7 @@ export const NEEDED_FOR_RELAYS: readonly Counter[] = [
   'staleAnswers',
   'clientCuts',
   'confined',
+  'lingered',
   'relayed',
   'returned',
 ]

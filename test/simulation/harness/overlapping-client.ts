@@ -3,6 +3,7 @@
  * test/support/workloads/overlapping-calls.ts).
  */
 
+import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 import { OverlappingCalls } from '../../support/workloads/overlapping-calls.ts'
@@ -29,6 +30,7 @@ export async function overlappingClient(
   cluster: TestCluster,
   scenario: Scenario,
   { watch, log }: { readonly watch: TopologyWatch; readonly log: RunLog },
+  addresses: ConnectOptions | undefined,
 ): Promise<OverlappingCalls> {
   const { seed, timeoutMs, partitions, memoryLimitsBytes } = scenario
   const name = OVERLAPPING
@@ -37,7 +39,7 @@ export async function overlappingClient(
   const options = { region: ORDERED, timeout: timeoutMs, connectTimeout: 20_000, nearCache: seed % 8 < 4 }
   return new OverlappingCalls({
     name,
-    cache: await cluster.connect({ ...options, compression: false }, name),
+    cache: await cluster.connect({ ...options, ...addresses, compression: false }, name),
     random: new SeededRandom(seed ^ 0x0bde_5000),
     // Use only the smaller sizes in a run with full memory, whose nodes have just a few mebibytes each.
     sizes: memoryLimitsBytes.length > 0 ? SIZES.slice(0, 3) : SIZES,

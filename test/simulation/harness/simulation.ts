@@ -228,7 +228,14 @@ class Run {
     for (let i = 0; i < this.#scenario.watchers; i++) watching.push(await this.#watching(i))
     const witnesses = { watch: this.#watch, log: this.#log }
     const overlapping = this.#scenario.overlaps
-      ? [await overlappingClient(this.#cluster, this.#scenario, witnesses)]
+      ? [
+          await overlappingClient(
+            this.#cluster,
+            this.#scenario,
+            witnesses,
+            this.#paths?.optionsOf(OVERLAPPING, 0.7),
+          ),
+        ]
       : []
     const hosts = [
       ...applications.map((_, i) => `client-${i}`),

@@ -155,8 +155,10 @@ export function addClientLatency(
 }
 
 function connectOptions(workload: Workload): ConnectOptions {
-  const { nearCache } = workload
+  const { nearCache, plan, clientPingMs } = workload
   return {
+    // A switch to a relay takes many round trips, so a distant client needs more than the default timeout for it.
+    ...(plan !== undefined && clientPingMs >= 20 && { timeout: Math.ceil(2000 + 30 * clientPingMs) }),
     ...(nearCache && { nearCache: nearCache === 'hot' ? nearCache : { mode: nearCache } }),
     // Values are written unencrypted, so that each `reencrypt` call finds values to encrypt.
     ...(uses(workload, 'reencrypt') && { encryption: { keys: keysText('first'), enabled: false } }),

@@ -143,6 +143,7 @@ export function drawPlannedWorkload(seed: number): Workload {
   return {
     ...workload,
     plan: { ...workload.plan, obstacles: drawObstacles(random, workload, workload.plan) },
+    ...(!usesProxy(workload) && chance(random, 0.15) && { clientPingMs: logUniform(random, 20, 160) }),
   }
 }
 
@@ -151,7 +152,7 @@ function drawObstacles(random: Random, workload: Workload, { operations }: Plan)
   const restartsAll = operations.includes('rollingRestart')
   const single: EntranceKind[] = restartsAll ? ['load balancer'] : ['load balancer', 'forwarded port']
   const entrances = Array.from({ length: workload.clients }, () =>
-    !usesProxy(workload) && chance(random, 0.25) ? pick(random, single) : 'all nodes',
+    !usesProxy(workload) && chance(random, 0.4) ? pick(random, single) : 'all nodes',
   )
   const restarts = restartsAll || operations.includes('restart')
   return {

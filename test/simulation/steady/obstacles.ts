@@ -1,6 +1,7 @@
 /**
  * Keeps single clients from reaching healthy nodes during planned operations: restarted nodes return at new addresses
- * while hosts cache the old ones, links are cut, and some clients know only one address.
+ * while hosts cache the old ones, links are cut, and some clients know only one address. The last frames of a
+ * client's broken connection may arrive seconds late.
  *
  * Each client can reach a serving node at all times, so no call may fail. A cut therefore spares one such node, and the
  * operator stops a node only once every client can reach another.
@@ -9,7 +10,7 @@
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/timing/sleep.ts'
 import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
-import { Addresses } from '../harness/addresses.ts'
+import { Addresses, UNREACHABLE } from '../harness/addresses.ts'
 import { ClientCuts } from '../harness/client-cuts.ts'
 import type { Coverage } from '../harness/coverage.ts'
 import { RelayWatch } from '../harness/relay-watch.ts'
@@ -24,6 +25,7 @@ import type { ObstaclePlan } from './workload.ts'
 const CUT_GAP_MS = 4000
 /** Calls arrive for this long after the last cut, so that they meet the return to the clients' own connections. */
 const RETURN_MS = 6000
+const LINGER_MS_MAX = 3000
 const POLL_MS = 50
 
 export class Obstacles {
@@ -53,9 +55,16 @@ export class Obstacles {
       random,
       nodeTtlMsMax,
       hasDirectIps: true,
+      mayStrandClients: false,
+      lookupMs: () => 0,
       moves: () => plan.movesNodes,
       say,
     })
+    cluster.network.lingerMs = (from) => {
+      if (!this.#hosts.includes(from) || uniform(random) < 0.5) return 0
+      coverage.lingered++
+      return integerBetween(random, 1, LINGER_MS_MAX)
+    }
     this.#cuts = new ClientCuts(cluster, random, say)
     this.#relays = new RelayWatch(cluster, coverage, say)
     this.forwarded = entrances.includes('forwarded port') ? pick(random, cluster.nodes) : undefined
@@ -72,7 +81,7 @@ export class Obstacles {
     this.#coverage.confined++
     return this.#addresses.confine(host, {
       node: entrance === 'forwarded port' ? this.forwarded : undefined,
-      isRefusedElsewhere: uniform(this.#random) < 0.5,
+      advertised: pick(this.#random, [...UNREACHABLE, 'answer'] as const),
     })
   }
 
@@ -101,10 +110,11 @@ export class Obstacles {
     this.#leaving.add(node.core)
   }
 
-  /** Waits until every node resolves the present addresses of the others. */
+  /** Waits until every node resolves the present addresses of the others, and the load balancer lists it. */
   async untilNodesResolve(): Promise<void> {
     const isNode = (host: string): boolean => this.#cluster.nodes.some(({ nodeId }) => nodeId === host)
-    while (this.#addresses.staleHosts().some(isNode)) await sleep(this.#cluster.time, POLL_MS)
+    while (this.#addresses.staleHosts().some(isNode) || this.#addresses.isBalancerBehind)
+      await sleep(this.#cluster.time, POLL_MS)
   }
 
   end(): void {
