@@ -201,6 +201,8 @@ export class DataPlane {
       scheduler,
       topology: () => this.#topology,
       self: () => this.#selfIndex,
+      calls: ports.calls,
+      reaches: (node) => this.replicator.shipping.isAvailable(node),
       isServing: () => this.replicator.pace.isShared,
       move: (partition, node) =>
         ports.cluster?.isStopping?.(node) !== true && this.replicator.movePrimary(partition, node),

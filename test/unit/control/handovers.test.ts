@@ -33,6 +33,8 @@ async function run(
   const handovers = new Handovers({
     clock: { wallMs: () => time.wallMs(), monotonicMs: () => time.monotonicMs() + skewMs },
     scheduler: time,
+    calls: undefined,
+    reaches: () => true,
     topology: () => topology,
     self: () => self,
     isServing: () => isServing,
