@@ -7,7 +7,7 @@
 # Without a name, the script installs all servers that are not marked "only by name".
 #
 #     redis, memcached   the distribution's packages
-#     nginx              the distribution's package
+#     nginx, haproxy     the distribution's packages
 #     postgres           the distribution's PostgreSQL and PgBouncer
 #     cassandra          fetched with Maven into .ringcache/services; runs on Java 11 or 17
 #     kafka              fetched with Maven into .ringcache/services; runs on Java 17 or later
@@ -141,7 +141,7 @@ install_packages() {
   echo "services: installed $* (at $SECONDS s)"
 }
 
-[ $# -gt 0 ] || set -- redis memcached nginx postgres cassandra kafka python s3
+[ $# -gt 0 ] || set -- redis memcached nginx haproxy postgres cassandra kafka python s3
 packages=()
 steps=()
 for name in "$@"; do
@@ -149,7 +149,7 @@ for name in "$@"; do
     redis) has redis-server && has redis-cli || packages+=(redis-server) ;;
     dashboard) has chromium || packages+=(chromium) ;;
     memcached) has memcached || packages+=(memcached) ;;
-    nginx) has nginx || packages+=(nginx) ;;
+    nginx | haproxy) has "$name" || packages+=("$name") ;;
     prometheus) has prometheus && has promtool || packages+=(prometheus) ;;
     podman)
       for package in podman podman-compose buildah runc netavark aardvark-dns catatonit iptables iproute2 mmdebstrap; do
@@ -168,7 +168,7 @@ for name in "$@"; do
       ;;
     cassandra | collector | kafka | python | s3) steps+=("install_$name") ;;
     *)
-      echo "services: unknown name $name; choose from redis, memcached, nginx, postgres, cassandra, kafka, prometheus, dashboard, collector, kubernetes, podman, python and s3" >&2
+      echo "services: unknown name $name; choose from redis, memcached, nginx, haproxy, postgres, cassandra, kafka, prometheus, dashboard, collector, kubernetes, podman, python and s3" >&2
       exit 2
       ;;
   esac

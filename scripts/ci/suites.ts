@@ -140,10 +140,10 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'proxies',
-    minutes: 1,
-    files: testsIn('test/services', 'nginx'),
-    servers: ['nginx'],
-    covers: ['docs/reference/deployment.md', 'src/adapters/grpc/'],
+    minutes: 4,
+    files: testsIn('test/services', 'nginx haproxy'),
+    servers: ['nginx', 'haproxy'],
+    covers: ['docs/reference/deployment.md', 'src/adapters/grpc/', 'src/node/relay/'],
   },
   {
     name: 'redis',

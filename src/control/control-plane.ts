@@ -48,6 +48,7 @@ import { contactedLinks } from './links/contacted-links.ts'
 import type { ControlLink, ControlLinkHandler } from './links/control-link.ts'
 import { ControlLinks } from './links/control-links.ts'
 import { ControlSession, type ControlSessionHandler } from './links/control-session.ts'
+import { isOutsider, noClusterYet, requireFreeNodeId } from './newcomers.ts'
 import { NodeCalls } from './node-calls.ts'
 import { failureTimes, type NodeOptions, ownAddress, ownLevels } from './node-options.ts'
 import { NodePhases } from './node-phases.ts'
@@ -66,8 +67,8 @@ export interface ControlPlanePorts {
   readonly dialer: Dialer
   readonly store: DurableStore
   readonly liveness: Liveness
-  /** The credentials with which nodes prove that they belong to the cluster. By default, no proof is needed. */
   readonly ipAddresses?: readonly string[] | undefined
+  /** The credentials with which nodes prove that they belong to the cluster. By default, no proof is needed. */
   readonly access?: PeerAccess | undefined
   /** Rules of the protocol that a test breaks. */
   readonly brokenRules?: BrokenRules | undefined
@@ -135,7 +136,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   #bootstrap: Bootstrap | undefined
   #dispatcher: ControlDispatcher | undefined
   readonly #ticker: ControlTicker
-  #adoptedMs = 0
+  #adoptedMs: number | undefined
   /** When this process first became a member. A majority decided that, so it counts as contact with the voters. */
   #admittedMs: number | undefined
   #closed = false
@@ -411,6 +412,17 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#links.peerIsReachable(address)
   }
 
+  /** @throws CacheError NOT_READY unless a process without a cluster may open this stream */
+  admitNewcomer(hello: PeerHello): void {
+    if (hello.lane !== 'control') throw noClusterYet(hello)
+    requireFreeNodeId(
+      hello,
+      this.topology,
+      this.#ports.liveness,
+      (member) => this.diskOf(member) !== undefined,
+    )
+  }
+
   /** Accepts a control stream of another node, after its PEER_HELLO was validated. */
   accept(stream: FrameStream, hello: PeerHello): FrameHandler {
     const session = new ControlSession(stream, hello, this)
@@ -441,6 +453,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     if (this.lineage.handlePeerLineage(peer.nodeId, peer.clusterId))
       throw new CacheError('UNAVAILABLE', `a forced recovery has parted this node from ${peer.nodeId}`)
     if (topology !== undefined) requireLevel(levelOf(topology), peer.levels ?? FIRST_LEVEL, peer.nodeId)
+    if (peer.clusterId === '' && isOutsider(peer, topology)) throw noClusterYet(peer)
   }
 
   onLinkOpened(link: ControlLink, peer: PeerWelcome): void {
@@ -484,7 +497,10 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   // Requests of other nodes on their streams.
 
   onRequest(session: ControlSession, message: ControlMessage): void {
-    this.#dispatcher?.onRequest(session, message)
+    if (message.kind === 'fetch' || !isOutsider(session.peer, this.topology))
+      this.#dispatcher?.onRequest(session, message)
+    // A newcomer reports its empty disk before it has the topology, and again on its next stream.
+    else if (message.kind !== 'loadedPositions') throw noClusterYet(session.peer)
   }
 
   onSessionClosed(session: ControlSession): void {
@@ -611,6 +627,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
         log.error('the topology could not be stored', { reason: toCacheError(error).message })
       })
     }
+    const isFirst = this.#adoptedMs === undefined
     this.#adoptedMs = this.#ports.clock.monotonicMs()
     const { self } = this
     if (self >= 0) this.#admittedMs ??= this.#adoptedMs
@@ -622,6 +639,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     else log.info('topology', details)
     if (topology.recovery !== this.#lastRecoveryId) this.#resetAfterRecovery()
     this.#lastRecoveryId = topology.recovery
+    if (isFirst) this.#links.renew((peer) => self < 0 || (peer !== undefined && isOutsider(peer, topology)))
     this.#links.update(this.#topologyLog.topology, this.self >= 0)
     this.#proposals.onTopology(topology, last?.changes)
     this.#consensus?.adopted()
@@ -665,7 +683,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   #isQuiet(nowMs: number): boolean {
     const { topology } = this.#topologyLog
     if (topology?.nodes[this.self]?.state !== 'active' || !this.#proposals.isEmpty) return false
-    if (nowMs - this.#adoptedMs < QUIET_AFTER_MS || this.#voterRounds.isOverdue(nowMs)) return false
+    if (nowMs - (this.#adoptedMs ?? 0) < QUIET_AFTER_MS || this.#voterRounds.isOverdue(nowMs)) return false
     return topology.nodes.every(
       ({ nodeId, incarnation, state }) =>
         state === 'gone' ||

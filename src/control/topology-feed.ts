@@ -73,6 +73,7 @@ export class TopologyFeed {
    */
   #isForcing = false
   #closed = false
+  #firstClusterId: string | undefined
 
   constructor(options: NodeOptions, ports: TopologyFeedPorts) {
     this.#options = options
@@ -136,6 +137,9 @@ export class TopologyFeed {
       this.#ports.adopted(false)
       return
     }
+    // While the first record is being stored, that of another cluster may arrive.
+    this.#firstClusterId ??= topology.clusterId
+    if (topology.clusterId !== this.#firstClusterId) return
     this.#ports.onFirstRecord()
     const encoded = encodeTopology(topology, 'node')
     store

@@ -5,7 +5,7 @@
  * Gossip may be lost: messages are dropped while more than `QUEUE_BYTES_MAX` bytes are queued for the peer.
  */
 
-import type { CacheError, ConnectionFailure } from '../kernel/errors.ts'
+import { CacheError, type ConnectionFailure } from '../kernel/errors.ts'
 import type { PeerWelcome } from '../wire/peers/peer-frames.ts'
 import { type PeerIdentity, PeerStream, type PeerStreamPorts } from './peer-stream.ts'
 
@@ -42,6 +42,10 @@ export class GossipLink {
     const policy = { lane: 'gossip', reconnectsAtOnce: true, steadyMs: STEADY_MS } as const
     // Accept any incarnation of the node, because gossip must notice when the node has restarted.
     this.#stream = new PeerStream({ nodeId, address }, identity, policy, ports, {
+      check: ({ clusterId }) => {
+        if (clusterId !== identity.clusterId())
+          throw new CacheError('NOT_READY', `${nodeId} has not joined this cluster`)
+      },
       opened: (peer, _stream, dialledMs) => handler.up(this, peer.incarnation, dialledMs),
       received: (body) => handler.received(this, this.incarnation ?? '', body),
       lost: (error, peer) => this.#lost(error, peer),

@@ -6,7 +6,7 @@
  * same stream.
  *
  * **Wiring into a node.** Create one instance per process, with the process's identity, the nodes of cluster.yaml and
- * the ports. Call `start` when the node is listening. Then:
+ * the ports. Call `start` when the node is listening and has a cluster. Then:
  * - Pass each accepted stream whose PEER_HELLO names the lane `gossip` to `adopt`: `PeerSessionPorts.gossip = (stream,
  *   hello, prove) => gossip.adopt(stream, hello, prove)`.
  * - At each topology commit, call `setTopology(epoch, hash)`, and call `expect(processes)` with all serving processes.

@@ -134,6 +134,7 @@ export class NodeCore implements NodeContext {
   readonly lastComparison: LastComparison = new LastComparison(this, () => this.modules.onNodeStopping())
   readonly snapshots: NodeSnapshots | undefined
   readonly modules: NodeModules
+  readonly relay: Relay
   /** Lets clients in this process read from the node directly. */
   readonly local: LocalNode
   readonly #liveness: GossipLiveness = new GossipLiveness()
@@ -176,7 +177,6 @@ export class NodeCore implements NodeContext {
     this.control = this.#createControlPlane(streamPorts)
     this.#gossip = this.#createGossip(streamPorts)
     this.#links = new PeerLinks(options, this.control.identity, streamPorts)
-    this.#peers = new PeerSessions(this, this.#gossip, this.#links, ports.access ?? new PeerAccess())
     this.admin = new AdminControl(this.control, () => this.#gossip.members(), {
       ...ports,
       decided: (decision) => this.conditions.awaitDecision(decision),
@@ -188,6 +188,14 @@ export class NodeCore implements NodeContext {
       ...streamPorts,
       isBusy: () => this.#clients.count >= options.sessionsMax || ports.isPortBusy?.() === true,
     })
+    this.relay = relay
+    this.#peers = new PeerSessions(
+      this,
+      this.#gossip,
+      this.#links,
+      ports.access ?? new PeerAccess(),
+      relay.pass,
+    )
     this.#clients = new ClientSessions({
       ...this.ports,
       relay,
@@ -232,7 +240,6 @@ export class NodeCore implements NodeContext {
     })
     this.modules.start().catch((error: unknown) => this.#onFatalError(toCacheError(error)))
     this.control.start()
-    this.#gossip.start()
   }
 
   /** Accepts a stream from a client or another node. Listeners call it for each new stream. */
@@ -460,6 +467,7 @@ export class NodeCore implements NodeContext {
     this.#links.closeObsolete(topology, self)
     this.callers.adopted(topology)
     let plane = this.#plane
+    const isFirst = plane === undefined
     if (plane === undefined) {
       plane = new DataPlane(topology, self, {
         clock,
@@ -479,6 +487,7 @@ export class NodeCore implements NodeContext {
     }
     this.#links.openMissing(topology, self)
     this.#updateGossip(topology)
+    if (isFirst) this.#gossip.start()
     for (const session of this.#peers.all()) session.adopted(plane)
     this.#clients.pushTopology()
     this.modules.onTopology(topology, self)

@@ -263,11 +263,17 @@ export class SimulatedNetwork {
     this.#resolvers.set(from, resolver)
     const untilMs = this.#time.monotonicMs() + connectTimeoutMs
     const timer = from.after(connectTimeoutMs, () => near.fail(timedOut(address)))
-    resolver.lookUp(address, (isFound) => {
+    const done = (isFound: boolean): void => {
       timer.cancel()
       if (!isFound) near.fail(new CacheError('UNAVAILABLE', `${address} was not found`, { node: address }))
       else if (!near.closed)
         this.#connect(near, address, options, Math.max(0, untilMs - this.#time.monotonicMs()))
+    }
+    resolver.lookUp({
+      name: address,
+      isAdvertised: options.isAdvertised === true,
+      isWanted: () => !near.closed,
+      done,
     })
     return near
   }

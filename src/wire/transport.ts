@@ -81,6 +81,8 @@ export interface DialOptions {
   readonly lane?: Lane
   /** The IP address to connect to, instead of looking up the host name. TLS still checks the name. */
   readonly ip?: string | undefined
+  /** Set if a client knows the address only from the topology, so that its name may be unknown on this machine. */
+  readonly isAdvertised?: boolean | undefined
   /** Makes the connection through a tunnel, instead of to the address itself. The dialer must have `hasTunnels`. */
   readonly relay?: RelayRoute | undefined
 }

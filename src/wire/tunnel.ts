@@ -11,6 +11,9 @@
  * TUNNEL_DATA               ↔    TUNNEL_DATA                        ↔
  * ```
  *
+ * A relay that does not reach the target may pass the tunnel to one further member, by naming the target in
+ * TUNNEL_CALLER. That member answers with TUNNEL_OPEN.
+ *
  * TUNNEL_DATA carries the bytes of a whole connection, including its TLS. The relay does not look at them.
  */
 
@@ -18,7 +21,7 @@ import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { beginFrame, FrameType, finishFrame, sendFrame, unexpectedFrame } from './frames.ts'
 import { decodeError, TOKEN_BYTES_MAX } from './handshake.ts'
-import { choice, encodeFrame, rounded, struct, text, uint32 } from './layouts.ts'
+import { choice, encodeFrame, type Layout, rounded, struct, text, uint32 } from './layouts.ts'
 import type { Dialer, FrameHandler, FrameStream, RelayRoute } from './transport.ts'
 
 /** The most bytes in one TUNNEL_DATA frame. */
@@ -65,6 +68,12 @@ export interface RelayRequest extends Target {
   readonly token: string
 }
 
+export interface TunnelCaller {
+  readonly address: string
+  /** The target, if the receiver is only a second relay. */
+  readonly nextNodeId: string | undefined
+}
+
 const TARGET = { clusterId: text(64), nodeId: text(256) }
 const LOCATE = struct<Locate>({ question: uint32, ...TARGET })
 const LOCATED = struct<Located>({
@@ -73,7 +82,13 @@ const LOCATED = struct<Located>({
   roundTripMs: rounded(Math.round),
 })
 const RELAY = struct<RelayRequest>({ ...TARGET, token: text(TOKEN_BYTES_MAX) })
-const CALLER_ADDRESS = text(512)
+const TUNNEL_CALLER: Layout<TunnelCaller> = {
+  write(w, { address, nextNodeId }) {
+    w.text(address)
+    if (nextNodeId !== undefined) w.text(nextNodeId)
+  },
+  read: (r) => ({ address: r.text(512), nextNodeId: r.remaining > 0 ? r.text(256) : undefined }),
+}
 
 export function encodeLocate(locate: Locate): Uint8Array {
   return encodeFrame(FrameType.locate, LOCATE, locate)
@@ -107,12 +122,12 @@ export function encodeTunnelOpen(): Uint8Array {
 }
 
 /** Encodes TUNNEL_CALLER, with which the relay states the address of its caller. */
-export function encodeTunnelCaller(address: string): Uint8Array {
-  return encodeFrame(FrameType.tunnelCaller, CALLER_ADDRESS, address)
+export function encodeTunnelCaller(address: string, nextNodeId?: string): Uint8Array {
+  return encodeFrame(FrameType.tunnelCaller, TUNNEL_CALLER, { address, nextNodeId })
 }
 
-export function decodeTunnelCaller(r: ByteReader): string {
-  return CALLER_ADDRESS.read(r)
+export function decodeTunnelCaller(r: ByteReader): TunnelCaller {
+  return TUNNEL_CALLER.read(r)
 }
 
 /**

@@ -1,16 +1,40 @@
 /** Opens TCP connections. */
 
-import { connect, type Socket } from 'node:net'
+import dns from 'node:dns'
+import { connect, type LookupFunction, type Socket } from 'node:net'
 import type { Address } from '../../kernel/address.ts'
+import { NameLookups } from '../../kernel/name-lookups.ts'
+import { systemClock } from './clock.ts'
 
 export interface Destination extends Address {
   /** The IP address of the host, if it is known without a look-up. */
   readonly ip?: string | undefined
+  /** See `DialOptions`. */
+  readonly isAdvertised?: boolean | undefined
+}
+
+/** All connections share this queue, because the threads of the resolver belong to the process. */
+const lookups = new NameLookups<Parameters<Parameters<LookupFunction>[2]>>(systemClock)
+
+/** Returns the options with which `net.connect` or `tls.connect` reaches the destination. */
+export function socketOptions(
+  { host, port, ip = host, isAdvertised = false }: Destination,
+  signal: AbortSignal,
+): Address & { readonly lookup: LookupFunction } {
+  const lookup: LookupFunction = (name, options, callback) =>
+    lookups.lookUp({
+      name,
+      isAdvertised,
+      isWanted: () => !signal.aborted,
+      ask: (answered) => dns.lookup(name, options, (...result) => answered(result, !result[0])),
+      done: (result) => callback(...result),
+    })
+  return { host: ip, port, lookup }
 }
 
 /** @param signal aborts the connection attempt */
-export function connectPlain({ host, port, ip = host }: Destination, signal: AbortSignal): Promise<Socket> {
-  return whenConnected(connect({ host: ip, port, noDelay: true }), 'connect', signal)
+export function connectPlain(destination: Destination, signal: AbortSignal): Promise<Socket> {
+  return whenConnected(connect({ ...socketOptions(destination, signal), noDelay: true }), 'connect', signal)
 }
 
 /** Resolves when the socket emits `event`, which signals that the connection is established. */

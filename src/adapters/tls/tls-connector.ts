@@ -12,7 +12,7 @@
 import { isIP, type Socket } from 'node:net'
 import { connect, type TLSSocket } from 'node:tls'
 import type { Address } from '../../kernel/address.ts'
-import { connectPlain, type Destination, whenConnected } from '../system/connect-socket.ts'
+import { connectPlain, type Destination, socketOptions, whenConnected } from '../system/connect-socket.ts'
 import type { CertificateFiles } from './certificate-files.ts'
 import { isOtherProtocol, tlsError } from './tls-error.ts'
 
@@ -62,11 +62,11 @@ export class TlsConnector {
 
   #encrypted(address: Destination, signal: AbortSignal, opened: Socket | undefined): Promise<TLSSocket> {
     const { context, number } = this.#files.current
-    const { host, port, ip = host } = address
+    const { host } = address
     const name = nameOf(address)
     const former = this.#sessions.get(name)
     const isUsable = former !== undefined && former.number === number && former.endsMs > Date.now()
-    const target = opened === undefined ? { host: ip, port } : { socket: opened, host }
+    const target = opened === undefined ? socketOptions(address, signal) : { socket: opened, host }
     const socket = connect({
       ...target,
       secureContext: context,

@@ -11,7 +11,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
-import type { Scheduler } from '../../kernel/scheduler.ts'
+import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { disproves, readPartitionChanges } from '../../topology/partition-changes.ts'
 import { NO_RING, type NodeRecord, type Topology } from '../../topology/topology.ts'
 import type { Welcome } from '../../wire/handshake.ts'
@@ -22,6 +22,7 @@ import { LinkTable } from './link-table.ts'
 import { type LinkEvents, type LinkOptions, NodeLink } from './node-link.ts'
 import { Reachability } from './reachability.ts'
 import { Relays } from './relays.ts'
+import { StreamFences } from './stream-fences.ts'
 import { TopologyCache } from './topology-cache.ts'
 import type { TurnClock } from './turn-clock.ts'
 
@@ -49,6 +50,8 @@ export interface ClusterViewEvents {
   /** The client has switched to a new cluster, and the old links were closed with this error. */
   clusterReplaced(error: CacheError): void
 }
+
+const TUNNEL_CHECK_MS = 10
 
 const EMPTY_TOPOLOGY: Topology = {
   clusterId: '' as Topology['clusterId'],
@@ -78,17 +81,26 @@ export class ClusterView {
   readonly #events: ClusterViewEvents
   readonly #clusterSwitch: ClusterSwitch
   readonly #relays: Relays
+  readonly #fences: StreamFences
   readonly #topologyCache = new TopologyCache()
   #clientId: string | undefined
+  #contactTimer: Timer | undefined
   #onContact: ((error: CacheError | undefined, address: string) => void) | undefined
 
   constructor(options: ClusterViewOptions, events: ClusterViewEvents) {
     this.#options = options
     this.#events = events
     this.#clusterSwitch = new ClusterSwitch(options, this.links)
+    this.#fences = new StreamFences({
+      ...options,
+      links: this.links,
+      topology: () => this.topology,
+      fenced: () => events.topologyChanged(),
+    })
     this.#relays = new Relays({
       ...options.ports,
       status: options.status,
+      credentials: options.credentials,
       links: this.links,
       topology: () => this.topology,
       hasRecentCalls: () => this.reachability.isWatching,
@@ -132,12 +144,15 @@ export class ClusterView {
     this.isClosed = true
     this.reachability.close(error)
     this.#relays.close()
+    this.#fences.close()
+    this.#contactTimer?.cancel()
   }
 
   #createLink(address: string, requiredNodeId?: string): NodeLink {
     const events: LinkEvents = {
       ...this.#events.operations,
       relays: this.#relays,
+      fences: this.#fences,
       clusterId: (link, lane) =>
         lane === 'operations' && this.#clusterSwitch.isForeign(link) ? '' : this.topology.clusterId,
       clientId: (session) => {
@@ -229,6 +244,11 @@ export class ClusterView {
   /** Reports the first contact, but only after every address was tried, so that the first calls find working links. */
   #reportContact(): void {
     if (this.#onContact === undefined || !this.hasTopology || this.links.isExploring) return
+    this.#contactTimer?.cancel()
+    if (this.#relays.awaitsSlowTunnels(this.#options.timeoutMs)) {
+      this.#contactTimer = this.#options.scheduler.after(TUNNEL_CHECK_MS, () => this.#reportContact())
+      return
+    }
     this.#onContact(undefined, '')
     this.#onContact = undefined
   }
@@ -281,6 +301,7 @@ export class ClusterView {
   }
 
   #updatePrimaries({ partitions }: Topology, replaced: Set<NodeLink>): void {
+    this.#fences.review()
     for (const link of this.nodes) this.#updateRole(link)
     for (const [p, { primary }] of partitions.entries())
       this.#setPrimary(p, this.links.byNodeIndex[primary], replaced)

@@ -70,6 +70,8 @@ export interface ConnectionEvents {
   onValueChunk(requestId: number, bytes: Uint8Array): void
   /** The stream's buffer has room again. */
   onDrained(): void
+  /** The stream ends, and its unanswered operations are about to be failed. */
+  onStreamEnding(): void
   /** The stream was lost, or could not be opened. */
   onStreamLost(error: CacheError): void
 }

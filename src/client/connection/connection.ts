@@ -37,7 +37,7 @@ import type { NearStream } from '../near/near-stream.ts'
 import type { OrderedCall } from '../order/pending-operation.ts'
 import { Batcher } from './batcher.ts'
 import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
-import type { ProvenStream } from './direct-return.ts'
+import type { ProvenStream } from './probe.ts'
 import { Route, type RoutedConnection } from './route.ts'
 
 const RECONNECT_BACKOFF: Backoff = { firstMs: 50, maxMs: 2_000 }
@@ -234,6 +234,7 @@ export class Connection implements RoutedConnection {
     this.route.close()
     if ('timer' in state) state.timer.cancel()
     if ('stream' in state) state.stream.close()
+    this.#events.onStreamEnding()
     this.batcher.stop(error)
     this.batcher.failUnsent(error)
     this.batcher.close()
@@ -258,11 +259,14 @@ export class Connection implements RoutedConnection {
     }
     this.#token = token
     this.#openedAtMs = this.#ports.clock.nowMs()
-    const connectTimeoutMs = this.#connectTimeout.begin(this.#link.address, this.#openedAtMs)
+    const { address, leastMs, ...route } = this.route.beginAttempt(token, proven)
+    const connectTimeoutMs = Math.max(
+      leastMs,
+      this.#connectTimeout.begin(this.#link.address, this.#openedAtMs),
+    )
     const timer = this.#awaitWelcome(0, connectTimeoutMs)
     const handler = new StreamHandler(this)
-    const { address, relay } = this.route.beginAttempt(token)
-    const options = { service: 'cache', lane: this.#lane, connectTimeoutMs, relay } as const
+    const options = { service: 'cache', lane: this.#lane, connectTimeoutMs, ...route } as const
     const stream = proven?.handOver(handler) ?? this.#ports.dialer.open(address, options, handler)
     handler.stream = stream
     this.#state = { kind: 'connecting', stream, timer }
@@ -432,6 +436,7 @@ export class Connection implements RoutedConnection {
     if (state.kind !== 'connecting') return
     // This comes first, because the topology in the welcome may lead to `retryNow`.
     this.#connectTimeout.succeeded(this.#ports.clock.nowMs())
+    this.route.onWelcome()
     this.#events.onWelcome(welcome)
     // The calls above may have closed this connection.
     if (this.#state !== state) return
@@ -496,6 +501,7 @@ export class Connection implements RoutedConnection {
   #failAndReconnect(error: CacheError): void {
     this.#lastError = error
     this.#scheduleReconnect()
+    this.#events.onStreamEnding()
     this.batcher.stop(error)
     this.failUnsentIfDown()
     this.#events.onStreamLost(error)

@@ -6,21 +6,13 @@
  * moment to answer what was sent on it.
  */
 
-import { ByteReader } from '../../kernel/bytes.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
-import { FrameType } from '../../wire/frames.ts'
-import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
-import { decodeLocated, encodeLocate, type Target } from '../../wire/tunnel.ts'
+import type { FrameStream } from '../../wire/transport.ts'
+import type { Target } from '../../wire/tunnel.ts'
 import type { Batcher } from './batcher.ts'
 import type { ConnectionPorts } from './connection-ports.ts'
-
-/** A stream on which the right node has answered, and which still waits for its HELLO. */
-export interface ProvenStream {
-  readonly stream: FrameStream
-  /** Sends the further events of the stream to `handler`, and returns the stream. */
-  handOver(handler: FrameHandler): FrameStream
-}
+import { type Probe, type ProvenStream, startProbe } from './probe.ts'
 
 export interface ReturningConnection {
   readonly batcher: Batcher
@@ -34,13 +26,12 @@ export interface ReturningConnection {
 
 export interface ReturnContext {
   target(): Target | undefined
+  isAdvertised(): boolean
   hasDirectLink(nodeId: string): boolean
   warn(message: string): void
 }
 
 const PROBE_PAUSE: Backoff = { firstMs: 500, maxMs: 4000 }
-/** The time limit of a probe, which allows for a DNS resolver that answers after 5 s. */
-const PROBE_MS = 8000
 /** The least time between two probes while the client is short of relays. */
 const HURRIED_MS = 500
 /** If the direct way fails again within this time, the probes go on at their last pace instead of starting quickly. */
@@ -58,7 +49,7 @@ export class DirectReturn {
   readonly #ports: ConnectionPorts
   readonly #context: ReturnContext
   #timer: Timer | undefined
-  #probe: FrameStream | undefined
+  #probe: Probe | undefined
   /** Whether the probe has found the right node. */
   #isProven = false
   #dialledMs = Number.NEGATIVE_INFINITY
@@ -117,9 +108,8 @@ export class DirectReturn {
   #endProbe(): void {
     this.#timer?.cancel()
     this.#isProven = false
-    const probe = this.#probe
+    this.#probe?.cancel()
     this.#probe = undefined
-    probe?.close(true)
   }
 
   #planProbe(): void {
@@ -135,36 +125,11 @@ export class DirectReturn {
   }
 
   #dial(target: Target): void {
-    const { dialer, scheduler } = this.#ports
-    let successor: FrameHandler | undefined
-    let hasEnded = false
-    const handOver = (handler: FrameHandler): FrameStream => {
-      successor = handler
-      if (hasEnded) scheduler.nextTurn(() => handler.closed(undefined))
-      return stream
-    }
-    const stream = dialer.open(
-      this.#address,
-      { service: 'cache', connectTimeoutMs: PROBE_MS },
-      {
-        frame: (body) => {
-          if (successor !== undefined) successor.frame(body)
-          else if (this.#probe !== stream || this.#isProven) return
-          else if (isSelf(body)) this.#leave({ stream, handOver })
-          else this.#planProbe()
-        },
-        drained: () => successor?.drained(),
-        closed: (error) => {
-          hasEnded = true
-          if (successor !== undefined) successor.closed(error)
-          else if (this.#probe === stream && !this.#isProven) this.#planProbe()
-        },
-      },
-    )
-    this.#probe = stream
+    const route = { address: this.#address, isAdvertised: this.#context.isAdvertised() }
     this.#dialledMs = this.#ports.clock.nowMs()
-    this.#timer = scheduler.after(PROBE_MS, () => this.#planProbe())
-    stream.send(encodeLocate({ ...target, question: 0 }))
+    this.#probe = startProbe(this.#ports, target, route, (proven) =>
+      proven ? this.#leave(proven) : this.#planProbe(),
+    )
   }
 
   #leave(proven: ProvenStream | undefined): void {
@@ -188,14 +153,5 @@ export class DirectReturn {
     this.#isProven = true
     batcher.pause()
     leaveOnceDrained()
-  }
-}
-
-/** Whether the frame says that the node on the stream is the one that was asked for. */
-function isSelf(body: Uint8Array): boolean {
-  try {
-    return body[0] === FrameType.located && decodeLocated(new ByteReader(body, 1)).reach === 'self'
-  } catch {
-    return false
   }
 }

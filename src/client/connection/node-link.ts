@@ -42,11 +42,25 @@ export interface LinkOptions {
   readonly credentials: Credentials
 }
 
+/** A stream that a process has accepted. */
+export interface WelcomedStream {
+  readonly link: NodeLink
+  readonly connection: Connection
+  readonly incarnation: string
+  /** Encodes the stream's HELLO frame again. */
+  hello(token: string): Uint8Array
+}
+
 export interface LinkEvents extends Pick<ConnectionEvents, 'answeredLate' | 'replaced'> {
   readonly relays: {
     readonly isEnabled: boolean
     contextOf(link: NodeLink, lane: 'operations' | 'bulk'): RouteContext
     onLocated(relay: NodeLink, located: Located): void
+  }
+  readonly fences: {
+    onWelcome(stream: WelcomedStream): void
+    onEnd(connection: Connection): void
+    review(): void
   }
   /** The id of the cluster that the client expects on the next stream, or '' to accept any cluster. */
   clusterId(link: NodeLink, lane: 'operations' | 'bulk'): string
@@ -71,6 +85,8 @@ export class NodeLink implements BulkHost {
   readonly requiredNodeId: string | undefined
   /** Whether the address has led to two nodes at the same time, as that of a load balancer does. */
   isBalanced = false
+  /** Whether the node may still receive requests from a stream of another link (stream-fences.ts). */
+  awaitsFence = false
   readonly ids: OperationIds
   readonly operations: Connection
   readonly bulk: BulkTransfers
@@ -99,6 +115,8 @@ export class NodeLink implements BulkHost {
   readonly #options: LinkOptions
   readonly #events: LinkEvents
   #streamCount = 0
+  /** The process that has welcomed the last bulk stream. */
+  #bulkIncarnation = ''
   #previousNearStream: NearStream | undefined
   /**
    * Since when the node has been disconnected or without a role in the cluster. Undefined while it has both a stream
@@ -166,6 +184,7 @@ export class NodeLink implements BulkHost {
   }
 
   submit(call: Call, slot: number, target: Target): void {
+    if (this.awaitsFence) throw this.operations.downError ?? this.#fenceError()
     if (call.lane !== 'bulk') {
       this.operations.submit(call, slot, target)
       return
@@ -247,9 +266,17 @@ export class NodeLink implements BulkHost {
   }
 
   close(error: CacheError): void {
+    this.awaitsFence = false
     this.operations.close(error)
     this.#mediumUploads.lost(error)
     this.bulk.close(error)
+  }
+
+  #fenceError(): CacheError {
+    const what = `node ${this.name} has not confirmed the end of this client's earlier connection`
+    return new CacheError('UNAVAILABLE', `${what}: check that new connections to ${this.address} reach it`, {
+      node: this.name,
+    })
   }
 
   /** Whether the call has a value to upload for which the stream of operations has room. */
@@ -262,19 +289,34 @@ export class NodeLink implements BulkHost {
   }
 
   #createConnection(lane: 'operations' | 'bulk', transfers: BulkTransfers): Connection {
-    return new Connection(this, lane, this.#options.ports, {
+    const { fences } = this.#events
+    let streamNumber = 0
+    const connection: Connection = new Connection(this, lane, this.#options.ports, {
       relays: this.#events.relays.contextOf(this, lane),
       onLocated: (located) => this.#events.relays.onLocated(this, located),
       transfersWaitSinceMs: () => transfers.waitingSinceMs,
       token: () => this.#options.credentials.current,
       onTokenRefused: (token) => this.#options.credentials.recordRefusal(token),
-      hello: (_, token) => this.#encodeHello(lane, token),
+      hello: (_, token) => {
+        streamNumber = ++this.#streamCount
+        return this.#encodeHello(lane, streamNumber, token)
+      },
       onWrongCluster: (error) => this.#events.wrongCluster(this, error),
       onWelcome: (welcome) => {
+        const { incarnation } = welcome
+        fences.onWelcome({
+          link: this,
+          connection,
+          incarnation,
+          hello: this.#encodeHello.bind(this, lane, streamNumber),
+        })
         this.#requireOwnNode(welcome)
+        if (lane === 'bulk') this.#bulkIncarnation = incarnation
+        else if (this.bulk.connection?.isReady && this.#bulkIncarnation !== incarnation)
+          this.bulk.giveUp(`${this.address} leads to another process now`)
         if (lane === 'bulk') this.#requireSameNode(welcome)
         this.#options.credentials.recordAcceptance()
-        this.incarnation = welcome.incarnation
+        this.incarnation = incarnation
         this.protocolVersion = welcome.version
         if (lane === 'operations') this.#setRefusing(welcome.isRefusing === true)
         this.#events.welcomed(this, welcome)
@@ -292,6 +334,7 @@ export class NodeLink implements BulkHost {
       onReady: () => {
         transfers.onReady()
         if (lane !== 'operations') return
+        if (this.awaitsFence) fences.review()
         this.#openNearStream()
         // The bulk stream follows at once, so that a large value does not wait for a second detection of the silence.
         const { relayAddress } = this.operations.route
@@ -312,6 +355,7 @@ export class NodeLink implements BulkHost {
         transfers.onValueChunk(requestId, bytes)
       },
       onDrained: () => transfers.onDrained(),
+      onStreamEnding: () => fences.onEnd(connection),
       onStreamLost: (error) => {
         transfers.lost(error)
         if (lane !== 'operations') return
@@ -324,6 +368,7 @@ export class NodeLink implements BulkHost {
         this.#events.lost(this, error)
       },
     })
+    return connection
   }
 
   /**
@@ -376,13 +421,13 @@ export class NodeLink implements BulkHost {
     this.operations.near = undefined
   }
 
-  #encodeHello(lane: 'operations' | 'bulk', token: string): Uint8Array {
+  #encodeHello(lane: 'operations' | 'bulk', streamNumber: number, token: string): Uint8Array {
     return encodeHello({
       versionMin: PROTOCOL_VERSION_MIN,
       versionMax: PROTOCOL_VERSION_MAX,
       lane,
       session: this.ids.session,
-      streamNumber: ++this.#streamCount,
+      streamNumber,
       clusterId: this.#events.clusterId(this, lane),
       clientName: this.#options.clientName,
       token,

@@ -11,13 +11,15 @@ import { RELAY_VERSION } from '../../wire/frames.ts'
 import { encodeLocate, type Located, type Target } from '../../wire/tunnel.ts'
 import type { ConnectionPorts } from './connection-ports.ts'
 import type { ConnectionStatus } from './connection-status.ts'
+import type { Credentials } from './credentials.ts'
 import type { LinkTable } from './link-table.ts'
 import type { NodeLink } from './node-link.ts'
-import type { Answer, RouteContext } from './route-context.ts'
+import type { Answer, Entrance, RouteContext } from './route-context.ts'
 
 export interface RelaysOptions extends Pick<ConnectionPorts, 'clock' | 'scheduler' | 'random' | 'dialer'> {
   readonly status: ConnectionStatus
   readonly links: LinkTable
+  readonly credentials: Credentials
   topology(): Topology
   /** Whether a call may have been made that `watch` was not told of. */
   readonly hasRecentCalls: () => boolean
@@ -34,6 +36,8 @@ const WATCH_MS = 200
 const ANSWER_MS = 600
 /** A question is forgotten after this time. */
 const QUESTION_MS = 2000
+/** Finding out that a node needs a tunnel, and opening it, takes about as long as this many handshakes. */
+const FIRST_TUNNEL_HANDSHAKES = 8
 
 export class Relays {
   readonly #options: RelaysOptions
@@ -41,6 +45,7 @@ export class Relays {
   /** The unanswered questions by their numbers. */
   readonly #questions = new Map<number, Question>()
   #lastQuestion = 0
+  #hasRelayed = false
 
   constructor(options: RelaysOptions) {
     this.#options = options
@@ -57,12 +62,39 @@ export class Relays {
     if (this.isEnabled) this.#timer.wake()
   }
 
+  /**
+   * Whether `connect` should wait, because the client seems to need tunnels, and is so far away that opening them would
+   * use up much of the timeout of its first calls. It does not wait for a node that a relay has found silent.
+   */
+  awaitsSlowTunnels(timeoutMs: number): boolean {
+    const { all, seedAddresses } = this.#options.links
+    const advertised = all.filter(({ address }) => !seedAddresses.includes(address))
+    const answered = all.filter(
+      ({ incarnation, operations }) => incarnation !== '' && operations.route.relayAddress === undefined,
+    )
+    const isFarRelay = (link: NodeLink): boolean =>
+      !advertised.includes(link) &&
+      link.protocolVersion >= RELAY_VERSION &&
+      FIRST_TUNNEL_HANDSHAKES * link.operations.route.handshakeMs > timeoutMs / 2
+    return (
+      answered.every(isFarRelay) &&
+      advertised.some((link) => this.#targetOf(link) !== undefined && link.operations.route.mayOpenSoon)
+    )
+  }
+
   contextOf(link: NodeLink, lane: 'operations' | 'bulk'): RouteContext {
     const { links, random, status } = this.#options
     // Each client begins with another relay, so that the relayed traffic is spread over the nodes.
     let turn: number | undefined
     return {
       target: () => this.#targetOf(link),
+      isAdvertised: () => this.isEnabled && !links.seedAddresses.includes(link.address),
+      entrance: () => (this.#hasRelayed || link.incarnation === '' ? this.#entrance() : undefined),
+      handshakeMsOf: (relay) =>
+        links.all.find(({ address }) => address === relay)?.operations.route.handshakeMs ?? 0,
+      onRelayed: () => {
+        this.#hasRelayed = true
+      },
       canAsk: () => this.#candidates(link, lane).length > 0,
       ask: (target, { preferred, avoided, count }, answered) => {
         const usable = this.#candidates(link, lane)
@@ -107,6 +139,26 @@ export class Relays {
     const { clusterId, nodes } = this.#options.topology()
     const node = nodes[this.#options.links.byNodeIndex.indexOf(link)]
     return node && isUp(node.state) ? { clusterId, nodeId: node.nodeId, address: node.address } : undefined
+  }
+
+  #entrance(): Entrance | undefined {
+    const { links, credentials, random } = this.#options
+    const advertised = new Set(this.#options.topology().nodes.map(({ address }) => address))
+    const token = credentials.current
+    if (typeof token !== 'string' || links.all.some((link) => link.isDirect && advertised.has(link.address)))
+      return undefined
+    const given = links.all.filter(
+      (link) => !advertised.has(link.address) && link.protocolVersion >= RELAY_VERSION,
+    )
+    const link = given[given.length > 1 ? random.uint32() % given.length : 0]
+    return (
+      link && {
+        address: link.address,
+        token,
+        handshakeMs: link.operations.route.handshakeMs,
+        isNeeded: this.#hasRelayed,
+      }
+    )
   }
 
   /**

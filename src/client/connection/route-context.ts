@@ -19,7 +19,25 @@ export interface RelayChoice {
   readonly count: number
 }
 
+/** A given address through which a client that reaches no advertised address can open tunnels (tunnel-search.ts). */
+export interface Entrance {
+  readonly address: string
+  readonly token: string
+  /** How long a connection to the address takes to open. */
+  readonly handshakeMs: number
+  /** Whether the client has needed a tunnel before. Otherwise the advertised addresses may only be slow. */
+  readonly isNeeded: boolean
+}
+
 export interface RouteContext {
+  /** Whether the client knows the connection's address only from the topology. */
+  isAdvertised(): boolean
+  /** Returns one of the client's entrances, if it has any. */
+  entrance(): Entrance | undefined
+  /** How long the client's connection to this relay took to open. */
+  handshakeMsOf(relayAddress: string): number
+  /** A stream through a relay is ready. */
+  onRelayed(): void
   /** The node of the connection and its advertised address. Undefined unless the topology lists the node as running. */
   target(): (Target & { readonly address: string }) | undefined
   /** Whether the client reaches any node that can relay. */

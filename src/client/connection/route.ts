@@ -7,6 +7,8 @@
  * quick to answer that relay, but is still silent or refusing for this client afterwards. A node that is slow for
  * everybody therefore gets no further connections.
  *
+ * A client that reaches no advertised address also tries new tunnels without asking (tunnel-search.ts).
+ *
  * A relay lasts for one stream. While that stream is open, direct-return.ts looks for the direct way back.
  *
  * Invariant: the connection has one stream at a time, in the same session. A change of route is thus an ordinary
@@ -16,11 +18,13 @@
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
-import type { FrameStream, RelayRoute } from '../../wire/transport.ts'
+import type { DialOptions, FrameStream } from '../../wire/transport.ts'
 import { encodeRelay } from '../../wire/tunnel.ts'
 import type { ConnectionPorts } from './connection-ports.ts'
 import { DirectReturn, type ReturningConnection } from './direct-return.ts'
+import type { ProvenStream } from './probe.ts'
 import type { Answer, RouteContext } from './route-context.ts'
+import { TunnelSearch } from './tunnel-search.ts'
 
 export interface RoutedConnection extends ReturningConnection {
   /** Whether an attempt to connect is running or planned. */
@@ -30,6 +34,14 @@ export interface RoutedConnection extends ReturningConnection {
   failUnsentIfDown(): void
 }
 
+export interface Attempt extends Pick<DialOptions, 'relay' | 'isAdvertised'> {
+  readonly address: string
+  /** The least time limit, because a tunnel takes longer to open than a connection of its own. */
+  readonly leastMs: number
+}
+
+/** The time limit of a tunnel allows for this many handshakes with its relay, which is twice what it needs. */
+const TUNNEL_HANDSHAKES = 4
 /**
  * The pause between questions while calls may be waiting, which grows while the answers are negative. It is longer once
  * the trouble has lasted for EAGER_MS, or if a relay is unlikely to help.
@@ -55,6 +67,7 @@ const PATIENCE_MS = { stream: 400, attempt: 150 } as const
 const PATIENCE_ROUND_TRIPS = 8
 /** A node that gives one of these answers has been reached, so a relay would not help. */
 const ANSWERS_OF_NODE: readonly ErrorCode[] = ['OVERLOADED', 'NOT_READY', 'CLOSED']
+const UNREACHED = 'answers other nodes, but not this client'
 
 interface Trouble {
   readonly sinceMs: number
@@ -68,13 +81,14 @@ interface Trouble {
   failedTunnels: number
   /** Whether the last experience says that a relay does not help, so that the node's own refusals are final. */
   isFinal: boolean
+  readonly search: TunnelSearch
   timer: Timer | undefined
 }
 
 export class Route {
   /** The address of the relay of the present stream or attempt, if it has one. */
   relayAddress: string | undefined
-  /** How long the last stream took to open. */
+  /** The shortest time in which a stream has opened, or 0. Longer times may include lost packets. */
   handshakeMs = 0
   readonly #connection: RoutedConnection
   readonly #address: string
@@ -83,7 +97,9 @@ export class Route {
   readonly #return: DirectReturn
   #nextRelayAddress: string | undefined
   /** The present attempt to connect, or the last one if that has failed. */
-  #attempt: { readonly sinceMs: number; failure?: CacheError } | undefined
+  #attempt:
+    | { readonly sinceMs: number; readonly dialledMs: number | undefined; failure?: CacheError }
+    | undefined
   /** When the unanswered ping of the open stream was sent. */
   #pingedMs: number | undefined
   #pongMs = Number.NEGATIVE_INFINITY
@@ -104,28 +120,44 @@ export class Route {
     return this.#mayRelay() && (trouble.setbacks === 0 || trouble.reached !== undefined)
   }
 
+  /** Whether the connection is being opened, and nothing has shown so far that a relay would not help. */
+  get mayOpenSoon(): boolean {
+    const trouble = this.#trouble
+    return trouble !== undefined && !isDoubtful(trouble) && trouble.search.isHopeful
+  }
+
   /** Whether the open stream has a ping without an answer. */
   get isSilent(): boolean {
     return this.#pingedMs !== undefined
   }
 
   /** Returns where the attempt that begins now has to go. */
-  beginAttempt(token: string): { readonly address: string; readonly relay?: RelayRoute } {
+  beginAttempt(token: string, proven: ProvenStream | undefined): Attempt {
     const isFirst = this.#trouble === undefined && !this.#return.isReturning
-    const relayAddress = this.#nextRelayAddress ?? (isFirst ? this.#context.inheritedRelay() : undefined)
+    const relayAddress = proven
+      ? proven.relayAddress
+      : (this.#nextRelayAddress ?? (isFirst ? this.#context.inheritedRelay() : undefined))
     const target = this.#context.target()
     this.#nextRelayAddress = undefined
-    this.#attempt = { sinceMs: this.#ports.clock.nowMs() }
+    this.#attempt = { sinceMs: this.#ports.clock.nowMs(), dialledMs: proven?.dialledMs }
     this.#beginTrouble()
-    this.relayAddress = target && relayAddress
-    if (target === undefined || relayAddress === undefined) return { address: this.#address }
+    this.relayAddress = (proven ?? target) && relayAddress
+    if (target === undefined || relayAddress === undefined)
+      return { address: this.#address, isAdvertised: this.#context.isAdvertised(), leastMs: 0 }
     // The target's certificate names its advertised address, which need not be the address of this connection.
     const request = encodeRelay({ ...target, token })
-    return { address: target.address, relay: { address: relayAddress, request } }
+    const leastMs = Math.ceil(TUNNEL_HANDSHAKES * this.#context.handshakeMsOf(relayAddress))
+    return { address: target.address, relay: { address: relayAddress, request }, leastMs }
+  }
+
+  onWelcome(): void {
+    const attempt = this.#attempt
+    const tookMs = this.#ports.clock.nowMs() - (attempt?.dialledMs ?? attempt?.sinceMs ?? 0)
+    this.handshakeMs = Math.min(this.handshakeMs || tookMs, tookMs)
+    if (this.relayAddress !== undefined) this.#context.onRelayed()
   }
 
   onReady(): void {
-    this.handshakeMs = this.#ports.clock.nowMs() - (this.#attempt?.sinceMs ?? 0)
     if (this.#context.isIdentified()) this.#endTrouble()
     if (this.relayAddress === undefined) this.#return.onDirect()
     else this.#return.start(this.relayAddress)
@@ -163,6 +195,7 @@ export class Route {
   onNodeReturned(): void {
     if (this.#trouble === undefined || this.#attempt === undefined) return
     this.#trouble.timer?.cancel()
+    this.#trouble.search.cancel()
     this.#trouble = undefined
     this.#beginTrouble()
   }
@@ -187,7 +220,7 @@ export class Route {
   /** Ends the present stream or attempt, and connects through this relay. */
   turnTo(relayAddress: string): void {
     this.#nextRelayAddress = relayAddress
-    this.#connection.reconnect('answers other nodes, but not this client')
+    this.#connection.reconnect(UNREACHED)
   }
 
   close(): void {
@@ -196,7 +229,9 @@ export class Route {
   }
 
   #mayRelay(): boolean {
-    return this.#trouble?.isFinal === false && this.#context.target() !== undefined && this.#context.canAsk()
+    const trouble = this.#trouble
+    if (trouble?.isFinal !== false || this.#context.target() === undefined) return false
+    return this.#context.canAsk() || (trouble.search.isHopeful && this.#context.entrance()?.isNeeded === true)
   }
 
   #ping(stream: FrameStream): void {
@@ -220,6 +255,7 @@ export class Route {
       failedRelays: new Set(),
       failedTunnels: 0,
       isFinal: false,
+      search: new TunnelSearch(this.#ports, (proven) => this.#connection.reconnect(UNREACHED, proven)),
       timer: undefined,
     }
     this.#planQuestion(this.#trouble)
@@ -227,6 +263,7 @@ export class Route {
 
   #endTrouble(): void {
     this.#trouble?.timer?.cancel()
+    this.#trouble?.search.cancel()
     this.#trouble = undefined
     this.#attempt = undefined
     this.#pingedMs = undefined
@@ -274,8 +311,19 @@ export class Route {
         trouble.hasAsked = true
         this.#context.ask(target, choice, (answer) => this.#onAnswer(trouble, answer))
       }
+      this.#searchTunnel(trouble)
       this.#connection.failUnsentIfDown()
     })
+  }
+
+  #searchTunnel(trouble: Trouble): void {
+    const [target, entrance] = [this.#context.target(), this.#context.entrance()]
+    if (target === undefined || entrance === undefined || trouble.isFinal || this.#isAnswered) return
+    const tunnelMs = 2 * entrance.handshakeMs
+    let dueMs = entrance.isNeeded ? 0 : trouble.sinceMs + Math.max(HOPE_MS, tunnelMs)
+    if (this.#pingedMs !== undefined) dueMs = this.#pingedMs + PATIENCE_MS.stream + entrance.handshakeMs
+    else if (this.#isTunnelling) dueMs = (this.#attempt?.sinceMs ?? 0) + QUESTION_PAUSE.firstMs + tunnelMs
+    if (this.#ports.clock.nowMs() >= dueMs) trouble.search.advance(target, entrance, isDoubtful(trouble))
   }
 
   #onAnswer(trouble: Trouble, answer: Answer): void {
@@ -305,4 +353,8 @@ export class Route {
     const baseMs = this.isSilent ? PATIENCE_MS.stream : PATIENCE_MS.attempt + 2 * handshakeMs
     return askedMs - sinceMs >= baseMs + PATIENCE_ROUND_TRIPS * roundTripMs
   }
+}
+
+function isDoubtful({ setbacks, reached, failedTunnels }: Trouble): boolean {
+  return (setbacks > 0 && reached === undefined) || failedTunnels > ASKED_MAX
 }

@@ -258,7 +258,10 @@ export class Router {
       this.order.unconfirmed.add(operation)
   }
 
-  /** Whether the present topology keeps this attempt of a write from taking effect later. */
+  /**
+   * Whether the present topology keeps this attempt of a write from overtaking a later one. If the same primary has
+   * another link now, that link holds back all operations until the attempt's stream is closed (stream-fences.ts).
+   */
   readonly #isFencedByTopology = ({
     link,
     partition,

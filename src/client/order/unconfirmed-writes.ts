@@ -4,7 +4,8 @@
  * until one of these things has happened to the attempt:
  *
  * - its answer has arrived after all,
- * - the node has welcomed a newer stream of the same kind (operations or bulk), which makes it close the older one, or
+ * - the node has welcomed a newer stream of the same kind (operations or bulk), which makes it close the older one,
+ * - its node has moved to another link, which waits until the stream is closed (connection/stream-fences.ts), or
  * - its partition has another epoch, in which the node refuses it.
  *
  * Their number is bounded by the number of operations that can be pending on the streams.

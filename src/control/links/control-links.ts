@@ -68,6 +68,11 @@ export class ControlLinks {
     }
   }
 
+  /** Drops the links whose peer matches, so that the next `update` opens them anew. */
+  renew(matches: (peer: ControlLink['peer']) => boolean): void {
+    for (const link of [...this.#links.values()]) if (matches(link.peer)) this.drop(link)
+  }
+
   drop(link: ControlLink): void {
     this.#links.delete(link.address)
     link.close()

@@ -4,6 +4,7 @@
  * lane `bulk`. It passes the frames of the lanes `control`, `gossip` and `relay` to their own handlers.
  */
 
+import { isOutsider, noClusterYet } from '../../control/newcomers.ts'
 import { type NodeOptions, ownLevels } from '../../control/node-options.ts'
 import { wrongCluster } from '../../control/wrong-cluster.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
@@ -27,7 +28,7 @@ import {
   type Prove,
 } from '../../wire/peers/peer-frames.ts'
 import type { AcceptTunnel, FrameHandler, FrameStream, Remote } from '../../wire/transport.ts'
-import { incomingTunnel } from '../relay/incoming-tunnel.ts'
+import { incomingTunnel, type PassTunnel } from '../relay/incoming-tunnel.ts'
 import { PeerAdmission, type PeerAdmissionPorts } from './peer-admission.ts'
 
 export interface PeerSessionPorts extends PeerAdmissionPorts {
@@ -52,11 +53,14 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   lineage(): string
   /** Whether a forced recovery has left the two nodes with different histories of the cluster. */
   isOtherLineage(hello: PeerHello): boolean
+  /** @throws CacheError NOT_READY unless a process without a cluster may open this stream */
+  admitNewcomer(hello: PeerHello): void
   /** Takes over a stream of the lane `control` after PEER_WELCOME. */
   control(stream: FrameStream, hello: PeerHello): FrameHandler
   /** Takes over a stream of the lane `gossip` after its PEER_HELLO was accepted. */
   gossip(stream: FrameStream, hello: PeerHello, prove: Prove | undefined): FrameHandler
   readonly acceptTunnel?: AcceptTunnel
+  readonly passTunnel: PassTunnel
   readonly peerIps?: PeerIps
 }
 
@@ -75,6 +79,8 @@ export class PeerSession implements FrameHandler {
   #handshakeTimer: Timer | undefined
   #receiver: LogReceiver | undefined
   #closed = false
+  /** Whether this node had no cluster at the handshake, and has not checked the peer since. */
+  #predatesCluster = false
   #rangeBytes = 0
   /**
    * The node index under which the peer has staged large values (sent them ahead of their log records), or −1. It is
@@ -128,6 +134,9 @@ export class PeerSession implements FrameHandler {
     const { hello } = this
     if (hello === undefined) return
     try {
+      if (this.#predatesCluster && isOutsider(hello, plane.topology))
+        throw new CacheError('NOT_READY', `${this.#ports.options.nodeId} has joined a cluster: connect again`)
+      this.#predatesCluster = false
       // The cluster's feature level may have been raised since the peer was admitted.
       requireLevel(levelOf(plane.topology), hello.levels ?? FIRST_LEVEL, hello.nodeId)
     } catch (error) {
@@ -235,6 +244,12 @@ export class PeerSession implements FrameHandler {
     if (plane !== undefined) requireLevel(levelOf(plane.topology), hello.levels ?? FIRST_LEVEL, hello.nodeId)
     const diskId = this.#ports.diskId()
     if (diskId === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is still opening its data`)
+    // Gossip names no cluster in its messages, so both ends must have one before it begins.
+    if (hello.lane === 'gossip' && (lineage === '' || hello.clusterId === ''))
+      throw noClusterYet(lineage === '' ? options : hello)
+    const isNewcomer = hello.lane !== 'relay' && isOutsider(hello, plane?.topology)
+    if (isNewcomer) this.#ports.admitNewcomer(hello)
+    this.#predatesCluster = plane === undefined
     this.hello = hello
     this.#handshakeTimer?.cancel()
     if (hello.lane === 'relay') {
@@ -242,8 +257,8 @@ export class PeerSession implements FrameHandler {
       this.#sendWelcome(version, diskId, prove)
       return
     }
-    this.#ports.peerIps?.learn(hello, this.#remote.address)
-    this.#ports.onAdmitted(this, hello)
+    if (!isNewcomer) this.#ports.peerIps?.learn(hello, this.#remote.address)
+    if (!isNewcomer) this.#ports.onAdmitted(this, hello)
     if (hello.lane === 'gossip') {
       this.#laneHandler = this.#ports.gossip(this.#stream, hello, prove)
       return
@@ -264,7 +279,7 @@ export class PeerSession implements FrameHandler {
     const { acceptTunnel, options } = this.#ports
     if (acceptTunnel === undefined || plane === undefined || this.#peerIndex(plane) < 0)
       throw new CacheError('NOT_READY', `${options.nodeId} accepts tunnels only from members of its cluster`)
-    return incomingTunnel(this.#stream, nodeId, acceptTunnel)
+    return incomingTunnel(this.#stream, nodeId, acceptTunnel, this.#ports.passTunnel)
   }
 
   #sendWelcome(version: number, diskId: string, prove: Prove | undefined): void {

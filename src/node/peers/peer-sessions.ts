@@ -4,6 +4,7 @@ import type { Gossip } from '../../membership/gossip.ts'
 import type { PeerAccess } from '../../membership/peer-access.ts'
 import type { FrameStream, Remote } from '../../wire/transport.ts'
 import type { NodeContext } from '../node-context.ts'
+import type { PassTunnel } from '../relay/incoming-tunnel.ts'
 import type { PeerLinks } from './peer-links.ts'
 import { PeerSession, type PeerSessionPorts } from './peer-session.ts'
 
@@ -13,7 +14,13 @@ export class PeerSessions {
   readonly #ports: PeerSessionPorts
   readonly #sessions = new Set<PeerSession>()
 
-  constructor(node: NodeContext, gossip: Gossip, links: PeerLinks, access: PeerAccess) {
+  constructor(
+    node: NodeContext,
+    gossip: Gossip,
+    links: PeerLinks,
+    access: PeerAccess,
+    passTunnel: PassTunnel,
+  ) {
     const { options, incarnation, ports, control } = node
     let nextLogMs = Number.NEGATIVE_INFINITY
     this.#ports = {
@@ -21,11 +28,13 @@ export class PeerSessions {
       options,
       incarnation,
       access,
+      passTunnel,
       dataPlane: () => node.dataPlane,
       diskId: () => (control.diskId === '' ? undefined : control.diskId),
       epoch: () => control.epoch,
       lineage: () => control.identity.clusterId(),
       isOtherLineage: ({ nodeId, clusterId }) => control.lineage.handlePeerLineage(nodeId, clusterId),
+      admitNewcomer: (hello) => control.admitNewcomer(hello),
       control: (stream, hello) => control.accept(stream, hello),
       gossip: (stream, hello, prove) => gossip.adopt(stream, hello, prove),
       addressesOf: (nodeId) => addressesOf(node, nodeId),

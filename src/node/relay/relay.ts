@@ -6,6 +6,7 @@
  * Invariants:
  * - A caller names its target by id. The address comes from the topology, so a tunnel leads only to a member.
  * - A tunnel is dialled only after its target has said that it supports tunnels and has time.
+ * - A tunnel has at most two relays.
  * - The number of tunnels is bounded by the limit on client streams, towards which each counts twice.
  */
 
@@ -15,11 +16,13 @@ import { onDemand, type SleepingTimer } from '../../kernel/scheduler.ts'
 import type { PeerStreamPorts } from '../../membership/peer-stream.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import type { RelayedCaller, RelayPort, Tunnel } from '../../server/relay-port.ts'
+import type { NodeRecord } from '../../topology/topology.ts'
 import type { AcceptTunnel } from '../../wire/transport.ts'
 import { encodeTunnelOpen, type Sighting, type Target } from '../../wire/tunnel.ts'
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
-import { ReachChecks } from './reach-checks.ts'
+import type { PassTunnel } from './incoming-tunnel.ts'
+import { ReachChecks, type Way } from './reach-checks.ts'
 import { RelayedTunnel, type TunnelPorts } from './relayed-tunnel.ts'
 
 export interface RelayPorts extends PeerStreamPorts {
@@ -69,30 +72,27 @@ export class Relay implements RelayPort, NodeModule {
 
   async locate(target: Target): Promise<Sighting> {
     const member = this.#checks.memberOf(target)
-    return member === undefined ? { reach: 'silent', roundTripMs: 0 } : this.#checks.check(member)
+    return member === undefined ? { reach: 'silent', roundTripMs: 0 } : this.#checks.find(member)
   }
 
   open(target: Target, caller: RelayedCaller): Tunnel {
     const { nodeId } = this.#node.options
-    const member = this.#checks.memberOf(target)
-    if (member === undefined)
-      throw new CacheError('UNAVAILABLE', `${nodeId} relays only to running members of its own cluster`)
+    const member = this.#requireMember(target)
     caller.stream.widen?.('relay')
     if (member.nodeId === nodeId && this.#acceptTunnel !== undefined)
       return openToSelf(this.#acceptTunnel, nodeId, caller)
-    caller.stream.countAs?.(2)
-    const tunnel = new RelayedTunnel(caller, member, this.#tunnelPorts)
-    this.#tunnels.add(tunnel)
-    this.#stallCheck.wake()
-    void this.#checks.check(member).then(({ reach }) => {
-      if (reach === 'reached') this.#opening.add(tunnel)
-      else {
-        const why = reach === 'silent' ? 'is busy or does not answer' : 'runs an earlier release: upgrade it'
-        tunnel.fail(new CacheError('UNAVAILABLE', `${nodeId} cannot relay to ${member.nodeId}, which ${why}`))
-      }
-      this.#onChange(tunnel)
-    })
-    return tunnel
+    return this.#openTo(member, caller, this.#checks.find(member))
+  }
+
+  /** Serves as the second relay of a tunnel, which no third one follows. */
+  readonly pass: PassTunnel = (nodeId, caller) => {
+    const member = this.#requireMember({ clusterId: this.#node.control.topology?.clusterId ?? '', nodeId })
+    return this.#openTo(member, caller, this.#checks.check(member))
+  }
+
+  /** The node id of the second relay of each tunnel that has one, for tests. */
+  get secondRelays(): string[] {
+    return [...this.#tunnels].flatMap(({ secondRelay }) => secondRelay?.nodeId ?? [])
   }
 
   metrics(families: FamilyBuilder): void {
@@ -103,6 +103,33 @@ export class Relay implements RelayPort, NodeModule {
 
   close(): void {
     this.#stallCheck.cancel()
+  }
+
+  #requireMember(target: Target): NodeRecord {
+    const member = this.#checks.memberOf(target)
+    if (member !== undefined) return member
+    throw new CacheError(
+      'UNAVAILABLE',
+      `${this.#node.options.nodeId} relays only to running members of its own cluster`,
+    )
+  }
+
+  #openTo(member: NodeRecord, caller: RelayedCaller, way: Promise<Way>): Tunnel {
+    const { nodeId } = this.#node.options
+    caller.stream.countAs?.(2)
+    const tunnel = new RelayedTunnel(caller, member, this.#tunnelPorts)
+    this.#tunnels.add(tunnel)
+    this.#stallCheck.wake()
+    void way.then(({ reach, secondRelay }) => {
+      tunnel.secondRelay = secondRelay
+      if (reach === 'reached') this.#opening.add(tunnel)
+      else {
+        const why = reach === 'silent' ? 'is busy or does not answer' : 'runs an earlier release: upgrade it'
+        tunnel.fail(new CacheError('UNAVAILABLE', `${nodeId} cannot relay to ${member.nodeId}, which ${why}`))
+      }
+      this.#onChange(tunnel)
+    })
+    return tunnel
   }
 
   /** Forgets a closed tunnel, and lets the next waiting tunnels to its target dial. */

@@ -11,6 +11,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import { type PeerIdentity, PeerStream, type PeerStreamPorts } from '../../membership/peer-stream.ts'
 import type { RelayedCaller, Tunnel } from '../../server/relay-port.ts'
 import type { NodeRecord } from '../../topology/topology.ts'
+import { FrameType } from '../../wire/frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import { encodeTunnelCaller, encodeTunnelOpen, sendTunnelData, tunnelDataOf } from '../../wire/tunnel.ts'
 
@@ -26,6 +27,8 @@ export class RelayedTunnel implements Tunnel {
   readonly target: NodeRecord
   /** A tunnel is `waiting` until the relay lets it dial. */
   state: 'waiting' | 'dialling' | 'open' | 'closed' = 'waiting'
+  /** The member that passes the tunnel on, if this node does not reach the target. Set it before `dial`. */
+  secondRelay: NodeRecord | undefined
   readonly #caller: RelayedCaller
   readonly #ports: TunnelPorts
   readonly #peer: PeerStream
@@ -37,8 +40,14 @@ export class RelayedTunnel implements Tunnel {
     this.#caller = caller
     this.#ports = ports
     this.#peer = new PeerStream(target, ports.identity, { lane: 'relay' }, ports, {
-      opened: (_peer, stream) => this.#onOpened(stream),
-      received: (body, stream) => this.#copy(body, stream, 'caller', caller.stream),
+      opened: (_peer, stream) => {
+        stream.send(encodeTunnelCaller(caller.address, this.secondRelay && target.nodeId))
+        if (this.secondRelay === undefined) this.#onOpened()
+      },
+      received: (body, stream) => {
+        if (this.state === 'dialling' && body[0] === FrameType.tunnelOpen) this.#onOpened()
+        else this.#copy(body, stream, 'caller', caller.stream)
+      },
       drained: () => this.#resume('target', caller.stream),
       lost: (error) =>
         this.fail(
@@ -54,12 +63,14 @@ export class RelayedTunnel implements Tunnel {
 
   dial(): void {
     this.state = 'dialling'
+    this.#peer.target = this.secondRelay ?? this.target
     this.#peer.start()
   }
 
   frame(body: Uint8Array): void {
     const { stream } = this.#peer
-    if (stream === undefined) throw new CacheError('PROTOCOL_ERROR', 'a frame arrived before TUNNEL_OPEN')
+    if (stream === undefined || this.state !== 'open')
+      throw new CacheError('PROTOCOL_ERROR', 'a frame arrived before TUNNEL_OPEN')
     this.#copy(body, this.#caller.stream, 'target', stream)
   }
 
@@ -78,9 +89,8 @@ export class RelayedTunnel implements Tunnel {
     this.#ports.changed(this)
   }
 
-  #onOpened(stream: FrameStream): void {
+  #onOpened(): void {
     this.state = 'open'
-    stream.send(encodeTunnelCaller(this.#caller.address))
     this.#caller.stream.send(encodeTunnelOpen())
     this.#caller.opened()
     this.#ports.changed(this)

@@ -28,7 +28,7 @@ async function writersReadBy(name: string, cwd: string, ...flags: string[]): Pro
   return (await promisify(execFile)(process.execPath, args, { cwd })).stdout.trim().split('\n')
 }
 
-it.runIf(hasCommit(RELEASES.last))('values are the same with and without lz4-napi', async () => {
+it.runIf(hasCommit(RELEASES.withoutRelays))('values are the same with and without lz4-napi', async () => {
   const config = {
     nodes: [{ id: 'node1', address: ADDRESS, dataDir: 'none' }],
     log: { level: 'silent' },
@@ -37,7 +37,7 @@ it.runIf(hasCommit(RELEASES.last))('values are the same with and without lz4-nap
   const portable = (): Promise<string[]> => writersReadBy('portable', THIS_BUILD, '--no-addons')
   expect(await writersReadBy('native', THIS_BUILD)).toEqual(['native'])
   expect(await portable()).toEqual(['native', 'portable'])
-  expect(await writersReadBy('earlier', buildRelease(RELEASES.last))).toEqual([
+  expect(await writersReadBy('earlier', buildRelease(RELEASES.withoutRelays))).toEqual([
     'native',
     'portable',
     'earlier',

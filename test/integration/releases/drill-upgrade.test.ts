@@ -17,7 +17,14 @@ const NODES = ['node1', 'node2', 'node3']
 
 it
   .runIf(hasCommit(RELEASES.atLevel7))
-  .each([RELEASES.atLevel7, RELEASES.withoutDirectPath, RELEASES.atLevel8, RELEASES.atLevel9, RELEASES.last])(
+  .each([
+    RELEASES.atLevel7,
+    RELEASES.withoutDirectPath,
+    RELEASES.atLevel8,
+    RELEASES.atLevel9,
+    RELEASES.withoutRelays,
+    RELEASES.last,
+  ])(
   'an upgrade from %s loses no data, serves the clients of both releases, and leaves all replicas equal',
   async (release) => {
     const earlier = buildRelease(release)

@@ -11,12 +11,12 @@ import { PATIENT, PATIENT_REPLICATION } from '../../support/runner/patience.ts'
 
 const KEYS = Array.from({ length: 48 }, (_, i) => `k${i}`)
 
-it.runIf(hasCommit(RELEASES.last))(
+it.runIf(hasCommit(RELEASES.withoutRelays))(
   'a node of an earlier release is neither a relay nor a target',
   async () => {
     await using nodes = new HiddenNodes(26_140, { replication: { partitions: 16, ...PATIENT_REPLICATION } })
     for (const { id } of nodes.nodes)
-      nodes.start(id, id === 'node3' ? buildRelease(RELEASES.last) : undefined)
+      nodes.start(id, id === 'node3' ? buildRelease(RELEASES.withoutRelays) : undefined)
     await serving(nodes.listenAddresses, {})
     const through = async (index: number, reached: readonly string[]): Promise<void> => {
       const options = { ...PATIENT, nodes: [nodes.listenAddresses[index] as string] }

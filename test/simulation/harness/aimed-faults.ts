@@ -72,13 +72,18 @@ export class AimedFaults {
 
   #injectIfTargeted(frame: SimulatedFrame): void {
     const aim = this.#aims.get(frame.type)
-    if (aim === undefined || aim.passes-- > 0) return
+    if (aim === undefined) return
+    // Another cluster may share the network.
+    const ends = this.#ports.cluster.nodes.filter(
+      ({ nodeId }) => nodeId === frame.from || nodeId === frame.to,
+    )
+    if (ends.length === 0 || aim.passes-- > 0) return
     this.#aims.delete(frame.type)
     const { cluster, coverage, kill, say } = this.#ports
-    const { network, time, nodes } = cluster
+    const { network, time } = cluster
     const { from, to, lane, body } = frame
     const other = this.#pick(LANES)
-    const victim = this.#pick(nodes.filter(({ nodeId }) => nodeId === from || nodeId === to))
+    const victim = this.#pick(ends)
     const hold = (): void => {
       this.#held.add(body)
       time.after(this.#between(10, 900), () => {

@@ -96,7 +96,11 @@ function pending(plane: DataPlane, core: NodeCore): string[] {
 /** Checks that a relay has exactly one tunnel for each client stream that other nodes receive through that relay. */
 function tunnels(relay: NodeCore, { nodes }: TestCluster): string[] {
   const family = relay.metrics().find(({ name }) => name === 'ringcache_relay_tunnels')
-  const count = family?.samples[0]?.value
+  const count = (family?.samples[0]?.value ?? 0) - relay.relay.secondRelays.length
+  const passed = nodes
+    .flatMap(({ core }) => core?.relay.secondRelays ?? [])
+    .filter((id) => id === relay.options.nodeId)
+  if (passed.length > count) return [`is the second relay of ${passed.length} tunnels, but holds ${count}`]
   const streams = nodes
     .flatMap(({ core }) => (core === undefined || core === relay ? [] : core.clients()))
     .filter((stream) => stream.relay === relay.options.nodeId)

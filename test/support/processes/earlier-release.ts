@@ -28,8 +28,10 @@ export const RELEASES = {
   atLevel8: '1b9b76b',
   /** Version 1.1.0, which has the current feature level. */
   atLevel9: '5583ecd',
-  /** Version 1.2.0, which has no relays, and from which users upgrade. */
-  last: '48d30dd',
+  /** Version 1.2.0, which has no relays. */
+  withoutRelays: '48d30dd',
+  /** Version 1.3.0, from which users upgrade. */
+  last: 'e61a21c',
 } as const
 
 export type Release = (typeof RELEASES)[keyof typeof RELEASES]

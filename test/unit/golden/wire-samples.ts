@@ -222,7 +222,12 @@ function handshakes(): Sample[] {
     frame('LOCATED', encodeLocated(located), decodeLocated, located),
     frame('RELAY', encodeRelay(relay), decodeRelay, relay),
     frame('TUNNEL_OPEN', encodeTunnelOpen(), (r) => r.remaining, 0),
-    frame('TUNNEL_CALLER', encodeTunnelCaller('10.0.0.9:50000'), decodeTunnelCaller, '10.0.0.9:50000'),
+    frame(
+      'TUNNEL_CALLER',
+      encodeTunnelCaller('10.0.0.9:50000'),
+      (r) => decodeTunnelCaller(r).address,
+      '10.0.0.9:50000',
+    ),
     frame('TUNNEL_DATA', encodeFrame(FrameType.tunnelData, uint8, 22), (r) => r.uint8(), 22),
     frame('HELLO bulk', encodeHello({ ...hello, lane: 'bulk' }), decodeHello, { ...hello, lane: 'bulk' }),
     frame('WELCOME', encodeWelcome(welcome), decodeWelcome, welcome),

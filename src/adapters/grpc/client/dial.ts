@@ -34,14 +34,14 @@ export interface DialSettings {
  */
 export async function dial(
   address: string,
-  { service, lane, relay, ip }: DialOptions,
+  { service, lane, relay, ip, isAdvertised }: DialOptions,
   { tls, isDirect, dialer }: DialSettings,
   signal: AbortSignal,
   opened: (carrier: DialledCarrier) => void,
 ): Promise<void> {
   const parsed = parseAddress(address)
   if (parsed === undefined) throw invalidArgument(`${address} is not a valid address; use host:port`)
-  const target = { ...parsed, ip }
+  const target = { ...parsed, ip, isAdvertised }
   let socket: Socket | undefined
   const connect = async (): Promise<Socket> => {
     socket?.destroy()

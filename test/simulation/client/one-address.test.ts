@@ -1,0 +1,136 @@
+/** Tests clients whose only way into the cluster is a load balancer or a forwarded port. */
+
+import { describe, expect, it, onTestFinished } from 'vitest'
+import type { Cache } from '../../../src/index.ts'
+import { createTestCluster, type TestNode } from '../../../src/testing/index.ts'
+import { type BalancerSettings, LoadBalancer } from '../harness/load-balancer.ts'
+
+const ENTRANCE = 'entrance:7401'
+const KEYS = Array.from({ length: 24 }, (_, i) => `k${i}`)
+
+/** @param balancing by default, the port of the first node is forwarded */
+async function start(balancing?: BalancerSettings) {
+  const cluster = await createTestCluster({ network: { slowShare: 0 } })
+  onTestFinished(() => cluster.close())
+  await cluster.time.advance(1000)
+  const nodes = cluster.nodes as [TestNode, TestNode, TestNode]
+  const balancer = balancing && new LoadBalancer(cluster, balancing)
+  const dialled: string[] = []
+  cluster.network.resolve = (host, address) => {
+    if (host.startsWith('node')) return address
+    dialled.push(address)
+    if (address === ENTRANCE) return balancer ? balancer.choose(host) : nodes[0].address
+    return host === 'inside' ? address : undefined
+  }
+  const clients: Cache[] = []
+  const errors: string[] = []
+  let calls = 0
+  return {
+    cluster,
+    nodes,
+    errors,
+    dialled,
+    async connect(host = `app-${clients.length}`) {
+      const cache = await cluster.connect({ nodes: [ENTRANCE] }, host)
+      clients.push(cache)
+      return cache
+    },
+    cut(a: TestNode, b: TestNode) {
+      cluster.network.cut(a.nodeId, b.nodeId)
+      cluster.network.cut(b.nodeId, a.nodeId)
+    },
+    async work(ms: number) {
+      for (let passedMs = 0; passedMs < ms; passedMs += 200) {
+        for (const cache of clients)
+          cache.increment(`n${calls++ % 37}`).catch((error) => errors.push(error.message))
+        await cluster.time.advance(200)
+      }
+    },
+  }
+}
+
+describe('behind a load balancer', () => {
+  it.for([
+    ['in turn', 'both other nodes'],
+    ['by source', 'both other nodes'],
+    ['by source', 'one other node'],
+  ] as const)(
+    'that chooses %s, calls succeed again while a node is cut off from %s',
+    async ([chooses, peers]) => {
+      const { nodes, errors, connect, cut, work } = await start({
+        chooses,
+        noticeMs: 3000,
+        redispatches: false,
+      })
+      for (let i = 0; i < 3; i++) await connect()
+      await work(2000)
+      cut(nodes[1], nodes[2])
+      if (peers === 'both other nodes') cut(nodes[1], nodes[0])
+      await work(12_000)
+      errors.length = 0
+      await work(8000)
+      expect(errors).toEqual([])
+    },
+  )
+
+  it('that still sends connections to a stopped node, a rolling restart fails no call', async () => {
+    const { cluster, nodes, errors, connect, work } = await start({
+      chooses: 'in turn',
+      noticeMs: 1e6,
+      redispatches: false,
+    })
+    for (let i = 0; i < 12; i++) await connect()
+    await work(2000)
+    for (const node of nodes) {
+      void cluster.stopNode(node)
+      await work(4000)
+      cluster.startNode(node)
+      await work(4000)
+    }
+    expect(errors).toEqual([])
+  })
+
+  it.for([0, 160])(
+    'a client that reaches all nodes opens one connection to each (round trip of %i ms)',
+    async (ms) => {
+      const { cluster, dialled, connect, work } = await start({
+        chooses: 'in turn',
+        noticeMs: 1000,
+        redispatches: true,
+      })
+      cluster.network.setRoundTrip('inside', ms)
+      await connect('inside')
+      await work(5000)
+      expect(dialled).toHaveLength(3)
+    },
+  )
+})
+
+describe('at a forwarded port', () => {
+  it.for([0, 20, 40, 80, 160])(
+    'the first calls succeed at a round trip of %i ms, although look-ups are slow',
+    async (ms) => {
+      const { cluster, connect } = await start()
+      cluster.network.setRoundTrip('laptop', ms)
+      cluster.network.lookUp = (host, address) =>
+        host === 'laptop' && address !== ENTRANCE ? { ms: 5000, isFound: false } : { ms: 0, isFound: true }
+      const cache = await connect('laptop')
+      expect(await cluster.run(Promise.all(KEYS.map((key) => cache.increment(key))))).toEqual(
+        KEYS.map(() => 1),
+      )
+    },
+  )
+
+  it('a node that hangs hardly delays connect', async () => {
+    const { cluster, nodes, connect } = await start()
+    const connectMs = async (host: string) => {
+      const startMs = cluster.time.monotonicMs()
+      cluster.network.setRoundTrip(host, 80)
+      await connect(host)
+      return cluster.time.monotonicMs() - startMs
+    }
+    const healthyMs = await connectMs('first')
+    nodes[2].host.pause()
+    expect(await connectMs('second')).toBeLessThan(healthyMs + 200)
+  })
+})
