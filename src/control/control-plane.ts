@@ -48,7 +48,7 @@ import { contactedLinks } from './links/contacted-links.ts'
 import type { ControlLink, ControlLinkHandler } from './links/control-link.ts'
 import { ControlLinks } from './links/control-links.ts'
 import { ControlSession, type ControlSessionHandler } from './links/control-session.ts'
-import { isOutsider, noClusterYet, requireFreeNodeId } from './newcomers.ts'
+import { isOutsider, noClusterYet, runningNamesake } from './newcomers.ts'
 import { NodeCalls } from './node-calls.ts'
 import { failureTimes, type NodeOptions, ownAddress, ownLevels } from './node-options.ts'
 import { NodePhases } from './node-phases.ts'
@@ -412,10 +412,9 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#links.peerIsReachable(address)
   }
 
-  /** @throws CacheError NOT_READY unless a process without a cluster may open this stream */
-  admitNewcomer(hello: PeerHello): void {
-    if (hello.lane !== 'control') throw noClusterYet(hello)
-    requireFreeNodeId(
+  /** Returns the running member that a process without a cluster would displace. */
+  namesakeOf(hello: PeerHello): NodeRecord | undefined {
+    return runningNamesake(
       hello,
       this.topology,
       this.#ports.liveness,

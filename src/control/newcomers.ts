@@ -27,23 +27,26 @@ export function noClusterYet({ nodeId }: Pick<Peer, 'nodeId'>): CacheError {
 }
 
 /**
- * Refuses a newcomer whose node id belongs to a running member, which it would displace.
+ * Returns the running member that has the node id of a newcomer, and that the newcomer would displace.
  * @param isLinked whether this node has an open stream to the process
- * @throws CacheError NOT_READY
  */
-export function requireFreeNodeId(
+export function runningNamesake(
   { nodeId, address }: PeerHello,
   topology: Topology | undefined,
   liveness: Liveness,
   isLinked: (member: NodeRecord) => boolean,
-): void {
+): NodeRecord | undefined {
   const member = topology?.nodes.find((node) => node.nodeId === nodeId && isUp(node.state))
-  if (member === undefined) return
+  if (member === undefined) return undefined
   const verdict = liveness.verdict(nodeId, member.incarnation)
   // A node that is restarted in place need not wait for the verdict on its former process.
-  if (verdict === 'dead' || verdict === 'left' || (member.address === address && !isLinked(member))) return
-  throw new CacheError(
+  const isGone = verdict === 'dead' || verdict === 'left' || (member.address === address && !isLinked(member))
+  return isGone ? undefined : member
+}
+
+export function nodeIdTaken({ nodeId, address }: NodeRecord): CacheError {
+  return new CacheError(
     'NOT_READY',
-    `another process runs as ${nodeId} at ${member.address}: stop it first, choose another node id, or check whether the address leads to another cluster`,
+    `another process runs as ${nodeId} at ${address}: stop it first, choose another node id, or check whether the address leads to another cluster`,
   )
 }

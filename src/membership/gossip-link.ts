@@ -5,11 +5,13 @@
  * Gossip may be lost: messages are dropped while more than `QUEUE_BYTES_MAX` bytes are queued for the peer.
  */
 
-import { CacheError, type ConnectionFailure } from '../kernel/errors.ts'
+import type { CacheError, ConnectionFailure } from '../kernel/errors.ts'
 import type { PeerWelcome } from '../wire/peers/peer-frames.ts'
 import { type PeerIdentity, PeerStream, type PeerStreamPorts } from './peer-stream.ts'
 
 export interface GossipLinkHandler {
+  /** Called before the stream is used. @throws CacheError if the peer is refused */
+  check(peer: PeerWelcome): void
   /** Called when the stream has opened. @param dialledMs the start time of the successful connection attempt */
   up(link: GossipLink, incarnation: string, dialledMs: number): void
   /** Called when the peer or the network has ended the stream. `failure` is undefined after an orderly end. */
@@ -42,14 +44,15 @@ export class GossipLink {
     const policy = { lane: 'gossip', reconnectsAtOnce: true, steadyMs: STEADY_MS } as const
     // Accept any incarnation of the node, because gossip must notice when the node has restarted.
     this.#stream = new PeerStream({ nodeId, address }, identity, policy, ports, {
-      check: ({ clusterId }) => {
-        if (clusterId !== identity.clusterId())
-          throw new CacheError('NOT_READY', `${nodeId} has not joined this cluster`)
-      },
+      check: (peer) => handler.check(peer),
       opened: (peer, _stream, dialledMs) => handler.up(this, peer.incarnation, dialledMs),
       received: (body) => handler.received(this, this.incarnation ?? '', body),
       lost: (error, peer) => this.#lost(error, peer),
     })
+  }
+
+  get peer(): PeerWelcome | undefined {
+    return this.#stream.peer
   }
 
   /** Incarnation of the process at the other end, while the stream is open. */

@@ -6,7 +6,9 @@
  * same stream.
  *
  * **Wiring into a node.** Create one instance per process, with the process's identity, the nodes of cluster.yaml and
- * the ports. Call `start` when the node is listening and has a cluster. Then:
+ * the ports. Call `start` when the node is listening. Then:
+ * - Call `joined` at the first topology. Until then streams are opened, but carry nothing, because the messages of gossip
+ *   name no cluster.
  * - Pass each accepted stream whose PEER_HELLO names the lane `gossip` to `adopt`: `PeerSessionPorts.gossip = (stream,
  *   hello, prove) => gossip.adopt(stream, hello, prove)`.
  * - At each topology commit, call `setTopology(epoch, hash)`, and call `expect(processes)` with all serving processes.
@@ -29,7 +31,7 @@ import type { Random } from '../kernel/random.ts'
 import { alignedMs, type Scheduler, type Timer } from '../kernel/scheduler.ts'
 import { negotiate } from '../wire/handshake.ts'
 import { decodeGossip, encodeGossip, isGossipAnswer } from '../wire/peers/gossip-frames.ts'
-import { encodePeerWelcome, type PeerHello, type Prove } from '../wire/peers/peer-frames.ts'
+import { encodePeerWelcome, type PeerHello, type PeerWelcome, type Prove } from '../wire/peers/peer-frames.ts'
 import type { Dialer, FrameHandler, FrameStream } from '../wire/transport.ts'
 import type { MembershipEffect, MembershipEvent, MembershipIdentity, MemberView, Verdict } from './events.ts'
 import { GossipLink, type GossipLinkHandler } from './gossip-link.ts'
@@ -56,6 +58,8 @@ export interface GossipHandler {
    */
   topologyDiffers(nodeId: string, epoch: number, hash: number): void
   declaredDead(): void
+  /** Whether the peer has not shown that it is in this node's cluster. Without this method, `joined` is not needed. */
+  isOutsider?(peer: PeerWelcome): boolean
 }
 
 export interface GossipPeer {
@@ -85,6 +89,7 @@ export class Gossip implements GossipLinkHandler {
   /** Whether the timer has fired and the state machine's tick is waiting for pending messages to be read. */
   #isDeciding = false
   #state: 'new' | 'running' | 'closed' = 'new'
+  #hasCluster: boolean
   #endGoodbye: (() => void) | undefined
 
   /** @throws CacheError CONFIGURATION when an option is out of range */
@@ -99,6 +104,7 @@ export class Gossip implements GossipLinkHandler {
     this.#peers = peers
     this.#ports = ports
     this.#handler = handler
+    this.#hasCluster = handler.isOutsider === undefined
     const { nodeId, incarnation, address } = identity
     this.#core = new Membership(
       { nodeId, incarnation, address },
@@ -114,6 +120,15 @@ export class Gossip implements GossipLinkHandler {
     this.#state = 'running'
     this.#reconcileLinks()
     this.#arm()
+  }
+
+  /** @param isFounder whether the first topology lists this process, so that its peers accept the open streams */
+  joined(isFounder: boolean): void {
+    const links = [...this.#links.values()]
+    for (const link of links)
+      if (!isFounder || (link.peer && this.#handler.isOutsider?.(link.peer))) link.redial()
+    this.#hasCluster = true
+    for (const link of links) if (link.peer) this.up(link, link.peer.incarnation, Number.NEGATIVE_INFINITY)
   }
 
   /** Returns this process, followed by all other known processes, including processes that have ended. */
@@ -227,8 +242,13 @@ export class Gossip implements GossipLinkHandler {
     this.#accepted.clear()
   }
 
+  check(peer: PeerWelcome): void {
+    if (this.#handler.isOutsider?.(peer))
+      throw new CacheError('NOT_READY', `${peer.nodeId} has not joined this cluster`)
+  }
+
   up(link: GossipLink, incarnation: string, dialledMs: number): void {
-    this.#handle({ type: 'stream-up', nodeId: link.nodeId, incarnation, dialledMs })
+    if (this.#hasCluster) this.#handle({ type: 'stream-up', nodeId: link.nodeId, incarnation, dialledMs })
   }
 
   down(link: GossipLink, incarnation: string, failure: CacheError['failure']): void {
@@ -247,7 +267,7 @@ export class Gossip implements GossipLinkHandler {
     const { topology, message } = decodeGossip(body)
     if (isGossipAnswer(message) !== isOwnStream)
       throw new CacheError('PROTOCOL_ERROR', `${message.type} is for the other direction of a gossip stream`)
-    this.#handle({ type: 'message', nodeId, incarnation, topology, message })
+    if (this.#hasCluster) this.#handle({ type: 'message', nodeId, incarnation, topology, message })
   }
 
   #handle(event: MembershipEvent): void {

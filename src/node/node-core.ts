@@ -6,6 +6,7 @@
 import { AdminControl } from '../control/admin-control.ts'
 import type { ClusterControl } from '../control/cluster-control.ts'
 import { ControlPlane } from '../control/control-plane.ts'
+import { isOutsider } from '../control/newcomers.ts'
 import { failureTimes, type NodeOptions, ownAddress } from '../control/node-options.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
@@ -240,6 +241,7 @@ export class NodeCore implements NodeContext {
     })
     this.modules.start().catch((error: unknown) => this.#onFatalError(toCacheError(error)))
     this.control.start()
+    this.#gossip.start()
   }
 
   /** Accepts a stream from a client or another node. Listeners call it for each new stream. */
@@ -407,6 +409,7 @@ export class NodeCore implements NodeContext {
           control.livenessChanged()
         },
         topologyDiffers: (nodeId, epoch) => control.observeEpoch(nodeId, epoch),
+        isOutsider: (peer) => isOutsider(peer, control.topology),
         declaredDead: () => this.#onDeclaredDead(),
       },
       { probeIntervalMs, probeTimeoutMs, ...options.membership },
@@ -487,7 +490,7 @@ export class NodeCore implements NodeContext {
     }
     this.#links.openMissing(topology, self)
     this.#updateGossip(topology)
-    if (isFirst) this.#gossip.start()
+    if (isFirst) this.#gossip.joined(self >= 0)
     for (const session of this.#peers.all()) session.adopted(plane)
     this.#clients.pushTopology()
     this.modules.onTopology(topology, self)

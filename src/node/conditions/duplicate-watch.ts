@@ -31,11 +31,15 @@ interface Greeting extends Process {
 const WINDOW_MS = 30_000
 const RETURNS_MIN = 3
 const GREETINGS_MAX = 16
+/** A process that has vanished no longer counts as alive after this time, so its successor is not refused for so long. */
+const REFUSED_MS = 5000
 
 export class DuplicateWatch {
   readonly #clock: Clock
   /** The recent greetings, by node id. Consecutive greetings of the same process are stored once. */
   readonly #greetings = new Map<string, readonly Greeting[]>()
+  /** The process that was last refused in favour of each member, and since when. */
+  readonly #refused = new WeakMap<Process, { readonly incarnation: string; readonly sinceMs: number }>()
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -62,6 +66,16 @@ export class DuplicateWatch {
     )
     const greeting = { nodeId, incarnation, address, atMs: this.#clock.monotonicMs(), isReturn }
     this.#greetings.set(nodeId, [...earlier, greeting].slice(-GREETINGS_MAX))
+  }
+
+  /** A process with an empty disk was refused, because a live member has its node id. */
+  recordRefusal(newcomer: Process, member: Process): void {
+    const nowMs = this.#clock.monotonicMs()
+    const earlier = this.#refused.get(member)
+    if (earlier?.incarnation !== newcomer.incarnation)
+      this.#refused.set(member, { incarnation: newcomer.incarnation, sinceMs: nowMs })
+    else if (nowMs - earlier.sinceMs >= REFUSED_MS)
+      for (const process of [newcomer, member]) this.recordGreeting(process)
   }
 
   #dropExpired(): void {

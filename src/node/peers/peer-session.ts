@@ -4,7 +4,7 @@
  * lane `bulk`. It passes the frames of the lanes `control`, `gossip` and `relay` to their own handlers.
  */
 
-import { isOutsider, noClusterYet } from '../../control/newcomers.ts'
+import { isOutsider } from '../../control/newcomers.ts'
 import { type NodeOptions, ownLevels } from '../../control/node-options.ts'
 import { wrongCluster } from '../../control/wrong-cluster.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
@@ -244,9 +244,6 @@ export class PeerSession implements FrameHandler {
     if (plane !== undefined) requireLevel(levelOf(plane.topology), hello.levels ?? FIRST_LEVEL, hello.nodeId)
     const diskId = this.#ports.diskId()
     if (diskId === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is still opening its data`)
-    // Gossip names no cluster in its messages, so both ends must have one before it begins.
-    if (hello.lane === 'gossip' && (lineage === '' || hello.clusterId === ''))
-      throw noClusterYet(lineage === '' ? options : hello)
     const isNewcomer = hello.lane !== 'relay' && isOutsider(hello, plane?.topology)
     if (isNewcomer) this.#ports.admitNewcomer(hello)
     this.#predatesCluster = plane === undefined

@@ -1,5 +1,6 @@
 /** The streams that other nodes have opened to this one. Keeps one stream per node and lane (kind of traffic). */
 
+import { noClusterYet, nodeIdTaken } from '../../control/newcomers.ts'
 import type { Gossip } from '../../membership/gossip.ts'
 import type { PeerAccess } from '../../membership/peer-access.ts'
 import type { FrameStream, Remote } from '../../wire/transport.ts'
@@ -34,7 +35,16 @@ export class PeerSessions {
       epoch: () => control.epoch,
       lineage: () => control.identity.clusterId(),
       isOtherLineage: ({ nodeId, clusterId }) => control.lineage.handlePeerLineage(nodeId, clusterId),
-      admitNewcomer: (hello) => control.admitNewcomer(hello),
+      admitNewcomer: (hello) => {
+        if (hello.lane !== 'control') throw noClusterYet(hello)
+        const namesake = control.namesakeOf(hello)
+        if (namesake === undefined) return
+        if (
+          node.admin.members().some(({ nodeId, liveness }) => nodeId === hello.nodeId && liveness === 'alive')
+        )
+          node.conditions.processes.recordRefusal(hello, namesake)
+        throw nodeIdTaken(namesake)
+      },
       control: (stream, hello) => control.accept(stream, hello),
       gossip: (stream, hello, prove) => gossip.adopt(stream, hello, prove),
       addressesOf: (nodeId) => addressesOf(node, nodeId),

@@ -176,8 +176,8 @@ it('a subscription reports missed messages if its region is recreated while subs
   const events: string[] = []
   const { goLive } = await subscribeSlowly(subscriber, events)
   const sent = await publishToAll(publisher, 'old')
+  // Both changes share a commit. A retry in between would rightly fail with UNKNOWN_REGION.
   control?.propose({ kind: 'RegionDropped', regionId })
-  await cluster.waitFor(() => regions().length === 1, 5000)
   control?.propose({ kind: 'RegionCreated', region })
   await cluster.waitFor(() => regions().length === 2, 5000)
   await cluster.time.advance(50)
