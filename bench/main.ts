@@ -16,6 +16,7 @@ const BENCHES: Readonly<Record<string, () => Promise<Bench>>> = {
   'hit-ratio': () => import('./hit-ratio.ts'),
   idle: () => import('./idle.ts'),
   invalidator: () => import('./invalidator.ts'),
+  latency: () => import('./latency.ts'),
   'like-for-like': () => import('./like-for-like.ts'),
   misses: () => import('./misses.ts'),
   'near-cache': () => import('./near-cache.ts'),

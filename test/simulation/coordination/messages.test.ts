@@ -179,7 +179,7 @@ it('a subscription reports missed messages if its region is recreated while subs
   // Both changes share a commit. A retry in between would rightly fail with UNKNOWN_REGION.
   control?.propose({ kind: 'RegionDropped', regionId })
   control?.propose({ kind: 'RegionCreated', region })
-  await cluster.waitFor(() => regions().length === 2, 5000)
+  await cluster.waitFor(() => regions().some((one) => one.regionId > regionId), 5000)
   await cluster.time.advance(50)
   expect(await publishToAll(publisher, 'new')).toBe(0)
   const { gaps } = await goLive()
