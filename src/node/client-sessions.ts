@@ -8,7 +8,7 @@ import { CacheError } from '../kernel/errors.ts'
 import { Shares } from '../kernel/memory/shares.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { ClientSession, type SessionPorts } from '../server/client-session.ts'
-import { STREAMS_PER_TURN } from '../server/time-slice.ts'
+import { STREAMS_PER_TURN } from '../server/send-scheduler.ts'
 import type { Hello } from '../wire/handshake.ts'
 import type { FrameStream, Remote } from '../wire/transport.ts'
 

@@ -11,6 +11,7 @@ import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { Random } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import type { StartObstacle } from '../kernel/start-obstacle.ts'
+import type { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import type { MetricFamily } from '../observability/metric-families.ts'
 import type { NodeObserver } from '../observability/observer.ts'
 import type { Audit } from '../security/audit.ts'
@@ -29,6 +30,7 @@ export interface NodeContext {
   readonly ports: {
     readonly clock: Clock
     readonly scheduler: Scheduler
+    readonly work: WorkScheduler
     readonly random: Random
     readonly log: Log
     readonly observer: NodeObserver

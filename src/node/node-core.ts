@@ -21,7 +21,7 @@ import type { DurableStore } from '../kernel/storage/durable-store.ts'
 import { MemoryStore } from '../kernel/storage/memory-store.ts'
 import type { SlowAddresses } from '../kernel/timing/connect-limit.ts'
 import { sleep } from '../kernel/timing/sleep.ts'
-import { TaskQueue } from '../kernel/timing/task-queue.ts'
+import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import { Gossip } from '../membership/gossip.ts'
 import { GossipLiveness } from '../membership/gossip-liveness.ts'
 import { PeerAccess } from '../membership/peer-access.ts'
@@ -36,7 +36,7 @@ import { DataPlane } from '../server/data-plane.ts'
 import { DirectReads } from '../server/direct-reads.ts'
 import { CallMonitor } from '../server/inspection/call-monitor.ts'
 import type { PendingWork } from '../server/request-runner.ts'
-import { SendScheduler } from '../server/time-slice.ts'
+import { SendScheduler } from '../server/send-scheduler.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
 import type { LocalNode } from '../wire/local-node.ts'
 import type { ClientMessage } from '../wire/services/admin.ts'
@@ -157,6 +157,7 @@ export class NodeCore implements NodeContext {
       ...ports,
       observer: this.observer,
       audit: ports.audit ?? NO_AUDIT,
+      work: new WorkScheduler(ports.clock, ports.scheduler),
       peerIps: new PeerIps(ports.clock),
     }
     this.incarnation = randomHex(ports.random, 16)
@@ -204,7 +205,6 @@ export class NodeCore implements NodeContext {
       incarnation: this.incarnation,
       callers: this.callers,
       calls: this.calls,
-      taskQueue: new TaskQueue(ports.scheduler),
       sends: new SendScheduler(ports.scheduler),
       dataPlane: () => this.#plane,
       isStopping: () => this.isStopping,
@@ -476,6 +476,7 @@ export class NodeCore implements NodeContext {
         clock,
         scheduler,
         log,
+        work: this.ports.work,
         memory: this.memory,
         uncompress,
         options: this.options,

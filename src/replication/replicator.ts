@@ -22,6 +22,7 @@ import {
   type Timer,
 } from '../kernel/scheduler.ts'
 import { FAILURE_TIMES, type FailureTimes, SELF_FENCING_AFTER_MS } from '../kernel/timing/failure-times.ts'
+import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import { isVacant } from '../topology/apply-nodes.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { lacksReplica } from '../topology/placement/redundancy.ts'
@@ -45,7 +46,6 @@ import type { LogReceiver, LogReceiverParts } from './followers/log-receiver.ts'
 import { FrameStamps } from './followers/log-sender.ts'
 import { LogShipping } from './followers/log-shipping.ts'
 import { TailSource } from './followers/tail-source.ts'
-import { BulkPace } from './large-values/bulk-pace.ts'
 import { LargeValueReceiver } from './large-values/large-value-receiver.ts'
 import { LargeValueSender } from './large-values/large-value-sender.ts'
 import { Applier } from './log/applier.ts'
@@ -103,6 +103,7 @@ export interface ReplicatorPorts {
   readonly engine: Engine
   readonly clock: Clock
   readonly scheduler: Scheduler
+  readonly work?: WorkScheduler
   readonly memory: MemoryAccount
   readonly log: Log
   readonly uncompress: Uncompress
@@ -137,8 +138,7 @@ export class Replicator {
   readonly #regions: RegionTable
   readonly #replicas: ReplicaTable
   readonly operations: OperationTable
-  /** Slows down large values while small operations arrive. */
-  readonly pace: BulkPace
+  readonly work: WorkScheduler
   readonly largeValuesIn: LargeValueReceiver
   readonly largeValuesOut: LargeValueSender
   /** Large values of writes that are not in the log yet. */
@@ -201,7 +201,15 @@ export class Replicator {
   #heartbeatCount = 0
 
   constructor(ports: ReplicatorPorts, options: ReplicationOptions) {
-    const { engine, clock, scheduler, memory, log: logger, brokenRules } = ports
+    const {
+      engine,
+      clock,
+      scheduler,
+      memory,
+      log: logger,
+      brokenRules,
+      work = new WorkScheduler(clock, scheduler),
+    } = ports
     this.#engine = engine
     const cluster = ports.cluster ?? staticCluster(() => clock.monotonicMs())
     const selfFencingAfterMs = options.selfFencingAfterMs ?? SELF_FENCING_AFTER_MS
@@ -250,6 +258,7 @@ export class Replicator {
       engine,
       clock,
       scheduler,
+      work,
       memory,
       logger,
       topology,
@@ -266,8 +275,7 @@ export class Replicator {
     this.counters = faults.counters
 
     // Log and shipping
-    const pace = new BulkPace(clock, scheduler)
-    const largeValuesOut = new LargeValueSender(options.stagingBytes, pace, (node, refusedStageId) =>
+    const largeValuesOut = new LargeValueSender(options.stagingBytes, work, (node, refusedStageId) =>
       this.shipping.peer(node)?.onValueStaged(refusedStageId),
     )
     const largeValuesIn = new LargeValueReceiver(
@@ -290,7 +298,7 @@ export class Replicator {
     })
     const stamps = new FrameStamps()
     const shipping = new LogShipping({ ...state, log, stamps })
-    this.pace = pace
+    this.work = work
     this.largeValuesOut = largeValuesOut
     this.largeValuesIn = largeValuesIn
     this.log = log
@@ -321,7 +329,7 @@ export class Replicator {
     this.selfFencing = selfFencing
     const { removed, uncompress } = ports
     const clearSteps = new ClearSteps({ ...state, applier, log, shipping, memoryQuotas })
-    const tagSweeps = new TagSweeps({ ...state, log, shipping, pace, memoryQuotas })
+    const tagSweeps = new TagSweeps({ ...state, log, shipping, memoryQuotas })
     const expiryAndEviction = new ExpiryAndEviction({
       ...state,
       log,
@@ -414,7 +422,6 @@ export class Replicator {
       largeValues: largeValuesOut,
       proposals,
       sessionsMax: SYNC_SESSIONS_OUT_MAX,
-      pace,
       shipping,
     })
     const contentCheck = new ContentCheck({ ...state, shipping })
@@ -471,7 +478,7 @@ export class Replicator {
 
   /** Whether there is nothing to do but heartbeats, and all linked peers answer them. */
   get isIdle(): boolean {
-    return this.#idleness.isIdle(this.pace.quietMs)
+    return this.#idleness.isIdle(this.work.quietMs)
   }
 
   /** The number of large values that were transferred ahead of a write or a partition copy, and are not stored yet. */

@@ -15,6 +15,7 @@ import type { Log } from '../kernel/log.ts'
 import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../kernel/scheduler.ts'
+import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import type { Uncompress } from '../replication/primary/atomic-group.ts'
 import { Replicator, type ReplicatorPorts } from '../replication/replicator.ts'
 import type { ClusterPort } from '../replication/state/cluster/cluster-port.ts'
@@ -48,6 +49,7 @@ const SLICES_PER_RUN = 200
 export interface DataPlanePorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
+  readonly work?: WorkScheduler
   readonly log: Log
   readonly memory: MemoryAccount
   readonly uncompress: Uncompress
@@ -100,7 +102,15 @@ export class DataPlane {
   constructor(topology: Topology, self: NodeIndex, ports: DataPlanePorts) {
     if (topology.hashKey === undefined) throw new CacheError('INTERNAL', 'a topology without its hash key')
     this.#ports = ports
-    const { clock, scheduler, log, memory, uncompress, options } = ports
+    const {
+      clock,
+      scheduler,
+      log,
+      memory,
+      uncompress,
+      options,
+      work = new WorkScheduler(clock, scheduler),
+    } = ports
     this.#topology = topology
     this.#selfIndex = self
     this.clusterId = topology.clusterId
@@ -116,6 +126,7 @@ export class DataPlane {
         engine: this.engine,
         clock,
         scheduler,
+        work,
         memory,
         log,
         uncompress,
@@ -203,7 +214,7 @@ export class DataPlane {
       self: () => this.#selfIndex,
       calls: ports.calls,
       reaches: (node) => this.replicator.shipping.isAvailable(node),
-      isServing: () => this.replicator.pace.isShared,
+      isServing: () => work.isShared,
       move: (partition, node) =>
         ports.cluster?.isStopping?.(node) !== true && this.replicator.movePrimary(partition, node),
     })

@@ -25,9 +25,9 @@ export class DirectReads implements LocalNode {
   read(op: Operation, body: Uint8Array, nowMs: number): ByteWriter | undefined {
     const plane = this.#ports.dataPlane()
     if (plane === undefined || this.#ports.isStopping()) return undefined
-    const { pace, selfFencing } = plane.replicator
+    const { work, selfFencing } = plane.replicator
     // Transfers of large values slow down while small requests arrive.
-    pace.recordSmallOperation(nowMs)
+    work.recordCall(nowMs, true)
     // The process may have been paused since the last request, so check whether the node is isolated by now.
     selfFencing.refresh(nowMs)
     const w = this.#result

@@ -15,7 +15,8 @@ import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { type BrokenRules, isRuleEnabled } from '../kernel/rule-switch.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
-import type { TaskQueue } from '../kernel/timing/task-queue.ts'
+import { StreamSlice } from '../kernel/timing/stream-slice.ts'
+import { QUIET_MS, type WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import { FrameType } from '../wire/frames.ts'
 import type { Hello } from '../wire/handshake.ts'
 import { specOf } from '../wire/operation-specs.ts'
@@ -34,10 +35,10 @@ import type { OperationContext } from './operation-context.ts'
 import { RequestQueue } from './request-queue.ts'
 import { ResponseWriter } from './response-writer.ts'
 import { route, type SessionHandlers } from './route.ts'
+import type { SendScheduler } from './send-scheduler.ts'
 import { SessionNearCache } from './session-near.ts'
 import { SessionResults } from './session-results.ts'
 import { SessionWrites } from './session-writes.ts'
-import { type SendScheduler, TimeSlice } from './time-slice.ts'
 import { UploadedWrites } from './uploaded-writes.ts'
 
 export interface RunnerPorts {
@@ -45,8 +46,7 @@ export interface RunnerPorts {
   readonly scheduler: Scheduler
   readonly log: Log
   readonly options: NodeOptions
-  /** A stream that has used up its time slice waits in this queue for the next slice. All sessions share the queue. */
-  readonly taskQueue: TaskQueue
+  readonly work: WorkScheduler
   readonly sends: SendScheduler
   readonly calls: CallMonitor
   readonly brokenRules?: BrokenRules | undefined
@@ -85,6 +85,9 @@ export interface PendingWork {
 /** While all streams together have more unsent bytes, each stream may add only about CONGESTED_CREDIT_BYTES. */
 const UNSENT_BYTES_MAX = 4 * 1024 * 1024
 const CONGESTED_CREDIT_BYTES = 16 * 1024
+/** Most operations take about a microsecond, so the clock is not read after each. Smaller frames count as short calls. */
+const OPERATIONS_PER_CHECK = 16
+const OPERATION_MS_MIN = 0.0005
 const NO_BODY = new Uint8Array(0)
 
 export class RequestRunner implements SessionHandlers {
@@ -102,7 +105,7 @@ export class RequestRunner implements SessionHandlers {
   readonly #responses: ResponseWriter
   /** The open frame of `#responses`, where results are written. */
   readonly #out: ByteWriter
-  readonly #slice: TimeSlice
+  readonly #slice: StreamSlice
   readonly #tracedCalls: TracedCalls
   readonly #results: SessionResults
   readonly #writes: SessionWrites
@@ -118,7 +121,10 @@ export class RequestRunner implements SessionHandlers {
   readonly #context: OperationContext
   /** Whether the last operation of the frame has its result, and is yet to be reported to `calls`. */
   #isLastUnreported = false
-  #isSliceScheduled = false
+  /** The operations of the present frame since the clock was last read. */
+  #uncheckedCount = 0
+  /** When the client last sent a frame with many operations. */
+  #batchMs = Number.NEGATIVE_INFINITY
   /** Whether operations are running. It keeps a completion callback from running the queue re-entrantly. */
   #isBusy = false
   /** This stream's part of `sends.unsentBytes`. */
@@ -128,7 +134,7 @@ export class RequestRunner implements SessionHandlers {
 
   constructor(connection: EstablishedStream, ports: RunnerPorts) {
     const { stream, hello, address, host, access } = connection
-    const { clock, scheduler, options, sends } = ports
+    const { clock, scheduler, options, sends, work } = ports
     this.#ports = ports
     this.#connection = connection
     this.#stream = stream
@@ -136,7 +142,7 @@ export class RequestRunner implements SessionHandlers {
     this.#defaultTimeoutMs = hello.timeoutMs
     this.#clientName = hello.clientName || host
     this.#access = access
-    this.#slice = new TimeSlice(clock)
+    this.#slice = new StreamSlice(work, 'batches', () => this.runQueue())
     this.calls = new CallTimer({
       monitor: ports.calls,
       address,
@@ -179,6 +185,7 @@ export class RequestRunner implements SessionHandlers {
     this.#uploadedWrites = new UploadedWrites({
       clock,
       scheduler,
+      work,
       valueBytesMax: options.valueBytesMax,
       dataPlane: () => ports.dataPlane(),
       timeoutMs: (op) => this.#timeoutMs(op),
@@ -230,7 +237,6 @@ export class RequestRunner implements SessionHandlers {
         return
       case FrameType.request: {
         const nowMs = this.#ports.clock.monotonicMs()
-        if (!this.#isBulk) this.#ports.dataPlane()?.replicator.pace.recordSmallOperation(nowMs)
         const arrivedMs = this.#ports.calls.stallDetector.recordArrival(nowMs)
         if (this.#requests.isEmpty && !this.#isBusy) {
           this.#requests.borrow(body, arrivedMs)
@@ -238,6 +244,7 @@ export class RequestRunner implements SessionHandlers {
         } else this.#requests.push(new Uint8Array(body), arrivedMs)
         this.runQueue(nowMs)
         this.#requests.copyIfBorrowed()
+        if (!this.#isBulk) this.#ports.work.recordCall(nowMs, nowMs - this.#batchMs > QUIET_MS)
         return
       }
       case FrameType.uploadDrop:
@@ -274,23 +281,14 @@ export class RequestRunner implements SessionHandlers {
 
   /** Runs the queue until it is empty or blocked, or the slice is used up. */
   runQueue(nowMs: number = this.#ports.clock.monotonicMs()): void {
-    if (this.#isClosed || this.#isSliceScheduled || this.#isBusy) return
+    if (this.#isClosed || this.#slice.isOver || this.#isBusy) return
     this.calls.begin(nowMs)
     this.#slice.begin(nowMs)
     this.#isBusy = true
     try {
-      while (!this.#requests.isEmpty && !this.#isBlocked()) {
+      while (!this.#requests.isEmpty && !this.#slice.isOver && !this.#isBlocked()) {
         if (this.#requests.body === undefined && !this.#nextRequest()) break
         this.#runOperations()
-        if (this.#slice.isOver) {
-          this.#isSliceScheduled = true
-          this.#ports.dataPlane()?.replicator.pace.recordWait()
-          this.#ports.taskQueue.enqueue(() => {
-            this.#isSliceScheduled = false
-            this.runQueue()
-          })
-          break
-        }
       }
     } catch (error) {
       this.#connection.refuse(toCacheError(error))
@@ -366,7 +364,7 @@ export class RequestRunner implements SessionHandlers {
 
   /** Whether a frame that arrives now can run at once. */
   #canRunAtOnce(): boolean {
-    return this.#requests.isEmpty && !this.#isSliceScheduled && !this.#isBusy && !this.#isBlocked()
+    return this.#requests.isEmpty && !this.#slice.isOver && !this.#isBusy && !this.#isBlocked()
   }
 
   #isBlocked(): boolean {
@@ -426,6 +424,7 @@ export class RequestRunner implements SessionHandlers {
     const plane = this.#ports.dataPlane()
     if (plane !== undefined && firstIncomplete > 0) this.#writes.advanceWatermark(plane, firstIncomplete)
     this.calls.arrivedMs = arrivedMs
+    this.#uncheckedCount = 0
   }
 
   /** Runs operations of the present request until the slice is over. */
@@ -435,7 +434,11 @@ export class RequestRunner implements SessionHandlers {
     this.#ports.dataPlane()?.replicator.selfFencing.refresh()
     while (requests.hasNext && !this.#slice.isOver) {
       const isOperation = requests.nextOperation()
-      this.#slice.countOperation()
+      if (++this.#uncheckedCount === OPERATIONS_PER_CHECK) {
+        this.#uncheckedCount = 0
+        this.#batchMs = requests.arrivedMs
+        this.#slice.check(OPERATIONS_PER_CHECK * OPERATION_MS_MIN)
+      }
       const { requestId } = requests
       this.#followedRequests.begin(requestId)
       if (!isOperation) {
@@ -456,11 +459,12 @@ export class RequestRunner implements SessionHandlers {
       this.near.feed?.deferNotices()
       this.#execute(op, requests.body ?? NO_BODY, requestId)
       this.near.feed?.releaseNotices()
-      this.#slice.checkTimeAfter(op.opcode)
+      if (specOf(op.opcode).isSlow) this.#slice.check(OPERATION_MS_MIN)
       if (!requests.hasNext || this.#responses.bytes + this.#results.heldBytes <= CONGESTED_CREDIT_BYTES)
         continue
       if (this.#responses.isFull || this.#isBlocked() || this.#isNodeCongested) {
         this.#responses.flush(0)
+        this.#slice.check(0)
         if (this.#isBlocked()) break
       }
     }

@@ -5,7 +5,7 @@
  * any other value.
  *
  * Chunks of a bulk stream are processed in steps with pauses between them, so that small operations are not delayed
- * (replication/large-values/bulk-pace.ts).
+ * (replication/large-values/stream-throttle.ts).
  */
 
 import type { LargeValue } from '../engine/engine.ts'
@@ -13,8 +13,9 @@ import type { ByteReader } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
-import type { StreamThrottle } from '../replication/large-values/bulk-pace.ts'
+import type { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import type { StagedValue } from '../replication/large-values/large-value-sender.ts'
+import { StreamThrottle } from '../replication/large-values/stream-throttle.ts'
 import { Operation } from '../wire/operations.ts'
 import type { DataPlane } from './data-plane.ts'
 import { Uploads } from './uploads.ts'
@@ -22,6 +23,7 @@ import { Uploads } from './uploads.ts'
 export interface UploadedWritesPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
+  readonly work: WorkScheduler
   readonly valueBytesMax: number
   /** Undefined until a topology is committed. */
   dataPlane(): DataPlane | undefined
@@ -79,7 +81,7 @@ export class UploadedWrites {
    */
   receiveChunk(r: ByteReader, isBulk: boolean): void {
     this.#uploads ??= new Uploads(this.#ports.valueBytesMax, () => this.#ports.dataPlane())
-    this.#pacer ??= this.#ports.dataPlane()?.replicator.pace.createThrottle(() => this.#ports.onPauseEnded())
+    this.#pacer ??= new StreamThrottle(this.#ports.work, () => this.#ports.onPauseEnded())
     const bytes = r.remaining
     this.#uploads.receiveChunk(r, this.#ports.clock.monotonicMs())
     if (isBulk) this.#pacer?.spend(bytes)

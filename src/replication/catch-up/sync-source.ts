@@ -16,6 +16,7 @@ import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
+import { type Task, URGENT, type Urgency } from '../../kernel/timing/work-scheduler.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
 import {
@@ -28,13 +29,11 @@ import {
   SyncStatus,
 } from '../../wire/peers/replica-frames.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { BulkPace } from '../large-values/bulk-pace.ts'
 import type { LargeValueSender } from '../large-values/large-value-sender.ts'
 import { type ChangeBatcher, PROPOSE_AGAIN_MS } from '../state/cluster/change-batcher.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import type { AntiEntropy } from './anti-entropy.ts'
-import { CopyPace } from './copy-pace.ts'
 import { RangeCutter } from './range-cutter.ts'
 import { type StepLimits, SyncAttempt, type SyncAttemptParts } from './sync-attempt.ts'
 import { SyncSession } from './sync-session.ts'
@@ -45,7 +44,6 @@ export interface SyncSourceParts extends NodeState {
   /** The most sessions that copy at the same time. */
   readonly sessionsMax: number
   /** Shows whether clients are being served. */
-  readonly pace: BulkPace
   readonly shipping: LogShipping
   readonly antiEntropy: AntiEntropy
 }
@@ -65,14 +63,13 @@ const LARGE_WINDOW_STEP = 64 * 1024
  * learner may begin after this time.
  */
 const EXCLUSIVE_COPY_MS = 30_000
-/** A slice of work ends at either limit. Large entries reach the byte limit first, and small entries the time limit. */
-const SLICE_BYTES = 256 * 1024
-const SLICE_MS = 2
 /** The limits of throttled copies: the size of a range, and the unacknowledged bytes of all ranges. */
 const THROTTLED_RANGE_BYTES = 32 * 1024
 const THROTTLED_WINDOW_BYTES = 256 * 1024
-/** The most throttled sessions that one slice serves. */
-const THROTTLED_SESSIONS_PER_SLICE = 2
+/** Throttled copies begin this far apart, because even a small one causes changes of the topology. */
+const START_PAUSE_MS = 50
+/** A throttled copy gains share with each failed attempt, and is urgent after this many. */
+const URGENT_AFTER_FAILURES = 2
 /** An attempt that waits this long for its learner is dropped. */
 const STUCK_MS = 5000
 const RETRY: Backoff = { firstMs: 200, maxMs: 1000 }
@@ -97,18 +94,18 @@ export class SyncSource {
   readonly #busyUntilMs = new Map<NodeIndex, number>()
   /** The limit of large-value bytes in flight to each node. Nodes without an entry have NODE_WINDOW_BYTES. */
   readonly #largeWindows = new Map<NodeIndex, number>()
-  readonly #copyPace: CopyPace
+  readonly #task: Task
+  /** When the next throttled copy may begin. */
+  #nextStartMs = 0
   #lastAttemptNumber = 0
-  #isSliceScheduled = false
   #retryTimer: Timer | undefined
-  #closed = false
   /** The number of sessions that ended with a caught-up learner. */
   completedSessions = 0
   sentBytes = 0
 
   constructor(parts: SyncSourceParts) {
     this.#parts = parts
-    const { engine, clock, scheduler, brokenRules } = parts
+    const { engine, work, brokenRules } = parts
     this.#promotesOnlyCaughtUp = isRuleEnabled(brokenRules, 'promote-only-whole')
     this.#attemptParts = {
       ...parts,
@@ -117,13 +114,12 @@ export class SyncSource {
       countSentBytes: (bytes) => {
         this.sentBytes += bytes
       },
-      wake: () => this.#runSliceSoon(),
+      wake: () => this.#wake(),
     }
-    this.#copyPace = new CopyPace(
-      clock,
-      scheduler,
-      () => parts.pace.waits,
-      () => this.#runSliceSoon(),
+    this.#task = work.task(
+      'copy',
+      () => this.#advance(),
+      () => this.#urgency(),
     )
   }
 
@@ -146,7 +142,7 @@ export class SyncSource {
     if (session.followsPrimaryLog && position.lastSequence <= replica.lastSequence)
       this.#parts.shipping.peer(learner.node)?.follow(replica, learner, position.lastSequence)
     else this.#retry(session, 'it lost its position in the log')
-    this.#runSliceSoon()
+    this.#wake()
   }
 
   /**
@@ -205,7 +201,7 @@ export class SyncSource {
       default:
         this.#retry(session, 'it could not continue')
     }
-    this.#runSliceSoon()
+    this.#wake()
   }
 
   /** Restarts the session of a learner that can no longer follow the log. */
@@ -225,7 +221,7 @@ export class SyncSource {
       if ((session.attempt?.stuckMs(nowMs, this.#isReachable(session)) ?? 0) > STUCK_MS)
         this.#retry(session, 'it got stuck')
     }
-    this.#runSliceSoon()
+    this.#wake()
   }
 
   /** Forgets the pace of a process that has left the cluster. */
@@ -235,8 +231,7 @@ export class SyncSource {
   }
 
   close(): void {
-    this.#closed = true
-    this.#copyPace.close()
+    this.#task.cancel()
     this.#retryTimer?.cancel()
   }
 
@@ -299,57 +294,44 @@ export class SyncSource {
     })
   }
 
-  #runSliceSoon(): void {
-    if (this.#isSliceScheduled || this.#closed || this.#sessions.size === 0) return
-    this.#isSliceScheduled = true
-    this.#parts.scheduler.nextTurn(() => {
-      this.#isSliceScheduled = false
-      if (!this.#closed) this.#runSlice()
-    })
+  #wake(): void {
+    if (this.#sessions.size > 0) this.#task.wake()
   }
 
-  /** Does one slice of work. */
-  #runSlice(): void {
+  /** Whether the copy only serves the balance, and has to leave the learner and the network to clients. */
+  #isThrottled({ replica }: SyncSession): boolean {
+    return this.#parts.topology.hasAllCopies(replica.partition) && this.#parts.work.isShared
+  }
+
+  #urgency(): Urgency {
+    let failures = 0
+    for (const session of this.#sessions.values()) {
+      if (!this.#isThrottled(session)) return URGENT
+      failures = Math.max(failures, session.failures)
+    }
+    return failures / URGENT_AFTER_FAILURES
+  }
+
+  /** Begins the sessions that are due, and sends one range. @returns whether there was one */
+  #advance(): boolean {
     this.#removeEndedSessions()
-    const { clock, sessionsMax, pace } = this.#parts
+    const { clock, sessionsMax } = this.#parts
     const nowMs = clock.monotonicMs()
     let activeAttempts = 0
     for (const session of this.#sessions.values()) if (session.attempt !== undefined) activeAttempts++
-    let bytesLeft = SLICE_BYTES
-    let throttledSessionsLeft = this.#copyPace.isResting ? 0 : THROTTLED_SESSIONS_PER_SLICE
-    let hasMoreWork = false
-    const isServingClients = pace.isShared
     for (const session of this.#sessions.values()) {
-      const { phase } = session
-      const isThrottled = isServingClients && this.#parts.topology.hasAllCopies(session.replica.partition)
-      if (isThrottled && throttledSessionsLeft === 0) continue
-      let didWork = false
-      const mayBegin = activeAttempts < sessionsMax && (!isThrottled || this.#copyPace.mayBegin)
-      if (phase.kind === 'queued' && mayBegin && nowMs >= this.#dueMs(session)) {
-        didWork = this.#begin(session, nowMs)
-        if (didWork) activeAttempts++
-        if (didWork && isThrottled) this.#copyPace.onCopyBegun()
+      if (activeAttempts < sessionsMax && nowMs >= this.#dueMs(session) && this.#begin(session, nowMs)) {
+        activeAttempts++
+        if (this.#isThrottled(session)) this.#nextStartMs = nowMs + START_PAUSE_MS
       }
-      while (bytesLeft > 0 && clock.monotonicMs() - nowMs < SLICE_MS) {
-        const bytes = this.#step(session, isThrottled)
-        if (bytes === 0) break
-        bytesLeft -= bytes
-        didWork = true
-      }
-      if (didWork && isThrottled) throttledSessionsLeft--
-      if (bytesLeft <= 0 || clock.monotonicMs() - nowMs >= SLICE_MS) {
-        hasMoreWork = true
-        break
-      }
+      if (this.#step(session) > 0) return true
     }
-    if (throttledSessionsLeft < THROTTLED_SESSIONS_PER_SLICE && !this.#copyPace.isResting)
-      this.#copyPace.restAfter(clock.monotonicMs() - nowMs)
-    if (hasMoreWork) this.#runSliceSoon()
-    else if (activeAttempts < sessionsMax) this.#runSliceWhenDue(nowMs)
+    if (activeAttempts < sessionsMax) this.#wakeWhenDue(nowMs)
+    return false
   }
 
   /** Sets a timer for the earliest queued session, so that it need not wait for the next `tick`. */
-  #runSliceWhenDue(nowMs: number): void {
+  #wakeWhenDue(nowMs: number): void {
     let dueMs = Number.POSITIVE_INFINITY
     for (const session of this.#sessions.values()) {
       if (session.phase.kind !== 'queued') continue
@@ -358,13 +340,18 @@ export class SyncSource {
     }
     if (dueMs === Number.POSITIVE_INFINITY) return
     this.#retryTimer?.cancel()
-    this.#retryTimer = this.#parts.scheduler.after(dueMs - nowMs, () => this.#runSliceSoon())
+    this.#retryTimer = this.#parts.scheduler.after(dueMs - nowMs, () => this.#wake())
   }
 
   /** When a queued session may begin. */
-  #dueMs({ phase, node }: SyncSession): number {
-    const notBeforeMs = phase.kind === 'queued' ? phase.notBeforeMs : Number.POSITIVE_INFINITY
-    return Math.max(notBeforeMs, this.#busyUntilMs.get(node) ?? 0)
+  #dueMs(session: SyncSession): number {
+    const { phase, node } = session
+    if (phase.kind !== 'queued') return Number.POSITIVE_INFINITY
+    return Math.max(
+      phase.notBeforeMs,
+      this.#busyUntilMs.get(node) ?? 0,
+      this.#isThrottled(session) ? this.#nextStartMs : 0,
+    )
   }
 
   #begin(session: SyncSession, nowMs: number): boolean {
@@ -407,14 +394,12 @@ export class SyncSource {
     return this.#parts.shipping.peer(node)?.linked === true && learner.state !== 'probing'
   }
 
-  /**
-   * @param isThrottled whether the smaller limits of throttled copies apply
-   * @returns bytes sent; 0 if there is nothing to do now
-   */
-  #step(session: SyncSession, isThrottled: boolean): number {
+  /** @returns bytes sent; 0 if there is nothing to do now */
+  #step(session: SyncSession): number {
     const { attempt } = session
     if (attempt === undefined || !this.#isReachable(session)) return 0
-    if (!attempt.stages.hasFailed) return attempt.step(this.#limitsFor(session.node, isThrottled))
+    if (!attempt.stages.hasFailed)
+      return attempt.step(this.#limitsFor(session.node, this.#isThrottled(session)))
     this.#retry(session, 'a large value could not be sent to it')
     return 0
   }

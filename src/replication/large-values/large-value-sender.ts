@@ -5,7 +5,7 @@
  * A value that is held for such transfers is called a stage, and its log record refers to it by its stage id. A stage
  * lasts until its write is refused or its record leaves the backlog (the buffer of recent log records), since a replica
  * that reconnects may need the value again. Transfers to one peer alternate chunk by chunk, as fast as its stream
- * drains and small operations permit (bulk-pace.ts).
+ * drains and small operations permit (stream-throttle.ts).
  *
  * A value of medium size may be staged without recipients. It is then sent on the log stream, together with its record
  * (followers/log-sender.ts).
@@ -15,11 +15,12 @@
 
 import type { LargeValue } from '../../engine/engine.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import type { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { FrameType, UPLOAD_CHUNK_BYTES } from '../../wire/frames.ts'
 import { encodeStageHead, encodeStageState } from '../../wire/peers/peer-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
-import type { BulkPace, StreamThrottle } from './bulk-pace.ts'
+import { StreamThrottle } from './stream-throttle.ts'
 
 /** A large value, with the id by which its log record refers to it. */
 export interface StagedValue {
@@ -65,7 +66,7 @@ export class LargeValueSender {
   /** The bytes of the stages whose writes are not logged yet. */
   #pendingBytes = 0
   readonly #onAnswer: (node: NodeIndex, refusedStageId?: number) => void
-  readonly #pace: BulkPace
+  readonly #work: WorkScheduler
 
   /**
    * @param onAnswer called when a peer has received or refused the value of a write that is already logged, because the
@@ -73,11 +74,11 @@ export class LargeValueSender {
    */
   constructor(
     bytesMax: number,
-    pace: BulkPace,
+    work: WorkScheduler,
     onAnswer: (node: NodeIndex, refusedStageId?: number) => void,
   ) {
     this.bytesMax = bytesMax
-    this.#pace = pace
+    this.#work = work
     this.#onAnswer = onAnswer
   }
 
@@ -327,7 +328,7 @@ export class LargeValueSender {
         transfers: [],
         blocked: false,
         lostStreamCount: 0,
-        steps: this.#pace.createThrottle(() => this.#sendChunks(node, newQueue)),
+        steps: new StreamThrottle(this.#work, () => this.#sendChunks(node, newQueue)),
       }
       queue = newQueue
       this.#queues.set(node, queue)

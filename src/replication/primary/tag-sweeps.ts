@@ -11,7 +11,6 @@ import { type EntryIndex, PENDING_MAX, type PendingInvalidation } from '../../en
 import { CacheError } from '../../kernel/errors.ts'
 import { onDemand, type SleepingTimer } from '../../kernel/scheduler.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
-import type { BulkPace } from '../large-values/bulk-pace.ts'
 import { EffectKind, writeEffectStart } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { MemoryQuotas } from '../memory/memory-quotas.ts'
@@ -21,7 +20,6 @@ import type { Replica } from '../state/replicas/replica.ts'
 export interface TagSweepsParts extends NodeState {
   readonly log: ReplicationLog
   readonly shipping: LogShipping
-  readonly pace: BulkPace
   readonly memoryQuotas: MemoryQuotas
 }
 
@@ -151,8 +149,8 @@ export class TagSweeps {
 
   /** @returns whether there may be more to do */
   #step(): boolean {
-    const { clock, pace, memory } = this.#parts
-    if (pace.isShared && !this.#isUrgent && memory.level === 'normal') {
+    const { clock, work, memory } = this.#parts
+    if (work.isShared && !this.#isUrgent && memory.level === 'normal') {
       const rampUpShare = Math.min(1, (clock.monotonicMs() - this.#busySinceMs - DELAY_MS) / RAMP_UP_MS)
       if (rampUpShare > 0) this.#removeEntries(Math.ceil(rampUpShare * STEP_ENTRIES))
     } else this.#removeEntries(STEP_ENTRIES_MAX)

@@ -8,6 +8,7 @@ import type { Log } from '../../kernel/log.ts'
 import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../../kernel/rule-switch.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import type { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import type { FillLeases } from './clients/fill-leases.ts'
 import type { NearCacheTracker } from './clients/near-cache-tracker.ts'
 import type { OperationTable } from './clients/operation-table.ts'
@@ -24,6 +25,7 @@ export interface NodeState {
   readonly engine: Engine
   readonly clock: Clock
   readonly scheduler: Scheduler
+  readonly work: WorkScheduler
   readonly memory: MemoryAccount
   /** Writes messages for operators. It is not called `log`, because that name means the replicated log. */
   readonly logger: Log

@@ -1,7 +1,7 @@
 /** Tests a node that has a large number of clients. */
 
 import { afterEach, expect, it } from 'vitest'
-import { SendScheduler, STREAMS_PER_TURN } from '../../../src/server/time-slice.ts'
+import { SendScheduler, STREAMS_PER_TURN } from '../../../src/server/send-scheduler.ts'
 import type { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { ClusterBench, setResultOf, text } from '../../support/clusters/cluster-bench.ts'
 import { DirectStream } from '../../support/protocol/direct-stream.ts'

@@ -8,8 +8,8 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { Engine, type LargeValue } from '../../../src/engine/engine.ts'
 import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import { RangeStages } from '../../../src/replication/catch-up/range-stages.ts'
-import { BulkPace } from '../../../src/replication/large-values/bulk-pace.ts'
 import { LargeValueSender } from '../../../src/replication/large-values/large-value-sender.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { sized } from '../../support/runner/test-size.ts'
@@ -26,7 +26,7 @@ let stages: RangeStages
 beforeEach(() => {
   const time = new VirtualTime()
   engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(64 * MIB) })
-  outbox = new LargeValueSender(4 * MIB, new BulkPace(time, time), () => {})
+  outbox = new LargeValueSender(4 * MIB, new WorkScheduler(time, time), () => {})
   stages = new RangeStages(outbox, LEARNER)
 })
 

@@ -9,9 +9,10 @@ import { ByteReader } from '../../../src/kernel/bytes.ts'
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
-import { BulkPace, STEP_BYTES } from '../../../src/replication/large-values/bulk-pace.ts'
+import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import { LargeValueReceiver } from '../../../src/replication/large-values/large-value-receiver.ts'
 import { LargeValueSender } from '../../../src/replication/large-values/large-value-sender.ts'
+import { STEP_BYTES } from '../../../src/replication/large-values/stream-throttle.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { FrameType, UPLOAD_CHUNK_BYTES } from '../../../src/wire/frames.ts'
 import { decodeStage } from '../../../src/wire/peers/peer-frames.ts'
@@ -47,7 +48,7 @@ class Bench {
   readonly holds: number[] = []
   readonly outbox: LargeValueSender
   readonly time = new VirtualTime()
-  readonly pace = new BulkPace(this.time, this.time)
+  readonly pace = new WorkScheduler(this.time, this.time)
 
   constructor(peers: number, bytesMax = 32 * MIB) {
     this.peers = Array.from({ length: peers }, () => new Peer(bytesMax))
@@ -118,7 +119,7 @@ describe('sending large values to replicas', () => {
   it('proceeds in steps of limited size while small operations arrive', async () => {
     const bench = new Bench(1)
     const stream = openUnlimitedStream(bench)
-    bench.pace.recordSmallOperation()
+    bench.pace.recordCall(bench.time.monotonicMs(), true)
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
     let before = 0
     let turns = 0
@@ -127,7 +128,7 @@ describe('sending large values to replicas', () => {
       expect(now).toBeGreaterThan(before)
       expect(now - before).toBeLessThan(STEP_BYTES + UPLOAD_CHUNK_BYTES)
       before = now
-      bench.pace.recordSmallOperation()
+      bench.pace.recordCall(bench.time.monotonicMs(), true)
       await bench.time.advance(1)
     }
     expect(turns).toBeGreaterThan((4 * MIB) / (STEP_BYTES + UPLOAD_CHUNK_BYTES) - 1)
@@ -135,7 +136,7 @@ describe('sending large values to replicas', () => {
 
   it('returns to full speed 200 ms after the last small operation', async () => {
     const bench = new Bench(1)
-    bench.pace.recordSmallOperation()
+    bench.pace.recordCall(bench.time.monotonicMs(), true)
     await bench.time.advance(200)
     const stream = openUnlimitedStream(bench)
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
@@ -145,7 +146,7 @@ describe('sending large values to replicas', () => {
   it('leaves no timer running after the sender is closed', async () => {
     const bench = new Bench(1)
     const stream = openUnlimitedStream(bench)
-    bench.pace.recordSmallOperation()
+    bench.pace.recordCall(bench.time.monotonicMs(), true)
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
     expect([bench.time.pending, bytesOf(stream) < MIB]).toEqual([1, true])
     bench.outbox.close()

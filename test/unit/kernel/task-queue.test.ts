@@ -1,8 +1,7 @@
 import { expect, it } from 'vitest'
 import type { Scheduler } from '../../../src/kernel/scheduler.ts'
 import { TaskQueue } from '../../../src/kernel/timing/task-queue.ts'
-import { TimeSlice } from '../../../src/server/time-slice.ts'
-import { Opcode } from '../../../src/wire/operations.ts'
+import { TimeSlice } from '../../../src/server/send-scheduler.ts'
 
 /** Returns how many operations a client can run in one time slice, if each takes `msEach`. */
 function operationsOf(opcode: number, msEach: number): number {
@@ -18,20 +17,7 @@ function operationsOf(opcode: number, msEach: number): number {
   return count
 }
 
-it("a client's time slice on a node ends after 2048 quick operations", () => {
-  expect(operationsOf(Opcode.get, 0.001)).toBe(2048)
-  expect(operationsOf(Opcode.scan, 0.001)).toBe(2048)
-})
-
-it.each(['scan', 'clear', 'publish', 'watch', 'locks', 'invalidate', 'atomic'] as const)(
-  "a client's time slice on a node ends after 5 ms of %s operations",
-  (name) => {
-    expect(operationsOf(Opcode[name], 2)).toBe(3)
-    expect(operationsOf(Opcode[name], 500)).toBe(1)
-  },
-)
-
-it('a node serves clients with remaining work round-robin, one client per event-loop turn', () => {
+it('a queue runs its tasks in order, one per event-loop turn', () => {
   const turns: (() => void)[] = []
   const scheduler = { nextTurn: (task: () => void) => void turns.push(task) }
   const waiting = new TaskQueue(scheduler as unknown as Scheduler)

@@ -1,0 +1,56 @@
+/**
+ * Limits how long the frames of one stream run as they arrive, which is cheapest. Once a stream has worked for a whole
+ * slice without a break, the rest of its frames becomes a task of the work scheduler.
+ */
+
+import { type Task, URGENT, type WorkScheduler } from './work-scheduler.ts'
+import type { WorkKind } from './work-times.ts'
+
+/** Frames that follow each other more closely come from one read of the socket, and so share a slice. */
+const BREAK_MS = 0.05
+
+export class StreamSlice {
+  /** Whether the stream has used up its slice, and must do nothing until `resume` is called. */
+  isOver = false
+  readonly #work: WorkScheduler
+  readonly #kind: WorkKind
+  readonly #task: Task
+  #isScheduled = false
+  #usedMs = 0
+  #checkedMs = Number.NEGATIVE_INFINITY
+
+  constructor(work: WorkScheduler, kind: WorkKind, resume: () => void) {
+    this.#work = work
+    this.#kind = kind
+    const step = (): boolean => {
+      this.isOver = false
+      this.#usedMs = 0
+      this.#isScheduled = true
+      resume()
+      this.#isScheduled = false
+      return false
+    }
+    this.#task = work.task(kind, step, () => URGENT)
+  }
+
+  /** Call this before the stream begins to work. */
+  begin(nowMs: number): void {
+    if (nowMs - this.#checkedMs > BREAK_MS) this.#usedMs = 0
+    this.#checkedMs = nowMs
+  }
+
+  /**
+   * Counts the work since the last call, and sets `isOver`.
+   * @param leastMs the least time that the work can have taken, which counts on virtual time
+   */
+  check(leastMs: number): void {
+    const work = this.#work
+    const nowMs = work.clock.monotonicMs()
+    if (!this.#isScheduled) work.times.record(this.#kind, this.#checkedMs, nowMs)
+    this.#usedMs += Math.max(leastMs, nowMs - this.#checkedMs)
+    this.#checkedMs = nowMs
+    if (this.#isScheduled ? !work.isSliceOver() : this.#usedMs < work.sliceMs(nowMs)) return
+    this.isOver = true
+    this.#task.wake()
+  }
+}
