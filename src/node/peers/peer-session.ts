@@ -11,6 +11,8 @@ import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
+import { StreamSlice } from '../../kernel/timing/stream-slice.ts'
+import type { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import type { PeerIps } from '../../membership/peer-ips.ts'
 import { LogReceiver } from '../../replication/followers/log-receiver.ts'
 import type { Audit } from '../../security/audit.ts'
@@ -35,6 +37,7 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   readonly options: NodeOptions
   readonly incarnation: string
   readonly scheduler: Scheduler
+  readonly work: WorkScheduler
   readonly log: Log
   readonly audit: Audit
   /** The other end did not prove that it is a node of this cluster. */
@@ -65,11 +68,10 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
 }
 
 const HELLO_TIMEOUT_MS = 5000
-/**
- * After this many bytes of SYNC_RANGE frames, the stream pauses until the next event-loop turn. A node that copies
- * partitions receives faster than it can apply, and must still serve its clients.
- */
-const RANGE_BYTES_PER_TURN = 48 * 1024
+/** A shorter frame takes too little time to be worth measuring. */
+const TIMED_FRAME_BYTES = 2048
+/** No frame is applied faster than this. */
+const BYTES_PER_MS_MAX = 1024 * 1024
 
 export class PeerSession implements FrameHandler {
   readonly #stream: FrameStream
@@ -81,7 +83,7 @@ export class PeerSession implements FrameHandler {
   #closed = false
   /** Whether this node had no cluster at the handshake, and has not checked the peer since. */
   #predatesCluster = false
-  #rangeBytes = 0
+  readonly #slice: StreamSlice
   /**
    * The node index under which the peer has staged large values (sent them ahead of their log records), or −1. It is
    * remembered for the cleanup, because the peer may have left the topology by then.
@@ -96,6 +98,7 @@ export class PeerSession implements FrameHandler {
     this.#stream = stream
     this.#remote = remote
     this.#ports = ports
+    this.#slice = new StreamSlice(ports.work, 'replication', () => stream.resume())
     this.#admission = new PeerAdmission(remote, ports)
     this.#handshakeTimer = ports.scheduler.after(HELLO_TIMEOUT_MS, () =>
       this.#refuse(new CacheError('PROTOCOL_ERROR', `no handshake within ${HELLO_TIMEOUT_MS} ms`)),
@@ -105,8 +108,9 @@ export class PeerSession implements FrameHandler {
   frame(body: Uint8Array): void {
     if (this.#closed) return
     try {
-      if (this.#laneHandler === undefined) this.#receive(body)
-      else this.#laneHandler.frame(body)
+      if (this.#laneHandler !== undefined) this.#laneHandler.frame(body)
+      else if (body.length < TIMED_FRAME_BYTES) this.#receive(body)
+      else this.#receiveInSlices(body)
     } catch (error) {
       this.#refuse(toCacheError(error))
     }
@@ -186,7 +190,6 @@ export class PeerSession implements FrameHandler {
         if (this.#receiver === undefined)
           throw new CacheError('PROTOCOL_ERROR', 'a request arrived before RESUME')
         this.#ports.dataPlane()?.replicator.peerAsked(this.#receiver, body)
-        if (body[0] === FrameType.syncRange) this.#throttleRanges(body.length)
         return
       case FrameType.stage:
         this.#receiveValueChunk(r, body)
@@ -201,12 +204,12 @@ export class PeerSession implements FrameHandler {
     }
   }
 
-  #throttleRanges(bytes: number): void {
-    this.#rangeBytes += bytes
-    if (this.#rangeBytes < RANGE_BYTES_PER_TURN) return
-    this.#rangeBytes = 0
-    this.#stream.pause()
-    this.#ports.scheduler.nextTurn(() => this.#stream.resume())
+  /** A peer can send faster than this node applies, and the node must still serve its clients. */
+  #receiveInSlices(body: Uint8Array): void {
+    this.#slice.begin(this.#ports.work.clock.monotonicMs())
+    this.#receive(body)
+    this.#slice.check(body.length / BYTES_PER_MS_MAX)
+    if (this.#slice.isOver) this.#stream.pause()
   }
 
   #completeHandshake(hello: PeerHello, prove: Prove | undefined): void {

@@ -80,6 +80,8 @@ interface CatchUp {
 }
 
 const POOLED_FRAMES_MAX = 64
+/** A follower applies a frame in one step, and the records of removals are so small that thousands would fit. */
+const RECORDS_PER_FRAME = 256
 const SESSIONS_PER_FRAME = 2000
 
 export class LogSender {
@@ -601,7 +603,11 @@ export class LogSender {
   }
 
   #hasRoom(frame: SentFrame): boolean {
-    return this.#w.length < REQUEST_FRAME_BYTES_TARGET && frame.mediumValue === undefined
+    return (
+      this.#w.length < REQUEST_FRAME_BYTES_TARGET &&
+      frame.recordCount < RECORDS_PER_FRAME &&
+      frame.mediumValue === undefined
+    )
   }
 
   /** Whether the record has to wait until the peer holds its value. Otherwise a medium value is added to the frame. */
