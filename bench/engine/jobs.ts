@@ -5,11 +5,7 @@
  * also do as much work per turn as in a node. The reported pause is the longest time between two turns.
  */
 
-import {
-  COMPACTION_BYTES_PER_SLICE,
-  EVICTIONS_PER_SLICE,
-  EXPIRIES_PER_SLICE,
-} from '../../src/server/data-plane.ts'
+import { STEP_BYTES, STEP_ENTRIES } from '../../src/kernel/timing/work-scheduler.ts'
 import { createSubject, EngineSubject, type SubjectName } from './subjects.ts'
 
 export type Job =
@@ -99,14 +95,14 @@ async function measurePauses(entries: number): Promise<JobResult> {
   const pauses = new Map<string, Pause>()
   pauses.set('fill', await longestPause(entries, (i) => subject.set(i, 100)))
   pauses.set('overwrite', await longestPause(entries, () => subject.set(random(), 50 + (random() % 101))))
-  pauses.set('evict', await longestPause(endless, () => subject.evict(entries / 2, EVICTIONS_PER_SLICE), 1))
-  pauses.set('compact', await longestPause(endless, () => engine.maintain(COMPACTION_BYTES_PER_SLICE), 1))
+  pauses.set('evict', await longestPause(endless, () => subject.evict(entries / 2, STEP_ENTRIES), 1))
+  pauses.set('compact', await longestPause(endless, () => engine.maintain(STEP_BYTES), 1))
   subject.evict(0, 0)
   subject.expiresAtMs = NOW_MS + TTL_MS
   pauses.set('fillExpiring', await longestPause(entries, (i) => subject.set(i, 100)))
   pauses.set(
     'expire',
-    await longestPause(endless, () => subject.expire(NOW_MS + 2 * TTL_MS, EXPIRIES_PER_SLICE), 1),
+    await longestPause(endless, () => subject.expire(NOW_MS + 2 * TTL_MS, STEP_ENTRIES), 1),
   )
   if (engine.stats.entries !== 0) throw new Error(`${engine.stats.entries} entries did not expire`)
   pauses.set('idle', await longestPause(2 * entries, () => random()))

@@ -21,6 +21,7 @@
 import { type HashKey, halfSipHash } from '../kernel/hash.ts'
 import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
+import { STEP_ENTRIES, VISITED_PER_STEP } from '../kernel/timing/work-scheduler.ts'
 import { Catalog } from './catalog.ts'
 import { Clears } from './clears.ts'
 import type { EntryDraft } from './entry-draft.ts'
@@ -29,7 +30,7 @@ import { type EntryIndex, EntryTable, NIL, UNLINKED } from './entry-table.ts'
 import { EntryTags } from './entry-tags.ts'
 import { EntryWriter, RemovalReason } from './entry-writer.ts'
 import type { EvictionPolicyName } from './eviction/policy.ts'
-import { IndexBuilder, LINKED_PER_SLICE } from './index-builder.ts'
+import { IndexBuilder } from './index-builder.ts'
 import { InvalidationStamps } from './invalidation-stamps.ts'
 import { invariant } from './invariant.ts'
 import { KeyIndex } from './key-index.ts'
@@ -66,8 +67,6 @@ export {
 export const NO_ENTRY = -1
 
 const SEGMENT_BYTES_MIN = 128 * 1024
-/** The number of entries that one call of `maintain` moves to a region's new eviction policy. */
-const HANDED_OVER_PER_SLICE = 2048
 /** A discarded partition with at most this many entries is freed immediately instead of incrementally. */
 const DISCARDED_AT_ONCE = 32
 
@@ -573,10 +572,10 @@ export class Engine extends EntryReader {
    */
   maintain(bytesMax: number): boolean {
     for (const region of this.#changing) {
-      if (!region.changePolicy(HANDED_OVER_PER_SLICE)) this.#changing.delete(region)
+      if (!region.changePolicy(VISITED_PER_STEP)) this.#changing.delete(region)
       break
     }
-    let left = LINKED_PER_SLICE
+    let left = STEP_ENTRIES
     for (const p of this.#discarded) {
       const { entries } = p
       if (this.#drain(p, left)) this.#discarded.delete(p)

@@ -34,8 +34,9 @@ export interface IndexBuilderParts {
 
 /**
  * The number of entries that one step of reindexing visits. A step may exceed this number by one page of the key index.
+ * Each step leaves one list of inherited entries, so smaller steps would make evictions slower.
  */
-export const LINKED_PER_SLICE: number = 2048
+export const LINKED_PER_SLICE: number = 512
 /**
  * A search for an eviction victim skips entries of partitions for which this node is no longer primary. One search
  * skips at most this many entries.

@@ -7,11 +7,12 @@
 
 import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { RoleTags } from '../kernel/role-tags.ts'
+import { VISITED_PER_STEP } from '../kernel/timing/work-scheduler.ts'
 import type { Catalog } from './catalog.ts'
 import type { EntryReader } from './entry-reader.ts'
 import type { EntryIndex } from './entry-table.ts'
 import type { EntryTags, TaggedPage } from './entry-tags.ts'
-import { type IndexBuilder, LINKED_PER_SLICE } from './index-builder.ts'
+import type { IndexBuilder } from './index-builder.ts'
 import { HASH_END, type KeyIndex } from './key-index.ts'
 import type { Partition } from './partition.ts'
 import type { TagFilter } from './tag-filter.ts'
@@ -189,7 +190,7 @@ export class PartitionTags {
 
   /** Runs one bounded step of rebuilding the tag Bloom filters that have filled up. Returns whether work remains. */
   renewFilters(): boolean {
-    let left = LINKED_PER_SLICE
+    let left = VISITED_PER_STEP
     for (const p of this.#renewing) {
       const filter = p.tagFilter as TagFilter
       if (!filter.isRenewing) filter.renew(p.entries)

@@ -524,7 +524,7 @@ export class NodeCore implements NodeContext {
 
   #runHousekeeping(): void {
     this.ports.processMemory?.sample()
-    this.#plane?.maintain()
+    this.#plane?.maintenance.run()
     this.calls.tick()
     this.#clients.sweep()
     this.#links.checkSilence()

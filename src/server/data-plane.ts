@@ -1,6 +1,6 @@
 /**
  * The parts of a node that exist once a topology is committed: its memory, its replicas, the dispatcher, and
- * maintenance (expiry, eviction, compaction) in slices of a few hundred microseconds.
+ * maintenance (maintenance.ts).
  */
 
 import { ForeseenRing } from '../control/foreseen-ring.ts'
@@ -14,7 +14,7 @@ import { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import type { MemoryAccount } from '../kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
-import { onDemand, type Scheduler, type SleepingTimer } from '../kernel/scheduler.ts'
+import type { Scheduler } from '../kernel/scheduler.ts'
 import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import type { Uncompress } from '../replication/primary/atomic-group.ts'
 import { Replicator, type ReplicatorPorts } from '../replication/replicator.ts'
@@ -29,6 +29,7 @@ import { beginFrame, FrameType, finishFrame } from '../wire/frames.ts'
 import { AssumedWatermarks } from './assumed-watermarks.ts'
 import { Dispatcher } from './dispatcher.ts'
 import { LockRequests } from './lock-requests.ts'
+import { Maintenance } from './maintenance.ts'
 import { MessageHub } from './messages/message-hub.ts'
 import { PendingRequests } from './pending-requests.ts'
 import { RegionCounters } from './region-counters.ts'
@@ -37,14 +38,6 @@ import { SearchRequests } from './search-requests.ts'
 import { SiteRequests } from './sites/site-requests.ts'
 import { UploadBudget } from './uploads.ts'
 import { Watches } from './watches.ts'
-
-const MAINTENANCE_INTERVAL_MS = 50
-/** Limits of one maintenance slice. The pauses that benchmarks report are the lengths of such slices. */
-export const EXPIRIES_PER_SLICE: number = 500
-export const EVICTIONS_PER_SLICE: number = 500
-export const COMPACTION_BYTES_PER_SLICE: number = 256 * 1024
-/** Most slices in one maintenance run; each has its own event-loop turn. */
-const SLICES_PER_RUN = 200
 
 export interface DataPlanePorts {
   readonly clock: Clock
@@ -88,15 +81,10 @@ export class DataPlane {
   readonly uploadRoom: UploadBudget
   readonly #ports: DataPlanePorts
   readonly #clientEncoder = new RecordEncoder('client')
-  readonly #maintenance: SleepingTimer
+  readonly maintenance: Maintenance
   readonly #handovers: Handovers
   readonly #foreseenRing: ForeseenRing
   #selfIndex: NodeIndex
-  #slicesLeft = 0
-  #isBuildingIndexes = false
-  /** Whether the latest maintenance run found work. */
-  #foundWork = false
-  #closed = false
 
   /** @param self this node's position in the topology, or −1 if it has no role. */
   constructor(topology: Topology, self: NodeIndex, ports: DataPlanePorts) {
@@ -117,10 +105,15 @@ export class DataPlane {
     this.engine = new Engine({
       hashKey: topology.hashKey,
       memory,
-      buildIndexesSoon: () => this.#buildIndexesSoon(),
+      buildIndexesSoon: () => this.maintenance.indexing.wake(),
       brokenRules: ports.brokenRules,
     })
-    this.#maintenance = onDemand(scheduler, MAINTENANCE_INTERVAL_MS, () => this.maintain())
+    this.maintenance = new Maintenance({
+      work,
+      engine: this.engine,
+      memory,
+      replicator: () => this.replicator,
+    })
     this.replicator = new Replicator(
       {
         engine: this.engine,
@@ -131,7 +124,7 @@ export class DataPlane {
         log,
         uncompress,
         removed: (regionId, why) => this.counters.recordRemoval(regionId, why),
-        maintenance: this.#maintenance,
+        maintenance: this.maintenance.timer,
         cluster: ports.cluster,
         differed: ports.differed,
         brokenRules: ports.brokenRules,
@@ -306,22 +299,6 @@ export class DataPlane {
   }
 
   /**
-   * Runs the expiry, eviction and compaction that are due. Changes of the data trigger a run automatically. The owner
-   * must also call this periodically, because entries expire and memory runs short without any change.
-   * @returns whether to call it again soon
-   */
-  maintain(): boolean {
-    if (this.#slicesLeft > 0) return true
-    this.#foundWork = false
-    this.#slicesLeft = SLICES_PER_RUN
-    this.engine.trim()
-    this.replicator.curves.tick()
-    this.#runMaintenanceSlice()
-    if (this.#foundWork) this.#maintenance.wake()
-    return this.#foundWork
-  }
-
-  /**
    * Ends the requests that wait for another client's action, such as an unlock. A stopping node refuses those actions,
    * so the requests would wait in vain.
    */
@@ -333,40 +310,11 @@ export class DataPlane {
   }
 
   close(): void {
-    this.#closed = true
-    this.#maintenance.cancel()
+    this.maintenance.close()
     this.#handovers.close()
     this.#foreseenRing.close()
     this.watches.close()
     this.sites.close()
     this.replicator.close()
-  }
-
-  /** Builds the indexes of partitions whose role has changed, one slice in each event-loop turn. */
-  #buildIndexesSoon(): void {
-    if (this.#isBuildingIndexes || this.#closed) return
-    this.#isBuildingIndexes = true
-    this.#ports.scheduler.nextTurn(() => {
-      this.#isBuildingIndexes = false
-      if (this.#closed) return
-      if (this.engine.buildIndexes()) this.#buildIndexesSoon()
-      else this.#maintenance.wake()
-    })
-  }
-
-  #runMaintenanceSlice(): void {
-    if (this.#closed) return
-    const { expiryAndEviction: removals } = this.replicator
-    const nowMs = this.#ports.clock.monotonicMs()
-    const expired = removals.expireDue(EXPIRIES_PER_SLICE)
-    const evicted = removals.evict(EVICTIONS_PER_SLICE)
-    const compacting = this.engine.maintain(COMPACTION_BYTES_PER_SLICE)
-    // When many entries expire together, whole slices only move them between levels of the timing wheel. So the number
-    // of removals does not show whether work remains.
-    const isBehind = this.engine.isExpiryBehind(nowMs)
-    const hasMoreWork = isBehind || evicted === EVICTIONS_PER_SLICE || compacting
-    this.#slicesLeft = hasMoreWork ? this.#slicesLeft - 1 : 0
-    this.#foundWork ||= isBehind || expired > 0 || evicted > 0 || compacting
-    if (this.#slicesLeft > 0) this.#ports.scheduler.nextTurn(() => this.#runMaintenanceSlice())
   }
 }

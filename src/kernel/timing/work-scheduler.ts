@@ -31,6 +31,8 @@ export interface Task {
 
 /** The number of entries that one step should change or copy, which takes about 0.1 ms. */
 export const STEP_ENTRIES = 32
+/** The number of entries that one step should look at. */
+export const VISITED_PER_STEP = 128
 /** The number of bytes that one step should copy. */
 export const STEP_BYTES: number = 32 * 1024
 export const SLICE_MS = 0.25
