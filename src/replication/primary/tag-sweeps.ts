@@ -1,7 +1,7 @@
 /**
  * Invalidating a tag only hides its entries. A *sweep* then removes them in steps to free their memory, and until then
- * the invalidation is *pending*. Sweeps are slow while clients are active, because each removal takes CPU time on every
- * replica of the entry. They are hurried only where a live entry would have to be evicted otherwise.
+ * the invalidation is *pending*. Sweeps can wait, and are hurried
+ * only where a live entry would have to be evicted otherwise.
  *
  * Each removal is logged, so that all replicas remove the same entries (R11). An entry with a grace period remains as a
  * stale entry, and its expiry is set to the end of that period.
@@ -9,7 +9,7 @@
 
 import { type EntryIndex, PENDING_MAX, type PendingInvalidation } from '../../engine/engine.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { onDemand, type SleepingTimer } from '../../kernel/scheduler.ts'
+import { STEP_ENTRIES, type Task, URGENT } from '../../kernel/timing/work-scheduler.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import { EffectKind, writeEffectStart } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
@@ -25,20 +25,8 @@ export interface TagSweepsParts extends NodeState {
 
 /** Up to this number of entries in a partition are removed together with the invalidation. Most tags have no more. */
 const IMMEDIATE_ENTRIES_MAX = 32
-/**
- * While clients are active, larger removals start after this delay. The invalidation has reached all partitions by
- * then, so calls do not compete with the invalidation and the removal at once.
- */
-const DELAY_MS = 1000
-/**
- * After the delay, the steps grow to their full size over this time. The first removals of a process are slow, because
- * the JavaScript engine still has to compile their code.
- */
-const RAMP_UP_MS = 4000
-const STEP_MS = 10
-/** A step removes STEP_ENTRIES entries, or STEP_ENTRIES_MAX if clients are idle or the removal is urgent. */
-const STEP_ENTRIES = 50
-const STEP_ENTRIES_MAX = 500
+/** Sweeps that do not catch up gain share, and are urgent after this time. */
+const URGENT_AFTER_MS = 30_000
 /** Above this number of pending invalidations, sweeping is urgent, because a partition accepts only PENDING_MAX. */
 const URGENT_PENDING_COUNT = PENDING_MAX / 4
 /** Examining this number of entries takes about as long as removing one entry. */
@@ -61,7 +49,7 @@ export class TagSweeps {
   readonly #replicasToSweep = new Set<Replica>()
   /** The regions of the invalidations that were pending at some time since `#replicasToSweep` was last empty. */
   readonly #regionsToSweep = new Set<number>()
-  readonly #stepTimer: SleepingTimer
+  readonly #task: Task
   #currentSweep: Sweep | undefined
   /** The monotonic time since which `#replicasToSweep` has not been empty. */
   #busySinceMs = 0
@@ -69,7 +57,11 @@ export class TagSweeps {
 
   constructor(parts: TagSweepsParts) {
     this.#parts = parts
-    this.#stepTimer = onDemand(parts.scheduler, STEP_MS, () => this.#step())
+    this.#task = parts.work.task(
+      'invalidation',
+      () => this.#step(),
+      () => (this.#isUrgent ? URGENT : (parts.clock.monotonicMs() - this.#busySinceMs) / URGENT_AFTER_MS),
+    )
   }
 
   /** @throws CacheError OVERLOADED while too many invalidated entries wait for their removal */
@@ -90,7 +82,7 @@ export class TagSweeps {
     if (pending > URGENT_PENDING_COUNT) this.#isUrgent = true
     if (pending < PENDING_MAX) return true
     if (this.#currentSweep?.replica !== replica) this.#currentSweep = this.#oldestSweep(replica)
-    this.#removeEntries(STEP_ENTRIES_MAX)
+    this.#removeEntries(STEP_ENTRIES)
     return false
   }
 
@@ -122,7 +114,7 @@ export class TagSweeps {
       if (this.sweptSequence(replica) === replica.lastSequence) return
     }
     this.#enqueue(replica)
-    this.#stepTimer.wake()
+    this.#task.wake()
   }
 
   /** Schedules all partitions with pending invalidations, which a former primary may have left unfinished. */
@@ -130,11 +122,11 @@ export class TagSweeps {
     const { engine, replicas } = this.#parts
     for (const replica of replicas.primaries)
       if ((engine.tags.invalidations(replica.partition)?.pending.length ?? 0) > 0) this.#enqueue(replica)
-    if (this.#replicasToSweep.size > 0) this.#stepTimer.wake()
+    if (this.#replicasToSweep.size > 0) this.#task.wake()
   }
 
   close(): void {
-    this.#stepTimer.cancel()
+    this.#task.cancel()
   }
 
   #enqueue(replica: Replica): void {
@@ -149,11 +141,7 @@ export class TagSweeps {
 
   /** @returns whether there may be more to do */
   #step(): boolean {
-    const { clock, work, memory } = this.#parts
-    if (work.isShared && !this.#isUrgent && memory.level === 'normal') {
-      const rampUpShare = Math.min(1, (clock.monotonicMs() - this.#busySinceMs - DELAY_MS) / RAMP_UP_MS)
-      if (rampUpShare > 0) this.#removeEntries(Math.ceil(rampUpShare * STEP_ENTRIES))
-    } else this.#removeEntries(STEP_ENTRIES_MAX)
+    this.#removeEntries(STEP_ENTRIES)
     if (this.#replicasToSweep.size === 0) this.#isUrgent = false
     return this.#replicasToSweep.size > 0
   }
