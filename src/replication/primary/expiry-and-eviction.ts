@@ -6,7 +6,8 @@
  * Dead entries go before live ones: nothing is evicted while expired, invalidated or cleared entries wait for their
  * removal. Only a memory quota that is exceeded by far does not wait for that.
  *
- * Each call removes a limited number of entries. Later writes and maintenance remove the rest.
+ * Each call removes a limited number of entries. It also ends after the first step on dead entries that frees no room,
+ * because they lie in another region or only become stale. Later writes and maintenance do the rest.
  */
 
 import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
@@ -110,7 +111,7 @@ export class ExpiryAndEviction {
   evict(limit: number): number {
     let work = 0
     for (const regionId of this.#parts.regions.ids) work += this.#enforceBudget(regionId, limit - work)
-    return Math.min(limit, work + this.#enforceMemoryQuotas(limit - work))
+    return Math.min(limit, work + this.#enforceMemoryQuotas(limit))
   }
 
   /** Removes entries if a budget or memory quota is exceeded. Call it after each write that adds to the region. */
@@ -121,10 +122,13 @@ export class ExpiryAndEviction {
   }
 
   #enforceBudget(regionId: number, limit: number): number {
+    const { engine } = this.#parts
     let work = 0
     while (work < limit && this.#isOverBudget(regionId)) {
-      const deadWork = this.#parts.engine.hasOversized(regionId) ? 0 : this.#removeDead(regionId)
-      if (deadWork === 0 && !this.#evictEntry(this.#parts.engine.victim(regionId))) break
+      const { entries } = engine.regionStats(regionId)
+      const deadWork = engine.hasOversized(regionId) ? 0 : this.#removeDead(regionId)
+      if (deadWork === 0 && !this.#evictEntry(engine.victim(regionId))) break
+      if (engine.regionStats(regionId).entries === entries) return limit
       work += Math.max(1, deadWork)
     }
     return work
@@ -143,12 +147,15 @@ export class ExpiryAndEviction {
   }
 
   #enforceMemoryQuotas(limit: number): number {
-    const { room, memory, memoryQuotas, clearSteps } = this.#parts
+    const { engine, room, memory, memoryQuotas, clearSteps } = this.#parts
     room.divideIfChanged()
     if (!memoryQuotas.isExceeded()) return 0
     let deadWork = 0
-    for (let work = 1; work > 0 && deadWork < limit && memoryQuotas.isExceeded(); deadWork += work)
+    for (let work = 1; work > 0 && deadWork < limit && memoryQuotas.isExceeded(); deadWork += work) {
+      const { entriesBytes } = engine
       work = this.#removeDead(undefined)
+      if (work > 0 && engine.entriesBytes >= entriesBytes) work = limit
+    }
     const awaitsDead = (deadWork >= limit || clearSteps.isBusy) && memory.level !== 'full'
     const toleratedShare = awaitsDead ? EXCESS_SHARE_MAX : 0
     let count = 0
