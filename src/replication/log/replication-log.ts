@@ -28,7 +28,7 @@ export interface ReplicationLogParts extends NodeState {
   readonly applier: Applier
   readonly largeValues: LargeValueSender
   readonly backlogBytes: number
-  readonly clearedPerTurn: number | undefined
+  readonly #clearedPerTurnMax: number | undefined
   readonly mediumBytesMax: number | undefined
   /** The timer that expires, evicts and compacts entries. Every change wakes it. */
   readonly maintenance: SleepingTimer | undefined
@@ -38,6 +38,7 @@ export interface ReplicationLogParts extends NodeState {
 const RETENTION_MS = 60_000
 
 const CLEARED_PER_TURN = 8192
+const CLEARED_PER_MS = 4096
 /** The most unfinished clears in one partition. The limit is low because each read has to check all of them. */
 export const CLEARS_MAX = 64
 
@@ -51,7 +52,7 @@ export class ReplicationLog {
   readonly lending: BacklogLending
   readonly notes: SiteNotes
   /** The most entries that clears may visit in one turn of the event loop. */
-  readonly clearedPerTurn: number
+  readonly #clearedPerTurnMax: number
   #clearedInTurn = 0
   readonly #parts: ReplicationLogParts
   /** Maps each backlog record that has a large value to the stage id of that value. */
@@ -59,7 +60,7 @@ export class ReplicationLog {
 
   constructor(parts: ReplicationLogParts) {
     this.#parts = parts
-    this.clearedPerTurn = parts.clearedPerTurn ?? CLEARED_PER_TURN
+    this.#clearedPerTurnMax = parts.clearedPerTurn ?? CLEARED_PER_TURN
     this.notes = new SiteNotes(parts, (partition, regionId) => this.clearKind(partition, regionId))
     this.backlog = new Backlog(
       parts.backlogBytes,
@@ -96,6 +97,12 @@ export class ReplicationLog {
     if (this.#clearedInTurn === 0) scheduler.endOfTurn(() => (this.#clearedInTurn = 0))
     this.#clearedInTurn += entriesToVisit
     return EffectKind.clear
+  }
+
+  /** How many entries the clears of one event-loop turn may visit now. */
+  get clearedPerTurn(): number {
+    const { work, clock } = this.#parts
+    return Math.min(this.#clearedPerTurnMax, CLEARED_PER_MS * work.sliceMs(clock.monotonicMs()))
   }
 
   /**

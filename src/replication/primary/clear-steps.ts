@@ -10,6 +10,7 @@
 import { HASH_END, type PendingClear } from '../../engine/engine.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { onDemand, type SleepingTimer } from '../../kernel/scheduler.ts'
+import { type Task, URGENT } from '../../kernel/timing/work-scheduler.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { Applier } from '../log/applier.ts'
@@ -64,12 +65,17 @@ export class ClearSteps {
   readonly #delayedResponses = new Set<DelayedResponse>()
   readonly #retryTimer: SleepingTimer
   #unacknowledgedSteps: Step[] = []
-  #isScheduled = false
+  readonly #task: Task
 
   constructor(parts: ClearStepsParts) {
     this.#parts = parts
+    this.#task = parts.work.task(
+      'clear',
+      () => this.#advance(),
+      () => URGENT,
+    )
     this.#retryTimer = onDemand(parts.scheduler, RETRY_MS, () => {
-      this.#runSoon()
+      this.#task.wake()
       return false
     })
   }
@@ -91,7 +97,7 @@ export class ClearSteps {
     )
       return
     this.#progressByReplica.set(replica, undefined)
-    this.#runSoon()
+    this.#task.wake()
   }
 
   /** Whether entries of the region are hidden, and about to be removed. */
@@ -138,22 +144,18 @@ export class ClearSteps {
   }
 
   close(): void {
+    this.#task.cancel()
     this.#retryTimer.cancel()
     this.#progressByReplica.clear()
     for (const response of this.#delayedResponses) this.#respond(response)
   }
 
-  #runSoon(): void {
-    if (this.#isScheduled) return
-    this.#isScheduled = true
-    this.#parts.scheduler.nextTurn(() => {
-      this.#isScheduled = false
-      const hasWorked = this.#run()
-      for (const response of this.#delayedResponses) if (!this.#mustWait(response)) this.#respond(response)
-      if (this.#progressByReplica.size === 0) return
-      if (hasWorked) this.#runSoon()
-      else this.#retryTimer.wake()
-    })
+  /** @returns whether the next step can follow at once */
+  #advance(): boolean {
+    const hasWorked = this.#run()
+    for (const response of this.#delayedResponses) if (!this.#mustWait(response)) this.#respond(response)
+    if (!hasWorked && this.isBusy) this.#retryTimer.wake()
+    return hasWorked && this.isBusy
   }
 
   /** @returns whether any partition could take a step */
