@@ -40,7 +40,7 @@ export const SLICE_MS = 0.25
 export const QUIET_SLICE_MS = 2
 export const QUIET_MS = 100
 const SLICE_MS_MAX = 50
-const STEP_MS_MIN = 0.002
+export const STEP_MS_MIN = 0.002
 /** The share of the time that work which can wait may take while calls arrive. */
 const SHARE = 0.4
 /** Work that can wait gets this fraction of the time that urgent work gets, or that the calls of a busy node take. */

@@ -11,6 +11,8 @@
 
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
+import { StreamSlice } from '../../kernel/timing/stream-slice.ts'
+import { STEP_MS_MIN } from '../../kernel/timing/work-scheduler.ts'
 import { WaitingList } from '../../kernel/waiting-list.ts'
 import type { AskedPartition } from '../../wire/searches.ts'
 import type { SelfFencing } from '../state/cluster/self-fencing.ts'
@@ -58,26 +60,15 @@ interface Search {
   firstSkipError: CacheError | undefined
 }
 
-/** The work of one event-loop turn, which short searches share. */
-interface Slice {
-  readonly beganMs: number
-  cost: number
-  isUsedUp: boolean
-}
-
 const SEARCHES_MAX = 4096
-const SLICE_MS = 2
-/**
- * The work limit of a slice. A visit without matches costs 1. Other visits and the end of a search cost
- * HEAVY_STEP_COST.
- */
-const SLICE_COST_MAX = 2048
-const HEAVY_STEP_COST = 64
+/** The clock is read after this many visits without a match, and after each other step. */
+const VISITS_PER_CHECK = 8
 /** A search stops early after running for this time, so that it does not hold up the queue. */
 const RUN_MS_MAX = 200
 
 export class Searches {
   readonly #parts: SearchesParts
+  readonly #slice: StreamSlice
   readonly #queue: Search[] = []
   /** The searches that have finished their visits, and wait for acknowledgements. */
   readonly #pendingAnswers = new WaitingList<Coverage>()
@@ -88,6 +79,7 @@ export class Searches {
 
   constructor(parts: SearchesParts) {
     this.#parts = parts
+    this.#slice = new StreamSlice(parts.work, 'invalidation', () => this.#runSlice())
     this.#checksEpoch = isRuleEnabled(parts.brokenRules, 'search-names-epoch')
   }
 
@@ -125,46 +117,39 @@ export class Searches {
   }
 
   #runSlice(): void {
-    const { clock, scheduler, selfFencing } = this.#parts
-    const slice: Slice = { beganMs: clock.monotonicMs(), cost: 0, isUsedUp: false }
-    selfFencing.refresh(slice.beganMs)
+    const { clock, selfFencing } = this.#parts
+    const nowMs = clock.monotonicMs()
+    selfFencing.refresh(nowMs)
+    this.#slice.begin(nowMs)
     const finishers: (() => void)[] = []
-    while (this.#queue.length > 0 && !slice.isUsedUp) {
-      const finish = this.#advance(this.#queue[0] as Search, slice)
+    while (this.#queue.length > 0 && !this.#slice.isOver) {
+      const finish = this.#advance(this.#queue[0] as Search, nowMs)
       if (finish === undefined) break
       finishers.push(finish)
       this.#queue.shift()
-      if (this.#queue.length > 0) this.#spend(slice, HEAVY_STEP_COST)
+      if (this.#queue.length > 0) this.#slice.check(STEP_MS_MIN)
     }
-    if (this.#queue.length > 0) scheduler.nextTurn(() => this.#runSlice())
     // The searches are answered last, because an answer may start the client's next request and so change the queue.
     for (const finish of finishers) finish()
   }
 
-  #spend(slice: Slice, cost: number): void {
-    slice.cost += cost
-    if (cost === 1 && slice.cost % 8 !== 0) return
-    slice.isUsedUp =
-      slice.cost >= SLICE_COST_MAX || this.#parts.clock.monotonicMs() >= slice.beganMs + SLICE_MS
-  }
-
   /** Continues a search. Returns the function that finishes it, or undefined if it needs another slice. */
-  #advance(search: Search, slice: Slice): (() => void) | undefined {
+  #advance(search: Search, nowMs: number): (() => void) | undefined {
     const { request } = search
-    if (slice.beganMs >= request.outcome.deadlineMs)
+    if (nowMs >= request.outcome.deadlineMs)
       return () => failSearch(request, 'TIMEOUT', 'the search took too long')
-    search.stopMs = Math.min(search.stopMs, slice.beganMs + RUN_MS_MAX)
+    search.stopMs = Math.min(search.stopMs, nowMs + RUN_MS_MAX)
     const isFirstSlice = search.partitions === undefined
     search.partitions ??= this.#admitAll(search)
     const { partitions } = search
     try {
       if (isFirstSlice && partitions.all.length > 0)
         search.partitionsToVisit = search.begin?.(partitions) ?? partitions.all
-      this.#visitSome(search, isFirstSlice, slice)
+      this.#visitSome(search, isFirstSlice, nowMs)
     } catch (error) {
       return () => request.outcome.fail(toCacheError(error))
     }
-    const stopsEarly = slice.beganMs >= search.stopMs && hasFinishedAnyPartition(search)
+    const stopsEarly = nowMs >= search.stopMs && hasFinishedAnyPartition(search)
     if (search.nextIndex < search.partitionsToVisit.length && !stopsEarly) return undefined
     const { firstSkipError, matchedPartitions } = search
     if (!hasFinishedAnyPartition(search) && firstSkipError !== undefined)
@@ -180,17 +165,17 @@ export class Searches {
     return () => coverage.answerWhenCovered()
   }
 
-  #visitSome(search: Search, skipsAdmission: boolean, slice: Slice): void {
-    while (search.nextIndex < search.partitionsToVisit.length && !slice.isUsedUp) {
+  #visitSome(search: Search, skipsAdmission: boolean, nowMs: number): void {
+    while (search.nextIndex < search.partitionsToVisit.length && !this.#slice.isOver) {
       const served = search.partitionsToVisit[search.nextIndex] as ServedPartition
       const isAdmitted = skipsAdmission || this.#admits(search, served)
       const result = isAdmitted
-        ? search.visit(served.replica, slice.beganMs >= search.stopMs && !hasFinishedAnyPartition(search))
+        ? search.visit(served.replica, nowMs >= search.stopMs && !hasFinishedAnyPartition(search))
         : 'none'
       if (!isAdmitted) search.skippedPartitions.push(served)
       if (result === 'found') search.matchedPartitions.push(served.partition)
       if (result !== 'again') search.nextIndex++
-      this.#spend(slice, result === 'none' ? 1 : HEAVY_STEP_COST)
+      if (result !== 'none' || search.nextIndex % VISITS_PER_CHECK === 0) this.#slice.check(STEP_MS_MIN)
     }
   }
 
