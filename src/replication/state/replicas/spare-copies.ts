@@ -9,7 +9,7 @@
  * - It is kept while the partition lacks a replica and memory allows, and then freed in slices.
  */
 
-import type { Timer } from '../../../kernel/scheduler.ts'
+import { CAN_WAIT, STEP_ENTRIES, type Task, URGENT } from '../../../kernel/timing/work-scheduler.ts'
 import { isAbandoned } from '../../../topology/abandoned-ranges.ts'
 import type { NodeState } from '../node-state.ts'
 import type { LogEnd } from './log-end.ts'
@@ -41,10 +41,6 @@ export interface SnapshotPosition extends LogEnd {
   readonly stop?: SavedStop | undefined
 }
 
-/** Entries that are removed in one event-loop turn. */
-const DROPS_PER_SLICE = 200
-/** The pause between two slices of removals, unless memory is short. */
-const DROP_PAUSE_MS = 4
 /** After this time, a copy is kept only if it is complete and may still be needed. */
 const RETAIN_MS = 60_000
 /**
@@ -58,13 +54,16 @@ export class SpareCopies {
   /** Partitions without a replica here, with the monotonic time from which their memory is freed. */
   readonly #freeAtMs = new Map<number, number>()
   readonly #completeCopies = new Map<number, CompleteCopy>()
-  #isFreeing = false
+  readonly #task: Task
   #retainsAll = false
-  #timer: Timer | undefined
-  #closed = false
 
   constructor(node: NodeState) {
     this.#node = node
+    this.#task = node.work.task(
+      'compaction',
+      () => this.#freeSome(),
+      () => (node.memory.level === 'normal' ? CAN_WAIT : URGENT),
+    )
   }
 
   get complete(): ReadonlyMap<number, CompleteCopy> {
@@ -158,31 +157,20 @@ export class SpareCopies {
 
   /** Continues to free memory, where that is due. */
   freeSoon(): void {
-    if (this.#isFreeing || this.#closed || this.#partitionsToFree().next().done === true) return
-    this.#isFreeing = true
-    const { scheduler, memory } = this.#node
-    // Nodes are busy for a while after a partition has moved. The pause leaves them time for that work.
-    if (memory.level === 'normal') this.#timer = scheduler.after(DROP_PAUSE_MS, () => this.#freeSlice())
-    else scheduler.nextTurn(() => this.#freeSlice())
+    if (this.#partitionsToFree().next().done !== true) this.#task.wake()
   }
 
   close(): void {
-    this.#closed = true
-    this.#timer?.cancel()
+    this.#task.cancel()
   }
 
-  #freeSlice(): void {
-    this.#isFreeing = false
-    if (this.#closed) return
-    const { engine } = this.#node
-    let dropsLeft = DROPS_PER_SLICE
-    for (const partition of this.#partitionsToFree()) {
-      this.markIncomplete(partition)
-      dropsLeft -= engine.entries(partition)
-      if (engine.dropPartition(partition, DROPS_PER_SLICE)) this.#freeAtMs.delete(partition)
-      if (dropsLeft <= 0) break
-    }
-    this.freeSoon()
+  /** @returns whether there was anything to free */
+  #freeSome(): boolean {
+    const [partition] = this.#partitionsToFree()
+    if (partition === undefined) return false
+    this.markIncomplete(partition)
+    if (this.#node.engine.dropPartition(partition, STEP_ENTRIES)) this.#freeAtMs.delete(partition)
+    return true
   }
 
   *#partitionsToFree(): Generator<number> {
