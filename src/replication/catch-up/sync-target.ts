@@ -11,14 +11,14 @@
  * The log arrives on the same stream from the beginning of the session. Its records hold results, not operations, so
  * all of them can be applied, even to entries that are still to be replaced or that are ahead of the log.
  *
- * Limits: `sessionsMax` concurrent sessions; one frame per range; HELD_VERSIONS_MAX listed entries per attempt, and
- * about LISTED_PER_TURN per event-loop turn.
+ * Limits: `sessionsMax` concurrent sessions; one frame per range; HELD_VERSIONS_MAX listed entries per attempt.
  */
 
 import { type Engine, type EntryIndex, HASH_END, TagInvalidations } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
+import { type Task, URGENT, VISITED_PER_STEP } from '../../kernel/timing/work-scheduler.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { FrameType, finishFrame } from '../../wire/frames.ts'
 import {
@@ -56,11 +56,10 @@ export interface SyncTargetParts extends NodeState {
 }
 
 const ALL_BUCKETS = { low: 0xffff_ffff, high: 0xffff_ffff }
-/** Entries that are listed in one turn of the event loop. */
-const LISTED_PER_TURN = 2048
 
 export class SyncTarget {
   readonly #parts: SyncTargetParts
+  readonly #listing: Task
   // The next four fields are false only in tests that break a safety rule.
   readonly #forgetsEarlierLog: boolean
   readonly #replacesUnverified: boolean
@@ -75,6 +74,11 @@ export class SyncTarget {
   constructor(parts: SyncTargetParts) {
     this.#parts = parts
     const { brokenRules } = parts
+    this.#listing = parts.work.task(
+      'copy',
+      () => this.#continueListing(),
+      () => URGENT,
+    )
     this.#forgetsEarlierLog = isRuleEnabled(brokenRules, 'learner-forgets')
     this.#replacesUnverified = isRuleEnabled(brokenRules, 'unverified-replaced')
     this.#checksSession = isRuleEnabled(brokenRules, 'learner-session')
@@ -116,8 +120,11 @@ export class SyncTarget {
       ? ALL_BUCKETS
       : differingBuckets(begin.digests, this.#parts.engine.digest(replica.partition))
     learner.begin(syncName.attempt, syncName.partitionEpoch, begin.lastSequence, low, high)
-    if (this.#pendingListings.push(this.#listEntries(from, syncName, low, high)) === 1)
+    if (
+      this.#pendingListings.push(this.#listEntries(from, syncName, low, high)) === 1 &&
       this.#continueListing()
+    )
+      this.#listing.wake()
   }
 
   /**
@@ -293,9 +300,9 @@ export class SyncTarget {
     return true
   }
 
-  #continueListing(): void {
+  #continueListing(): boolean {
     if (this.#pendingListings[0]?.next().done === true) this.#pendingListings.shift()
-    if (this.#pendingListings.length > 0) this.#parts.scheduler.nextTurn(() => this.#continueListing())
+    return this.#pendingListings.length > 0
   }
 
   /** Sends the primary the list of this node's entries in the differing buckets, and then the status `begun`. */
@@ -314,7 +321,7 @@ export class SyncTarget {
     const w = this.#w
     const page: EntryIndex[] = []
     let entriesLeft = HELD_VERSIONS_MAX
-    let pauseAtEntriesLeft = entriesLeft - LISTED_PER_TURN
+    let pauseAtEntriesLeft = entriesLeft - VISITED_PER_STEP
     beginSyncFrame(w, FrameType.syncHeld, syncName)
     const headerBytes = w.length
     for (let bucket = 0; bucket < 64; bucket++) {
@@ -333,7 +340,7 @@ export class SyncTarget {
           entriesLeft--
         }
         if (entriesLeft > pauseAtEntriesLeft) continue
-        pauseAtEntriesLeft = entriesLeft - LISTED_PER_TURN
+        pauseAtEntriesLeft = entriesLeft - VISITED_PER_STEP
         this.#send(from, finishFrame(w))
         yield
         if (hasAttemptEnded()) return
