@@ -8,8 +8,8 @@ import type { CallHandler } from '../../control/node-calls.ts'
 import type { JobContext, JobKind, JobSpec } from '../../jobs/job-kind.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import type { Scheduler } from '../../kernel/scheduler.ts'
-import { nextTurn, sleep } from '../../kernel/timing/sleep.ts'
+import { sleep } from '../../kernel/timing/sleep.ts'
+import type { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { type FanOutPorts, runOnEachNode, WORK_SLICE_MS, type WorkReply } from './fan-out.ts'
 
@@ -23,7 +23,7 @@ interface CleanupSpec {
 
 interface CleanupPorts {
   readonly clock: Clock
-  readonly scheduler: Scheduler
+  readonly work: WorkScheduler
   plane(): DataPlane | undefined
 }
 
@@ -46,11 +46,8 @@ interface ScanState {
 
 const INITIAL_STATE: ScanState = { partition: 0, hash: 0, seen: 0, removed: 0, skipped: 0 }
 const HASH_END = 2 ** 32
-/** The number of entries examined per event-loop turn, which takes some tenths of a millisecond. */
-const ENTRIES_PER_TURN = 256
-/**
- * The pause after a batch of removals. Removals are replicated, so they are limited to tens of thousands per second.
- */
+/** Each removal takes time on the followers too, so the job pauses after this many, also on an idle node. */
+const REMOVALS_PER_PAUSE = 256
 const REMOVAL_PAUSE_MS = 5
 
 export function cleanupJob(ports: FanOutPorts, clock: Clock): JobKind {
@@ -87,7 +84,7 @@ export function cleanupJob(ports: FanOutPorts, clock: Clock): JobKind {
 }
 
 /** Creates the handler that cleans this node's partitions. The node that runs the job calls it. */
-export function cleanupHandler({ clock, scheduler, plane }: CleanupPorts): CallHandler {
+export function cleanupHandler({ clock, work, plane }: CleanupPorts): CallHandler {
   return async (request, signal): Promise<WorkReply<ScanState>> => {
     const { beforeMs, regions, isDryRun, state = INITIAL_STATE } = request as CleanupRequest
     const { engine, replicator, topology } = plane() ?? throwNotReady()
@@ -104,30 +101,25 @@ export function cleanupHandler({ clock, scheduler, plane }: CleanupPorts): CallH
       while (hash < HASH_END) {
         if (clock.monotonicMs() >= untilMs || signal.aborted)
           return { isDone: false, state: { partition, hash, seen, removed, skipped } }
-        let work = 0
-        let removals = 0
-        while (work < ENTRIES_PER_TURN && hash < HASH_END) {
-          const page = replicator.expiryAndEviction.removeOlder(
-            partition,
-            hash,
-            beforeMs,
-            (id) => regionIds.has(id),
-            isDryRun,
-          )
-          if (page === undefined) {
-            skipped++
-            hash = HASH_END
-            break
-          }
-          hash = page.nextHash
-          work += 1 + page.seen
-          seen += page.seen
-          removals += page.removed
-        }
-        removed += removals
-        await (removals > 0 && !isDryRun ? sleep(scheduler, REMOVAL_PAUSE_MS) : nextTurn(scheduler))
+        if (work.isSliceOver()) await work.turn('expiry')
         // The engine may have dropped the partition.
         if (!engine.hasPartition(partition)) break
+        const page = replicator.expiryAndEviction.removeOlder(
+          partition,
+          hash,
+          beforeMs,
+          (id) => regionIds.has(id),
+          isDryRun,
+        )
+        if (page === undefined) {
+          skipped++
+          break
+        }
+        hash = page.nextHash
+        seen += page.seen
+        removed += page.removed
+        if (!isDryRun && removed % REMOVALS_PER_PAUSE < page.removed)
+          await sleep(work.scheduler, REMOVAL_PAUSE_MS)
       }
     }
     return { isDone: true, state: { partition: 0, hash: 0, seen, removed, skipped } }

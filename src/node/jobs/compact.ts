@@ -8,8 +8,7 @@ import type { CallHandler } from '../../control/node-calls.ts'
 import type { JobContext, JobKind, JobSpec } from '../../jobs/job-kind.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import type { Scheduler } from '../../kernel/scheduler.ts'
-import { nextTurn } from '../../kernel/timing/sleep.ts'
+import { STEP_BYTES, type WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { type FanOutPorts, runOnEachNode, WORK_SLICE_MS, type WorkReply } from './fan-out.ts'
 
@@ -30,8 +29,6 @@ interface CompactState {
   readonly isWorking: boolean
 }
 
-/** The bytes examined or copied per turn of the event loop, which takes less than a millisecond. */
-const BYTES_PER_TURN = 256 * 1024
 /** Compaction continues down to this fraction of the threshold, so that the next writes stay below the threshold. */
 const TARGET_FRACTION = 0.5
 
@@ -51,7 +48,7 @@ export function compactJob(ports: FanOutPorts): JobKind {
 /** Creates the handler that compacts this node's memory. The node that runs the job calls it. */
 export function compactHandler(
   clock: Clock,
-  scheduler: Scheduler,
+  work: WorkScheduler,
   plane: () => DataPlane | undefined,
 ): CallHandler {
   return async (request, signal): Promise<WorkReply<CompactState>> => {
@@ -68,8 +65,8 @@ export function compactHandler(
     let isDone = isDryRun || !initialState.isWorking
     const untilMs = clock.monotonicMs() + WORK_SLICE_MS
     while (!isDone && clock.monotonicMs() < untilMs && !signal.aborted) {
-      isDone = engine.compact(BYTES_PER_TURN) === 0 || deadRatio() <= threshold * TARGET_FRACTION
-      await nextTurn(scheduler)
+      if (work.isSliceOver()) await work.turn('compaction')
+      isDone = engine.compact(STEP_BYTES) === 0 || deadRatio() <= threshold * TARGET_FRACTION
     }
     // The engine keeps emptied segments for later writes. Unless they are released, the job may free no memory.
     if (initialState.isWorking && !isDryRun) engine.releaseIdle()

@@ -9,13 +9,13 @@ import { rebalanceJob } from './rebalance-job.ts'
 export function maintenanceModule(node: NodeContext): NodeModule {
   const { control, jobs } = node
   const { calls } = control
-  const { clock, scheduler } = node.ports
+  const { clock, work } = node.ports
   const topology = () => control.topology
   const plane = () => node.dataPlane
   return {
     start: () => {
-      calls.serve(CLEANUP, cleanupHandler({ clock, scheduler, plane }))
-      calls.serve(COMPACT, compactHandler(clock, scheduler, plane))
+      calls.serve(CLEANUP, cleanupHandler({ clock, work, plane }))
+      calls.serve(COMPACT, compactHandler(clock, work, plane))
       jobs.register(cleanupJob({ calls, scheduler, topology }, clock))
       jobs.register(compactJob({ calls, scheduler, topology }))
       jobs.register(rebalanceJob({ topology, submit: (change) => control.submit(change) }))
