@@ -26,7 +26,7 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
 
   constructor(node: NodeContext) {
     this.#node = node
-    this.#bigKeys = new BigKeys(node.ports.clock, node.ports.scheduler)
+    this.#bigKeys = new BigKeys(node.ports.clock, node.ports.work)
   }
 
   async listHotKeys(request: api.ListHotKeysRequest, caller?: Caller): Promise<api.ListHotKeysReply> {

@@ -6,7 +6,6 @@
 
 import { type Finding, findingIfAny } from '../../control/rebalance/findings.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { nextTurn } from '../../kernel/timing/sleep.ts'
 import { HASH_SPACE_SIZE } from '../../replication/catch-up/content-check.ts'
 import type { Difference } from '../../replication/state/replicas/replica-faults.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
@@ -134,7 +133,7 @@ export class ReplicaChecks implements NodeModule {
       comparison.differing.length === 0 &&
       ports.clock.monotonicMs() < untilMs
     ) {
-      await nextTurn(ports.scheduler)
+      await ports.work.turn('inspection')
       // After an error, reply with the progress so far. If the error persists, the next step reports it.
       const next = await contentCheck.compare(partition, comparison.nextHash).catch(() => undefined)
       if (next === undefined) break

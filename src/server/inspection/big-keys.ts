@@ -8,7 +8,7 @@
 import { type Engine, type EntryIndex, HASH_END } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import type { Scheduler } from '../../kernel/scheduler.ts'
+import type { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import { isHiddenRegion } from '../../replication/state/regions/hidden-regions.ts'
 
 export interface BigKey {
@@ -30,22 +30,21 @@ interface WalkResult {
 }
 
 const KEYS_PER_REGION = 100
-const ENTRIES_PER_TURN = 2048
 const IDLE_FACTOR = 100
 /** The longest time that `find` waits for the walk. It then returns the previous result, or a partial one. */
 const WAIT_MS = 1000
 
 export class BigKeys {
   readonly #clock: Clock
-  readonly #scheduler: Scheduler
+  readonly #work: WorkScheduler
   #lastResult: WalkResult | undefined
   #runningWalk: { readonly result: WalkResult; readonly ended: Promise<void> } | undefined
   #nextWalkMs = Number.NEGATIVE_INFINITY
   #isClosed = false
 
-  constructor(clock: Clock, scheduler: Scheduler) {
+  constructor(clock: Clock, work: WorkScheduler) {
     this.#clock = clock
-    this.#scheduler = scheduler
+    this.#work = work
   }
 
   /** Returns the biggest keys, and starts a walk if one is due. The entries may have changed since they were found. */
@@ -58,7 +57,7 @@ export class BigKeys {
     const running = this.#runningWalk
     if (running !== undefined)
       await new Promise<void>((resolve, reject) => {
-        const timer = this.#scheduler.after(WAIT_MS, resolve)
+        const timer = this.#work.scheduler.after(WAIT_MS, resolve)
         running.ended.finally(() => timer.cancel()).then(resolve, reject)
       })
     const result = this.#lastResult ?? running?.result
@@ -78,7 +77,7 @@ export class BigKeys {
     let workedMs = 0
     try {
       for (let isDone = false; !isDone; ) {
-        await new Promise<void>((resolve) => this.#scheduler.nextTurn(resolve))
+        if (this.#work.isSliceOver()) await this.#work.turn('inspection')
         if (this.#isClosed) return
         const startMs = this.#clock.monotonicMs()
         isDone = steps.next().done === true
@@ -95,15 +94,11 @@ export class BigKeys {
 /** Yields between pages of the index. The cursor is a hash, so it stays valid when entries change during a pause. */
 function* walk(engine: Engine, keysByRegion: Map<number, BigKey[]>): Generator<void> {
   const page: EntryIndex[] = []
-  let visitedCount = 0
   for (const partition of engine.partitions()) {
     for (let hash = 0; hash < HASH_END && engine.hasPartition(partition) && engine.isPrimary(partition); ) {
       page.length = 0
       hash = engine.collectFrom(partition, hash, page)
       for (const entry of page) if (!engine.isCleared(entry)) addIfAmongBiggest(engine, entry, keysByRegion)
-      visitedCount += 1 + page.length
-      if (visitedCount < ENTRIES_PER_TURN) continue
-      visitedCount = 0
       yield
     }
   }
