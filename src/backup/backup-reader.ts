@@ -9,9 +9,9 @@ import { openerFor } from '../security/storage-keys.ts'
 import type { BackupStore } from '../snapshot/backup-store.ts'
 import type { Compression } from '../snapshot/compression.ts'
 import type { SnapshotManifest } from '../snapshot/manifest.ts'
+import type { Pace } from '../snapshot/pace.ts'
 import { type EntrySink, type PartitionRead, PartitionReader } from '../snapshot/partition-reader.ts'
 import { SnapshotChain } from '../snapshot/snapshot-chain.ts'
-import type { TimeSlicer } from '../snapshot/time-slicer.ts'
 import {
   type BackupManifest,
   type BackupPart,
@@ -29,7 +29,7 @@ import { PartView } from './part-view.ts'
 export interface BackupReaderOptions {
   readonly store: BackupStore
   readonly compression: Compression
-  readonly pace: TimeSlicer
+  readonly pace: Pace
   readonly signal?: AbortSignal | undefined
 }
 

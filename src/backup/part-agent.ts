@@ -12,10 +12,11 @@ import { type CacheError, invalidArgument, toCacheError } from '../kernel/errors
 import type { Log } from '../kernel/log.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
+import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import type { BackupStore } from '../snapshot/backup-store.ts'
 import type { Compression } from '../snapshot/compression.ts'
+import { Pace } from '../snapshot/pace.ts'
 import type { SnapshotProgress, SnapshotSource } from '../snapshot/snapshot-writer.ts'
-import { TimeSlicer } from '../snapshot/time-slicer.ts'
 import type { WritePartsReply, WritePartsRequest } from '../wire/services/admin.ts'
 import { checkBackupName } from './backup-manifest.ts'
 import { writePart } from './part-writer.ts'
@@ -28,6 +29,7 @@ export interface PartAgentPorts {
   readonly nodeId: string
   readonly clock: Clock
   readonly scheduler: Scheduler
+  readonly work?: WorkScheduler
   readonly random: Random
   readonly log: Log
   readonly compression: Compression
@@ -141,7 +143,11 @@ export class PartAgent {
     const { signal } = task.abort
     const store = await this.#ports.open(place, signal)
     try {
-      const pace = new TimeSlicer(clock, scheduler, { bytesPerSecond, signal })
+      const pace = new Pace(this.#ports.work ?? new WorkScheduler(clock, scheduler), {
+        workKind: 'backup',
+        bytesPerSecond,
+        signal,
+      })
       for (const some of this.#portions(partitions)) {
         const part = `${nodeId}-${randomHex(random, 16)}`
         const source = this.#ports.source(some)

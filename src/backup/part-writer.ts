@@ -9,8 +9,8 @@ import type { Log } from '../kernel/log.ts'
 import { openerFor } from '../security/storage-keys.ts'
 import type { BackupStore } from '../snapshot/backup-store.ts'
 import type { Compression } from '../snapshot/compression.ts'
+import type { Pace } from '../snapshot/pace.ts'
 import { type SnapshotProgress, type SnapshotSource, SnapshotWriter } from '../snapshot/snapshot-writer.ts'
-import type { TimeSlicer } from '../snapshot/time-slicer.ts'
 import { type PartRecord, partDataName, partRecordName, writeDescribed } from './backup-manifest.ts'
 import { PartStream } from './part-stream.ts'
 
@@ -23,7 +23,7 @@ export interface PartWriterOptions {
   readonly source: SnapshotSource
   readonly store: BackupStore
   readonly compression: Compression
-  readonly pace: TimeSlicer
+  readonly pace: Pace
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal

@@ -18,10 +18,10 @@ import { ByteReader } from '../kernel/bytes.ts'
 import { PIECE_BYTES, piecesOf, readStoredEntry, StoredEntry } from './entry-record.ts'
 import { partitionKey } from './layout.ts'
 import type { PartitionSummary } from './manifest.ts'
+import type { Pace } from './pace.ts'
 import { asDamage, type OpenedRecord, type PartitionLayer, type SnapshotChain } from './snapshot-chain.ts'
 import { chainCrc, damaged, RecordKind } from './stored-record.ts'
 import type { TermTable } from './term-table.ts'
-import type { TimeSlicer } from './time-slicer.ts'
 
 /**
  * Receives the entries of a snapshot. The arguments of a call are valid only until the call returns or its promise
@@ -38,7 +38,7 @@ export interface EntrySink {
 }
 
 export interface ReadOptions {
-  readonly pace: TimeSlicer
+  readonly pace: Pace
   /**
    * Omits entries that have expired by this time, given in milliseconds since the Unix epoch. By default, no entries
    * are omitted.
@@ -241,7 +241,7 @@ export class PartitionReader {
 async function* piecesIn(
   bytes: number,
   next: () => Promise<OpenedRecord | undefined>,
-  pace: TimeSlicer,
+  pace: Pace,
 ): AsyncGenerator<Uint8Array> {
   const pieces = piecesOf(bytes)
   for (let piece = 0; piece < pieces; piece++) {

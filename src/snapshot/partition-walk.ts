@@ -20,10 +20,11 @@
 
 import { DIGEST_BUCKETS, digestTerm } from '../engine/digest.ts'
 import type { Engine, EntryIndex, PartitionWatcher } from '../engine/engine.ts'
+import { URGENT, type Urgency } from '../kernel/timing/work-scheduler.ts'
 import type { EntryBatch } from './entry-record.ts'
 import type { LiveTerms } from './live-terms.ts'
+import type { Pace } from './pace.ts'
 import type { TermTable } from './term-table.ts'
-import type { TimeSlicer } from './time-slicer.ts'
 
 const CHANGES_MAX = 65_536
 /** The maximum number of distinct key hashes that one walk reads again because their entries changed. */
@@ -40,6 +41,8 @@ const CLOCK_EVERY = 16
 const HASHES = 2 ** 32
 
 const Bucket = { asBase: 0, wanted: 1, walked: 2 } as const
+
+type Slice = Pick<Pace, 'over' | 'sliceBytes'>
 
 export interface WalkOptions {
   readonly engine: Engine
@@ -94,9 +97,9 @@ export class PartitionWalk implements PartitionWatcher {
     return this.#wanted === 0
   }
 
-  /** Whether the walk must now reread changed entries without waiting for the rate limit. */
-  get pressing(): boolean {
-    return this.#wanted === 0 || this.#changed.size >= DRAIN_FROM
+  /** Rises with the entries that have to be read again. */
+  get urgency(): Urgency {
+    return this.#wanted === 0 ? URGENT : this.#changed.size / DRAIN_FROM
   }
 
   /** Whether the node has held the partition since the walk began. */
@@ -127,7 +130,7 @@ export class PartitionWalk implements PartitionWatcher {
   /**
    * Adds entries to the batch until the time slice ends or nothing is left to read. The node must hold the partition.
    */
-  slice(batch: EntryBatch, pace: TimeSlicer): void {
+  slice(batch: EntryBatch, pace: Slice): void {
     const bytesEnd = batch.bytes + pace.sliceBytes
     for (;;) {
       const drains = this.#changed.size >= DRAIN_FROM || this.#wanted === 0
@@ -145,7 +148,7 @@ export class PartitionWalk implements PartitionWatcher {
   }
 
   /** Rereads the entries that changed after the walk had passed them. @returns whether the time slice has ended */
-  #drain(batch: EntryBatch, pace: TimeSlicer, bytesEnd: number): boolean {
+  #drain(batch: EntryBatch, pace: Slice, bytesEnd: number): boolean {
     const { engine, partition, terms } = this.#options
     const page = this.#page
     let count = 0
@@ -169,7 +172,7 @@ export class PartitionWalk implements PartitionWatcher {
   }
 
   /** Advances the walk by one page of the key index. @returns whether the time slice has ended */
-  #walk(batch: EntryBatch, pace: TimeSlicer, bytesEnd: number): boolean {
+  #walk(batch: EntryBatch, pace: Slice, bytesEnd: number): boolean {
     const { engine, partition, terms } = this.#options
     if (this.#nextHash >= HASHES) this.#nextHash = this.#buckets.indexOf(Bucket.wanted) * 2 ** 26
     const page = this.#page

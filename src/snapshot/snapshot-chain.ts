@@ -10,16 +10,17 @@
 import { DIGEST_BUCKETS } from '../engine/digest.ts'
 import { ByteReader } from '../kernel/bytes.ts'
 import { CacheError } from '../kernel/errors.ts'
+import { URGENT } from '../kernel/timing/work-scheduler.ts'
 import type { Opener } from '../security/sealer.ts'
 import { openerFor } from '../security/storage-keys.ts'
 import type { Compression } from './compression.ts'
 import { invalidationStampsKey, partitionKey, recordKey } from './layout.ts'
 import { readTerms } from './live-terms.ts'
 import { decodeSummary, type PartitionSummary, type SnapshotManifest } from './manifest.ts'
+import type { Pace } from './pace.ts'
 import type { RecordSource } from './read-ahead.ts'
 import { damaged, openRecord, RecordKind, type StoredRecord, unsealed } from './stored-record.ts'
 import { TermTable, toggleTerm } from './term-table.ts'
-import type { TimeSlicer } from './time-slicer.ts'
 
 const OWNS_NOTHING = new Uint8Array(DIGEST_BUCKETS)
 
@@ -110,7 +111,7 @@ export class SnapshotChain {
   async liveTerms(
     partition: number,
     layers: readonly PartitionLayer[],
-    pace: TimeSlicer,
+    pace: Pace,
     live: TermTable = new TermTable(),
   ): Promise<TermTable> {
     live.clear(layers[0]?.summary.entries)
@@ -119,7 +120,7 @@ export class SnapshotChain {
     for (const { id, summary, owns } of layers) {
       for await (const { key, kind, raw } of this.records(id, summary, summary.termsFrom, summary.records)) {
         if (kind !== RecordKind.terms) throw damaged(key, 'it has the wrong record type')
-        if (pace.over) await pace.turn({ isUrgent: true })
+        if (pace.over) await pace.turn(URGENT)
         readTerms(reader.reset(raw, 0, raw.length), (bucket, low, high) => {
           if (owns[bucket] !== 1) return
           live.add(low, high)

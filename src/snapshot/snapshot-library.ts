@@ -17,6 +17,7 @@ import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
 import { openerFor } from '../security/storage-keys.ts'
 import type { Compression } from './compression.ts'
 import { EngineLoader } from './engine-loader.ts'
@@ -36,6 +37,7 @@ import {
   type SnapshotKind,
   type SnapshotManifest,
 } from './manifest.ts'
+import { Pace, type PaceOptions } from './pace.ts'
 import { type EntrySink, invalidationsOf, type PartitionRead, PartitionReader } from './partition-reader.ts'
 import { ReadAhead, type RecordSource } from './read-ahead.ts'
 import { deletableSnapshots, type Retention } from './retention.ts'
@@ -43,13 +45,13 @@ import { asDamage, SnapshotChain } from './snapshot-chain.ts'
 import type { SnapshotStore } from './snapshot-store.ts'
 import { type SnapshotProgress, type SnapshotSource, SnapshotWriter } from './snapshot-writer.ts'
 import { chainCrc, damaged, openRecord, RecordKind } from './stored-record.ts'
-import { TimeSlicer, type TimeSlicerOptions } from './time-slicer.ts'
 
 export interface SnapshotLibraryPorts {
   readonly store: SnapshotStore
   readonly compression: Compression
   readonly clock: Clock
   readonly scheduler: Scheduler
+  readonly work?: WorkScheduler
   readonly random: Random
   readonly log: Log
   /**
@@ -59,7 +61,7 @@ export interface SnapshotLibraryPorts {
   readonly chainMax?: number
 }
 
-export interface CreateOptions extends TimeSlicerOptions {
+export interface CreateOptions extends PaceOptions {
   readonly clusterId: string
   readonly node: string
   readonly source: SnapshotSource
@@ -177,7 +179,7 @@ export class SnapshotLibrary {
           'OVERLOADED',
           `there are ${SNAPSHOTS_MAX} snapshots: delete some, or set a retention`,
         )
-      const { store, compression, clock, scheduler, log } = this.#ports
+      const { store, compression, clock, log } = this.#ports
       const { clusterId, node, source, onProgress, changesMax } = options
       const sealer = await compression.keys?.newSealer()
       const base = options.kind === 'full' ? undefined : this.#baseFor(clusterId, sealer?.sealedWith.key)
@@ -195,7 +197,7 @@ export class SnapshotLibrary {
         base,
         onProgress,
         changesMax,
-        pace: new TimeSlicer(clock, scheduler, options),
+        pace: this.#pace(options),
       })
       try {
         const manifest = await writer.write()
@@ -237,7 +239,7 @@ export class SnapshotLibrary {
     id: string,
     partition: number,
     sink: EntrySink,
-    options: TimeSlicerOptions & {
+    options: PaceOptions & {
       readonly nowMs?: number
       readonly keepsTimes?: boolean
       readonly records?: RecordSource
@@ -258,7 +260,7 @@ export class SnapshotLibrary {
     id: string,
     partition: number,
     engine: Engine,
-    options: TimeSlicerOptions & { readonly nowMs: number; readonly records?: RecordSource },
+    options: PaceOptions & { readonly nowMs: number; readonly records?: RecordSource },
   ): Promise<LoadedPartition | undefined> {
     const loader = new EngineLoader(engine, partition, options.signal)
     const read = await this.read(id, partition, loader, { ...options, keepsTimes: true })
@@ -291,7 +293,7 @@ export class SnapshotLibrary {
    * Verifies a snapshot by reading all its data, including its base snapshots.
    * @throws CacheError ABORTED, STORAGE_FAILED, and the errors of `show`
    */
-  async verify(id: string, options: TimeSlicerOptions = {}): Promise<Verification> {
+  async verify(id: string, options: PaceOptions = {}): Promise<Verification> {
     const pace = this.#pace(options)
     const problems: { partition: number; error: CacheError }[] = []
     let entries = 0
@@ -537,8 +539,9 @@ export class SnapshotLibrary {
     return snapshotId(wallMs, randomHex(random, 8))
   }
 
-  #pace(options: TimeSlicerOptions): TimeSlicer {
-    return new TimeSlicer(this.#ports.clock, this.#ports.scheduler, options)
+  #pace(options: PaceOptions): Pace {
+    const { clock, scheduler, work = new WorkScheduler(clock, scheduler) } = this.#ports
+    return new Pace(work, options)
   }
 }
 

@@ -21,6 +21,7 @@ import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
+import { URGENT } from '../kernel/timing/work-scheduler.ts'
 import type { Sealer } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 import type { Compression } from './compression.ts'
@@ -40,13 +41,13 @@ import {
   type SnapshotManifest,
   type SnapshotPosition,
 } from './manifest.ts'
+import type { Pace } from './pace.ts'
 import { PartitionWalk, sameBuckets } from './partition-walk.ts'
 import { RecordPipe } from './record-pipe.ts'
 import type { PartitionLayer, SnapshotChain } from './snapshot-chain.ts'
 import type { SnapshotStore } from './snapshot-store.ts'
 import { chainCrc, RecordKind } from './stored-record.ts'
 import { TermTable } from './term-table.ts'
-import type { TimeSlicer } from './time-slicer.ts'
 
 /** The data of the node that the snapshot writer reads. */
 export interface SnapshotSource {
@@ -86,7 +87,7 @@ export interface SnapshotWriterOptions {
   /** Encrypts the snapshot. */
   readonly sealer?: Sealer | undefined
   readonly source: SnapshotSource
-  readonly pace: TimeSlicer
+  readonly pace: Pace
   readonly clock: Clock
   readonly log: Log
   readonly onProgress?: ((progress: SnapshotProgress) => void) | undefined
@@ -104,7 +105,8 @@ const RECORD_BYTES = 224 * 1024
  */
 const WALKS_MAX = 4
 /** The maximum number of time slices spent on rereading changed entries after the whole partition has been visited. */
-const REREAD_SLICES_MAX = 2000
+const REREAD_SLICES_MAX = 2500
+const TIMED_REREADS_MAX = 500
 
 interface Seal {
   readonly position: SnapshotPosition
@@ -248,10 +250,14 @@ export class SnapshotWriter {
       // An empty or unchanged partition is handled without yielding to the event loop, if the time slice allows.
       // Yielding for each of a thousand partitions would take seconds on a busy node.
       const isTrivial = walk.held && (walk.whole || source.engine.entries(partition) === 0)
-      if (!isTrivial || pace.over) await pace.turn({ isUrgent: isUrgent || walk.pressing })
+      if (!isTrivial || pace.over) await pace.turn(isUrgent ? URGENT : walk.urgency)
       if (!walk.held) return giveUp('left')
       const before = batch.bytes + batch.largeBytes
-      walk.slice(batch, pace)
+      // A walk that does not catch up with the changes in short slices gets slices that only their bytes limit.
+      walk.slice(
+        batch,
+        isUrgent || chases > TIMED_REREADS_MAX ? { sliceBytes: pace.sliceBytes, over: false } : pace,
+      )
       pace.moved(batch.bytes + batch.largeBytes - before)
       if (walk.overrun || (walk.passed && ++chases > REREAD_SLICES_MAX)) return giveUp('overrun')
       let seal: Seal | undefined
@@ -299,7 +305,7 @@ export class SnapshotWriter {
       })
       this.#records++
       pace.moved(raw.length)
-      if (pace.over) await pace.turn({ isUrgent: false })
+      if (pace.over) await pace.turn()
     }
   }
 
@@ -336,7 +342,7 @@ export class SnapshotWriter {
       })
       for (const value of large) {
         for (let piece = 0; piece < piecesOf(value.totalBytes); piece++) {
-          if (pace.over) await pace.turn({ isUrgent: true })
+          if (pace.over) await pace.turn(URGENT)
           await this.#emitPiece(partition, value, piece, tally, numbers)
         }
       }
@@ -378,7 +384,7 @@ export class SnapshotWriter {
     const termsFrom = numbers.next
     const digest = new Uint32Array(DIGEST_BUCKETS * 2)
     for (const raw of terms.sections(digest)) {
-      if (pace.over) await pace.turn({ isUrgent: true })
+      if (pace.over) await pace.turn(URGENT)
       await this.#pipe.add({
         key: recordKey(id, partition, numbers.next++),
         kind: RecordKind.terms,

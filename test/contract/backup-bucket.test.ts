@@ -7,8 +7,9 @@ import { systemScheduler } from '../../src/adapters/system/scheduler.ts'
 import { BackupReader } from '../../src/backup/backup-reader.ts'
 import { RestoreRun } from '../../src/backup/restore-run.ts'
 import { ValueCodec } from '../../src/client/codecs/value-codec.ts'
+import { WorkScheduler } from '../../src/kernel/timing/work-scheduler.ts'
 import { immediateCompression } from '../../src/snapshot/compression.ts'
-import { TimeSlicer } from '../../src/snapshot/time-slicer.ts'
+import { Pace } from '../../src/snapshot/pace.ts'
 import { isolateAws, routeAwsTo, writeAwsFile } from '../support/backup/aws-environment.ts'
 import { readGolden } from '../unit/golden/golden-file.ts'
 import { randomChunks } from './backup-store.contract.ts'
@@ -80,7 +81,7 @@ it('a restore recovers every entry of a backup that an earlier release wrote wit
   const { server, store } = await open('taken', { prefix: 'daily' })
   for (const [name, bytes] of readGolden('released-backup.txt'))
     server.objects.set(name, Buffer.from(bytes, 'hex'))
-  const pace = new TimeSlicer(systemClock, systemScheduler)
+  const pace = new Pace(new WorkScheduler(systemClock, systemScheduler))
   const reader = await BackupReader.open('monday', { store, compression: immediateCompression, pace })
   const values = new ValueCodec({ serializer: 'msgpack', compressFromBytes: 1024, rawBytesMax: MIB })
   const found = new Map<string, unknown>()

@@ -30,10 +30,11 @@ import { CacheError, type ErrorCode, invalidArgument, toCacheError } from '../..
 import type { Log } from '../../kernel/log.ts'
 import { type Random, randomHex } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import { WorkScheduler } from '../../kernel/timing/work-scheduler.ts'
 import type { Observer } from '../../observability/observer.ts'
 import type { BackupStore } from '../../snapshot/backup-store.ts'
 import type { Compression } from '../../snapshot/compression.ts'
-import { TimeSlicer } from '../../snapshot/time-slicer.ts'
+import { Pace } from '../../snapshot/pace.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type * as api from '../../wire/services/admin.ts'
 
@@ -45,6 +46,7 @@ export interface BackupControlPorts {
   readonly bytesPerSecond: number
   readonly clock: Clock
   readonly scheduler: Scheduler
+  readonly work?: WorkScheduler
   readonly random: Random
   readonly log: Log
   readonly observer: Observer
@@ -294,7 +296,8 @@ export class BackupControl implements ClusterBackups {
     work: (reader: BackupReader) => Promise<T>,
   ): Promise<T> {
     const { clock, scheduler, compression } = this.#ports
-    const pace = new TimeSlicer(clock, scheduler, {
+    const pace = new Pace(this.#ports.work ?? new WorkScheduler(clock, scheduler), {
+      workKind: 'backup',
       bytesPerSecond,
       ...(signal === undefined ? {} : { signal }),
     })

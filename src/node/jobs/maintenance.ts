@@ -9,7 +9,7 @@ import { rebalanceJob } from './rebalance-job.ts'
 export function maintenanceModule(node: NodeContext): NodeModule {
   const { control, jobs } = node
   const { calls } = control
-  const { clock, work } = node.ports
+  const { clock, scheduler, work } = node.ports
   const topology = () => control.topology
   const plane = () => node.dataPlane
   return {

@@ -25,6 +25,7 @@ import type { Random } from '../../kernel/random.ts'
 import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { within } from '../../kernel/timing/sleep.ts'
+import { CAN_WAIT, URGENT } from '../../kernel/timing/work-scheduler.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import type { Observer } from '../../observability/observer.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
@@ -456,7 +457,17 @@ export class NodeSnapshots implements NodeModule {
     const { clusterId } = plane
     const kind = this.#needsFullSnapshot ? 'full' : 'incremental'
     const onProgress = (): void => void this.#progress++
-    const options = { clusterId, node: nodeId, source, kind, bytesPerSecond, signal, onProgress } as const
+    const urgency = isShutdown ? URGENT : CAN_WAIT
+    const options = {
+      clusterId,
+      node: nodeId,
+      source,
+      kind,
+      urgency,
+      bytesPerSecond,
+      signal,
+      onProgress,
+    } as const
     const manifest = await library.create(options)
     this.#lastManifest = manifest
     this.#needsFullSnapshot = false

@@ -19,6 +19,7 @@ import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import type { MemoryAccount } from '../../kernel/memory/memory-account.ts'
+import { URGENT } from '../../kernel/timing/work-scheduler.ts'
 import type { Observer } from '../../observability/observer.ts'
 import type { SpareCopies } from '../../replication/state/replicas/spare-copies.ts'
 import type { SnapshotManifest, SnapshotPosition } from '../../snapshot/manifest.ts'
@@ -31,11 +32,6 @@ import type { Topology } from '../../topology/topology.ts'
 const WARNINGS_MAX = 10
 /** Partitions loaded at the same time: while one waits for the disk, the other is put into memory. */
 const LOADS_AT_ONCE = 2
-/**
- * Time slice of each partition per turn of the event loop. The node serves no clients yet, but must answer the other
- * nodes.
- */
-const SLICE_MS = 5
 /** The share of the memory between the watermark and the limit that loading may use. */
 const RESERVE_SHARE = 0.5
 
@@ -226,7 +222,7 @@ class Loader {
       const result = await this.#unlessAborted(
         library.loadInto(id, partition, engine, {
           nowMs: clock.wallMs(),
-          sliceMs: SLICE_MS,
+          urgency: URGENT,
           signal: this.#signal,
           records: this.#records,
         }),

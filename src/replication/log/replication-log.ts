@@ -28,7 +28,7 @@ export interface ReplicationLogParts extends NodeState {
   readonly applier: Applier
   readonly largeValues: LargeValueSender
   readonly backlogBytes: number
-  readonly #clearedPerTurnMax: number | undefined
+  readonly clearedPerTurn: number | undefined
   readonly mediumBytesMax: number | undefined
   /** The timer that expires, evicts and compacts entries. Every change wakes it. */
   readonly maintenance: SleepingTimer | undefined

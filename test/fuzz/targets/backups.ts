@@ -5,9 +5,10 @@
 
 import { crc32 } from 'node:zlib'
 import { BackupReader } from '../../../src/backup/backup-reader.ts'
+import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import { immediateCompression } from '../../../src/snapshot/compression.ts'
+import { Pace } from '../../../src/snapshot/pace.ts'
 import type { EntrySink } from '../../../src/snapshot/partition-reader.ts'
-import { TimeSlicer } from '../../../src/snapshot/time-slicer.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { MemoryStore } from '../../support/backup/memory-store.ts'
 import { bytesOf, readGolden } from '../../unit/golden/golden-file.ts'
@@ -79,7 +80,7 @@ export const backups: Target = target({
     const reader = await BackupReader.open(NAME, {
       store,
       compression: immediateCompression,
-      pace: new TimeSlicer(NO_TIME, new VirtualTime()),
+      pace: new Pace(new WorkScheduler(NO_TIME, new VirtualTime())),
     })
     let entries = 0
     const sink: EntrySink = {

@@ -12,9 +12,10 @@ import { type Verification, VerifyRun } from '../../../src/backup/verify-run.ts'
 import { WatchedStore } from '../../../src/backup/watched-store.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { silentLog } from '../../../src/kernel/log.ts'
+import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import type { BackupStore } from '../../../src/snapshot/backup-store.ts'
 import { type Compression, immediateCompression } from '../../../src/snapshot/compression.ts'
-import { TimeSlicer } from '../../../src/snapshot/time-slicer.ts'
+import { Pace } from '../../../src/snapshot/pace.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import {
   CLUSTER_ID,
@@ -166,7 +167,7 @@ export class BackupWorld {
 
   async #reader(name: string): Promise<BackupReader> {
     const { host } = this.snapshots
-    const pace = new TimeSlicer(host, host)
+    const pace = new Pace(new WorkScheduler(host, host))
     const store = await this.time.until(this.open(this.store))
     return this.time.until(BackupReader.open(name, { store, compression: this.compression, pace }))
   }

@@ -9,7 +9,7 @@ import type { Incarnation, NodeId } from '../../../src/kernel/ids.ts'
 import { type Log, silentLog } from '../../../src/kernel/log.ts'
 import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
-import { TaskQueue } from '../../../src/kernel/timing/task-queue.ts'
+import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import { LogReceiver } from '../../../src/replication/followers/log-receiver.ts'
 import { NO_AUDIT } from '../../../src/security/audit.ts'
 import { Callers } from '../../../src/security/callers.ts'
@@ -97,7 +97,7 @@ export class ReplicaNode {
           isStopping: () => false,
           hasMajority: () => true,
           calls: new CallMonitor({ clock: host, scheduler: host, log: silentLog }, 1),
-          taskQueue: new TaskQueue(host),
+          work: new WorkScheduler(host, host),
           sends: new SendScheduler(host),
           relay: {
             isSelf: () => false,

@@ -13,10 +13,10 @@ import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
 import { type Compression, immediateCompression } from '../../../src/snapshot/compression.ts'
 import type { StoredEntry } from '../../../src/snapshot/entry-record.ts'
 import type { SnapshotManifest } from '../../../src/snapshot/manifest.ts'
+import type { PaceOptions } from '../../../src/snapshot/pace.ts'
 import type { EntrySink, PartitionRead } from '../../../src/snapshot/partition-reader.ts'
 import { type CreateOptions, SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
 import type { SnapshotSource } from '../../../src/snapshot/snapshot-writer.ts'
-import type { TimeSlicerOptions } from '../../../src/snapshot/time-slicer.ts'
 import { SimulatedDisk } from '../../../src/testing/simulated-disk.ts'
 import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { simulatedSnapshotStore } from '../../../src/testing/simulated-snapshot-store.ts'
@@ -145,7 +145,7 @@ export class SnapshotWorld {
     library: SnapshotLibrary,
     id: string,
     partition: number,
-    options: TimeSlicerOptions & { readonly nowMs?: number } = {},
+    options: PaceOptions & { readonly nowMs?: number } = {},
   ): Promise<{ content: Content; read: PartitionRead | undefined }> {
     const content: Content = new Map()
     const read = await this.time.until(

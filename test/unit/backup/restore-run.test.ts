@@ -10,8 +10,9 @@ import {
   type RestoreTarget,
 } from '../../../src/backup/restore-run.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
+import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import { immediateCompression } from '../../../src/snapshot/compression.ts'
-import { TimeSlicer } from '../../../src/snapshot/time-slicer.ts'
+import { Pace } from '../../../src/snapshot/pace.ts'
 import type { RegionRecord } from '../../../src/topology/topology.ts'
 import { BackupWorld } from '../../support/backup/backup-world.ts'
 import { sized } from '../../support/runner/test-size.ts'
@@ -69,7 +70,7 @@ async function restore(
     bytesPerSecond: 0,
     ...spec,
   }
-  const pace = new TimeSlicer(host, host, {
+  const pace = new Pace(new WorkScheduler(host, host), {
     bytesPerSecond: full.bytesPerSecond,
     ...(signal === undefined ? {} : { signal }),
   })

@@ -13,12 +13,13 @@ import { writePart } from '../../../src/backup/part-writer.ts'
 import { type Engine, EntryDraft, Freshness, HASH_END } from '../../../src/engine/engine.ts'
 import type { RegionId } from '../../../src/kernel/ids.ts'
 import { silentLog } from '../../../src/kernel/log.ts'
+import { WorkScheduler } from '../../../src/kernel/timing/work-scheduler.ts'
 import type { StorageKeys } from '../../../src/security/storage-keys.ts'
 import { type Compression, withKeys } from '../../../src/snapshot/compression.ts'
+import { Pace } from '../../../src/snapshot/pace.ts'
 import { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
 import type { SnapshotStore } from '../../../src/snapshot/snapshot-store.ts'
 import type { SnapshotSource } from '../../../src/snapshot/snapshot-writer.ts'
-import { TimeSlicer } from '../../../src/snapshot/time-slicer.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import type { RegionRecord } from '../../../src/topology/topology.ts'
 import { MemoryStore } from '../../support/backup/memory-store.ts'
@@ -257,7 +258,7 @@ export async function backupSamples(): Promise<Sample[]> {
       source: sourceOf(filledEngine()),
       store,
       compression: noCompression,
-      pace: new TimeSlicer(clock, time),
+      pace: new Pace(new WorkScheduler(clock, time)),
       clock,
       log: silentLog,
       signal: new AbortController().signal,

@@ -1,21 +1,6 @@
 import { expect, it } from 'vitest'
 import type { Scheduler } from '../../../src/kernel/scheduler.ts'
 import { TaskQueue } from '../../../src/kernel/timing/task-queue.ts'
-import { TimeSlice } from '../../../src/server/send-scheduler.ts'
-
-/** Returns how many operations a client can run in one time slice, if each takes `msEach`. */
-function operationsOf(opcode: number, msEach: number): number {
-  let nowMs = 1000
-  const slice = new TimeSlice({ monotonicMs: () => nowMs, wallMs: () => 0 })
-  slice.begin(nowMs)
-  let count = 0
-  for (; !slice.isOver; count++) {
-    slice.countOperation()
-    nowMs += msEach
-    slice.checkTimeAfter(opcode)
-  }
-  return count
-}
 
 it('a queue runs its tasks in order, one per event-loop turn', () => {
   const turns: (() => void)[] = []

@@ -1,8 +1,8 @@
 /** Tests the preparation and filtering that happen when a partition is read from a snapshot. */
 
 import { expect, it, vi } from 'vitest'
+import { Pace } from '../../../src/snapshot/pace.ts'
 import { TermTable } from '../../../src/snapshot/term-table.ts'
-import { TimeSlicer } from '../../../src/snapshot/time-slicer.ts'
 import { SnapshotWorld } from '../../support/snapshots/snapshot-world.ts'
 
 async function newWorld() {
@@ -14,8 +14,8 @@ async function newWorld() {
 it('the snapshot reader yields to the event loop between allocating and filling its `TermTable`', async () => {
   const { world, library } = await newWorld()
   const { id } = await world.create(library)
-  const over = vi.spyOn(TimeSlicer.prototype, 'over', 'get').mockReturnValue(true)
-  const [turn, add] = [vi.spyOn(TimeSlicer.prototype, 'turn'), vi.spyOn(TermTable.prototype, 'add')]
+  const over = vi.spyOn(Pace.prototype, 'over', 'get').mockReturnValue(true)
+  const [turn, add] = [vi.spyOn(Pace.prototype, 'turn'), vi.spyOn(TermTable.prototype, 'add')]
   const clear = vi.spyOn(TermTable.prototype, 'clear')
   await world.read(library, id, 0)
   expect(clear).toHaveBeenCalledWith(200)

@@ -105,7 +105,7 @@ describe('a snapshot', () => {
       const engine = newEngine()
       engine.addPartition(partition)
       const loaded = await world.time.until(
-        library.loadInto(id, partition, engine, { nowMs: nowMs + laterMs, sliceMs: 1 }),
+        library.loadInto(id, partition, engine, { nowMs: nowMs + laterMs }),
       )
       const expected = new Map(
         [...(world.sealed.get(partition) as Content)].filter(([, text]) => {
