@@ -235,10 +235,13 @@ export class NodeCore implements NodeContext {
     const details = { address: ownAddress(this.options), incarnation: this.incarnation }
     this.observer.raise('node.started', { message: `${nodeId} started`, details })
     this.#timer = everyAligned(this.ports.scheduler, HOUSEKEEPING_MS, () => this.#runHousekeeping())
-    this.ports.processMemory?.watch((bytes) => {
-      this.memory.observe(bytes)
-      this.#plane?.replicator.room.divideIfChanged()
-    })
+    this.ports.processMemory?.watch(
+      (bytes) => {
+        this.memory.observe(bytes)
+        this.#plane?.replicator.room.divideIfChanged()
+      },
+      (startMs, endMs) => this.ports.work.times.record('gc', startMs, endMs),
+    )
     this.modules.start().catch((error: unknown) => this.#onFatalError(toCacheError(error)))
     this.control.start()
     this.#gossip.start()
@@ -312,6 +315,8 @@ export class NodeCore implements NodeContext {
     const { counters } = this.observer
     const families = new FamilyBuilder()
     addNodeMetrics(families, { status: this.status(), memory: this.memory, counters, plane: this.#plane })
+    for (const [kind, ms] of this.ports.work.times.totalsMs)
+      families.set('ringcache_work_seconds_total', ms / 1000, { kind })
     this.modules.metrics(families)
     return families.families()
   }
@@ -467,6 +472,7 @@ export class NodeCore implements NodeContext {
   #onTopology(topology: Topology, self: NodeIndex): void {
     const { clock, scheduler, log, uncompress } = this.ports
     if (this.#phase === 'stopped') return
+    const startMs = clock.monotonicMs()
     this.#links.closeObsolete(topology, self)
     this.callers.adopted(topology)
     let plane = this.#plane
@@ -495,6 +501,7 @@ export class NodeCore implements NodeContext {
     for (const session of this.#peers.all()) session.adopted(plane)
     this.#clients.pushTopology()
     this.modules.onTopology(topology, self)
+    this.ports.work.times.record('topology', startMs, clock.monotonicMs())
   }
 
   /** Has gossip monitor every process that the topology names. */

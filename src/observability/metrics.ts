@@ -4,6 +4,8 @@
  * and a base unit comes last.
  */
 
+import { WORK_KINDS } from '../kernel/timing/work-times.ts'
+
 export interface MetricFacts {
   readonly type: 'counter' | 'gauge' | 'histogram'
   /** The unit of the values: `seconds`, `bytes`, or what is counted. */
@@ -100,6 +102,12 @@ const catalogue = {
     unit: 'nodes',
     help: 'Members that have not been declared failed, but that this node has not heard for 5 s.',
     labels: {},
+  },
+  ringcache_work_seconds_total: {
+    type: 'counter',
+    unit: 'seconds',
+    help: 'Time that the event loop has spent on each kind of long work. Work that begins inside a call, and `gc`, may count under two kinds.',
+    labels: { kind: WORK_KINDS },
   },
   ringcache_takeovers_total: {
     type: 'counter',

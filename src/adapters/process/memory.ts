@@ -61,11 +61,12 @@ export class SystemMemory implements ProcessMemory {
     this.#garbage = IS_NODE ? new GarbageLimit(limitBytes) : undefined
   }
 
-  watch(listener: (bytes: number) => void): void {
+  watch(listener: (bytes: number) => void, onPause?: (startMs: number, endMs: number) => void): void {
     this.#listener = listener
     if (!IS_NODE) return
     allocationListeners.add(this.#onActivity)
     this.#collections = new PerformanceObserver((list) => {
+      for (const { startTime, duration } of list.getEntries()) onPause?.(startTime, startTime + duration)
       const kinds = list
         .getEntries()
         .map((entry) => (Reflect.get(entry, 'detail') as NodeGCPerformanceDetail).kind)

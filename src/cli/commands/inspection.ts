@@ -140,7 +140,7 @@ async function slowCalls(admin: Admin, { region, limit }: ListOptions): Promise<
     sizeText(one.bytes),
     shownText(one.client),
     Math.round(one.durationMs),
-    CAUSES[one.cause],
+    `${CAUSES[one.cause]}${one.stalledBy ? ` (${one.stalledBy})` : ''}`,
     one.count,
   ])
   const head = ['TIME', 'NODE', 'OPERATION', 'REGION', 'KEY', 'SIZE', 'CLIENT', 'MS', 'CAUSE', 'TIMES']

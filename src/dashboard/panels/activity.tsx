@@ -33,7 +33,7 @@ export function SlowCalls({ overview: { nowMs } }: { overview: Overview }): JSX.
         columns={[
           ['When', ({ timeMs }) => <Time ms={timeMs} nowMs={nowMs} />],
           ['Took', ({ durationMs }) => <b>{durationText(durationMs)}</b>, 'number'],
-          ['Cause', ({ cause }) => CAUSES[cause]],
+          ['Cause', ({ cause, stalledBy }) => `${CAUSES[cause]}${stalledBy ? ` (${stalledBy})` : ''}`],
           ['Node', ({ nodeId }) => nodeId],
           ['Operation', callText],
           ['Region', ({ region }) => region],

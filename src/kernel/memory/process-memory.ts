@@ -13,8 +13,9 @@ export interface ProcessMemory {
   /**
    * Calls the listener with the memory usage of the process and its children, whenever it may have changed
    * significantly.
+   * @param onPause called after each garbage collection with its monotonic start and end
    */
-  watch(listener: (bytes: number) => void): void
+  watch(listener: (bytes: number) => void, onPause?: (startMs: number, endMs: number) => void): void
   /** Takes a sample now. The node calls this periodically, because memory also changes while it is idle. */
   sample(): void
   /**

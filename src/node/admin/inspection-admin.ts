@@ -80,9 +80,14 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
       .list()
       .filter(({ call }) => request.region === '' || isInRegion(call))
       .slice(0, limitOf(request))
-      .map(({ call: { regionId, key, ...call }, count }) => ({
+      .map(({ call: { regionId, key, arrivedMs, ...call }, count }) => ({
         ...this.#keyView(regionId, key, caller),
         ...call,
+        // The kind is looked up only now, because V8 reports a garbage collection after the calls that it has delayed.
+        stalledBy:
+          (call.cause === 'stall' &&
+            this.#node.ports.work.times.blame(arrivedMs, arrivedMs + call.durationMs)) ||
+          '',
         count,
       }))
     return { nodeId: this.#node.options.nodeId, calls }

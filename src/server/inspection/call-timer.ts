@@ -316,6 +316,7 @@ export class CallTimer {
       bytes: call.bytes || (error === undefined ? this.#bytesRead(call) : 0),
       client: this.#ports.name,
       address: this.#ports.address,
+      arrivedMs: call.arrivedMs,
       durationMs,
       cause,
       error: error ?? '',
@@ -331,7 +332,8 @@ export class CallTimer {
     const isLarge = call.bytes > INLINE_VALUE_BYTES_MAX
     if (stalledMs >= halfMs && (!isLarge || stalledMs >= LONG_STALL_MS)) return 'stall'
     if (isLarge) return 'size'
-    return isMostlyAfterStart && hasWaited ? 'replicas' : 'queue'
+    if (!isMostlyAfterStart || !hasWaited) return 'queue'
+    return specOf(call.opcode).kind === 'scan' ? 'work' : 'replicas'
   }
 
   #bytesRead(call: Call): number {

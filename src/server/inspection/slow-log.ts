@@ -10,7 +10,9 @@ export const SLOW_MS: number = 10
 const ENTRIES_MAX = 256
 const MERGE_WINDOW_MS = 1000
 
-export interface SlowCall extends Omit<SlowCallMessage, 'region' | 'key' | 'hidden' | 'count'> {
+export interface SlowCall extends Omit<SlowCallMessage, 'region' | 'key' | 'hidden' | 'count' | 'stalledBy'> {
+  /** When the call arrived, in monotonic milliseconds. */
+  readonly arrivedMs: number
   /** Undefined for an operation without a region. */
   readonly regionId: number | undefined
   readonly key: Uint8Array | undefined

@@ -718,6 +718,11 @@ export interface SlowCallMessage {
    * second and they have the same cause. The other fields describe the slowest call.
    */
   readonly count: number
+  /**
+   * For the cause "stall", the kind of work that blocked the event loop, as in the metric ringcache_work_seconds_total.
+   * It is empty if the node's own work was not the cause.
+   */
+  readonly stalledBy: string
 }
 
 export interface ListHitCurvesReply {

@@ -120,7 +120,7 @@ describe('a full region', () => {
     await cluster.fill(OLD, 1, { ttl: 1010 })
     const { expiresAt = 0 } = (await cluster.run(cluster.cache.getEntry('old:399'))) ?? {}
     // The periodic removal is suspended, as if it lagged behind the expiry of millions of entries.
-    cluster.plane(cluster.node(0)).maintain = () => false
+    cluster.plane(cluster.node(0)).maintenance.run = () => false
     await cluster.time.advance(expiresAt + 100 - cluster.time.wallMs())
     await cluster.fill(keysOf(400, 'new'), 1)
     expect(await cluster.run(cluster.cache.stats())).toMatchObject({ entries: 500, evictions: 0 })
