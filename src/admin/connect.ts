@@ -57,8 +57,8 @@ export async function connectAdmin(options: AdminOptions): Promise<Admin> {
   const ports = { clock: systemClock, scheduler: systemScheduler }
   const tokens = new AdminTokens(settings.token, { ...ports, random: systemRandom })
   const nodes = new EveryNode(
-    (address, relay) =>
-      tokens.renewing(new AdminChannel(address, definition, tls, () => tokens.current(), relay)),
+    (address, ...route) =>
+      tokens.renewing(new AdminChannel(address, definition, tls, () => tokens.current(), ...route)),
     settings.nodes,
     settings.timeoutMs,
     systemScheduler,

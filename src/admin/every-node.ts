@@ -13,7 +13,7 @@ import { type AdminChannelPort, adminClient } from './admin-client.ts'
 import { checkTexts } from './arguments.ts'
 import { keyOfRoute, type NodeRoute, NodeRoutes, patienceMs } from './node-routes.ts'
 
-export type OpenChannel = (address: string, relay?: AdminRelay) => AdminChannelPort
+export type OpenChannel = (address: string, relay?: AdminRelay, isAdvertised?: boolean) => AdminChannelPort
 
 export interface AskedNode {
   /** The node's id, or an empty string if it is unknown which node has this address. */
@@ -223,7 +223,10 @@ export class EveryNode {
     if (this.#isClosed) throw closedError()
     checkTexts(request)
     const key = keyOfRoute(route)
-    const channel = this.#channels.get(key) ?? this.#open(route.address, route.relay)
+    const isOutside = !this.#members.some(({ address }) => this.#addresses.includes(address))
+    const channel =
+      this.#channels.get(key) ??
+      this.#open(route.address, route.relay, isOutside && !this.#addresses.includes(route.address))
     this.#channels.set(key, channel)
     try {
       const reply = await channel.call(method, request, timeoutMs)

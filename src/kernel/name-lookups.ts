@@ -64,7 +64,9 @@ export class NameLookups<Result> {
       if (isDoubtful) this.#isAskingDoubtful = false
       if (--name.running === 0) this.#names.delete(request.name)
       if (outcomes.size >= OUTCOMES_MAX) outcomes.clear()
-      if (request.isAdvertised) outcomes.set(request.name, isFound).set(domain, isFound)
+      // Without requests, a second look-up has overtaken this one.
+      if (request.isAdvertised && name.requests.length > 0)
+        outcomes.set(request.name, isFound).set(domain, isFound)
       const requests = name.requests.splice(0)
       this.#askWaiting()
       for (const waiting of requests) waiting.done(result)

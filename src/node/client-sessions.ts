@@ -78,12 +78,16 @@ export class ClientSessions {
   #admit(session: ClientSession, hello: Hello | undefined): void {
     const { nodeId, sessionsMax } = this.ports.options
     if (this.#isClosed) throw new CacheError('UNAVAILABLE', `${nodeId} is stopping: use another node`)
+    // The older stream ends first, so that a client can replace it at the limit.
+    if (hello !== undefined) this.#replaceOlder(session, hello)
     if (!this.#streamsPerHost.allows(session.host, 0))
       throw new CacheError(
         'OVERLOADED',
         `${sessionsMax} client streams are open: close some, or raise limits.streams`,
       )
-    if (hello === undefined) return
+  }
+
+  #replaceOlder(session: ClientSession, hello: Hello): void {
     const streamKey = `${hello.session}/${hello.lane}`
     const existingStream = this.#newestStreams.get(streamKey)
     if (existingStream !== undefined && existingStream !== session) {

@@ -175,7 +175,12 @@ export class NodeCore implements NodeContext {
       dataPlane: () => this.#plane,
     }
     const disk = new DiskWatch(ports.store ?? new MemoryStore(), ports.clock)
-    this.conditions = new NodeConditions(this, disk, () => this.snapshots?.isReady === false)
+    this.conditions = new NodeConditions(
+      this,
+      disk,
+      () => this.snapshots?.isReady === false,
+      (node) => this.#links.unlinkedMs(node),
+    )
     this.control = this.#createControlPlane(streamPorts)
     this.#gossip = this.#createGossip(streamPorts)
     this.#links = new PeerLinks(options, this.control.identity, streamPorts)

@@ -107,7 +107,7 @@ const catalogue = {
     type: 'counter',
     unit: 'seconds',
     help: 'Time that the event loop has spent on each kind of long work. Work that begins inside a call, and `gc`, may count under two kinds.',
-    labels: { kind: WORK_KINDS },
+    labels: { kind: WORK_KINDS as typeof WORK_KINDS },
   },
   ringcache_takeovers_total: {
     type: 'counter',

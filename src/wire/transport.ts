@@ -93,6 +93,8 @@ export interface RelayRoute {
   readonly address: string
   /** The RELAY frame, which names the target and authenticates the caller. */
   readonly request: Uint8Array
+  /** Called as soon as a node answers at `address`, which may be long before the tunnel opens. */
+  readonly onAnswer?: () => void
 }
 
 /**

@@ -169,7 +169,7 @@ export interface TunnelHandler extends FrameHandler {
  */
 export function openTunnel(
   dialer: Dialer,
-  { address, request }: RelayRoute,
+  { address, request, onAnswer }: RelayRoute,
   connectTimeoutMs: number | undefined,
   handler: TunnelHandler,
 ): FrameStream {
@@ -179,6 +179,7 @@ export function openTunnel(
   const stream = dialer.open(address, options, {
     frame(body: Uint8Array): void {
       if (body[0] === FrameType.tunnelData && isOpen) handler.frame(body)
+      else if (body[0] === FrameType.located && !isOpen) onAnswer?.()
       else if (body[0] === FrameType.tunnelOpen && !isOpen) {
         isOpen = true
         handler.opened()
@@ -197,6 +198,7 @@ export function openTunnel(
       )
     },
   })
+  if (onAnswer !== undefined) stream.send(encodeLocate({ question: 0, clusterId: '', nodeId: '' }))
   stream.send(request)
   return stream
 }

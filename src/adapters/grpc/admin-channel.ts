@@ -22,6 +22,7 @@ import { CacheError, ERROR_KINDS, type ErrorCode } from '../../kernel/errors.ts'
 import type { AdminApi } from '../../wire/services/admin.ts'
 import { type AdminRelay, encodeRelay } from '../../wire/tunnel.ts'
 import type { TlsConnector } from '../tls/tls-connector.ts'
+import { advertisedTarget } from './advertised-resolver.ts'
 import { GrpcDialer } from './client/dialer.ts'
 import { errorOfHttp, isGrpc } from './client/foreign-answer.ts'
 import { statusText } from './client/status-text.ts'
@@ -39,6 +40,7 @@ interface AdminConnection {
 
 export class AdminChannel {
   readonly address: string
+  readonly #target: string
   #line: AdminConnection
   readonly #definition: ServiceDefinition
   readonly #credentials: ConnectorCredentials | undefined
@@ -51,6 +53,7 @@ export class AdminChannel {
    * @param tls the connector for encrypted connections. By default, connections are not encrypted.
    * @param token returns the bearer token that authenticates the caller. By default, no token is sent.
    * @param relay the node through which the connection goes. By default, the channel dials `address` itself.
+   * @param isAdvertised see `DialOptions`
    */
   constructor(
     address: string,
@@ -58,7 +61,9 @@ export class AdminChannel {
     tls?: TlsConnector,
     token?: () => string | Promise<string>,
     relay?: AdminRelay,
+    isAdvertised = false,
   ) {
+    this.#target = relay?.address ?? (isAdvertised ? advertisedTarget(address) : address)
     this.#token = token
     this.address = address
     this.#definition = definition
@@ -119,17 +124,13 @@ export class AdminChannel {
   }
 
   #newConnection(): AdminConnection {
-    const client = new Client(
-      this.#relay?.address ?? this.address,
-      this.#credentials ?? credentials.createInsecure(),
-      {
-        'grpc.enable_http_proxy': 0,
-        'grpc.use_local_subchannel_pool': 1,
-        // Cap the reconnect backoff. With the default, a node that returns after a long outage would seem unreachable for
-        // two more minutes.
-        'grpc.max_reconnect_backoff_ms': 1000,
-      },
-    )
+    const client = new Client(this.#target, this.#credentials ?? credentials.createInsecure(), {
+      'grpc.enable_http_proxy': 0,
+      'grpc.use_local_subchannel_pool': 1,
+      // Cap the reconnect backoff. With the default, a node that returns after a long outage would seem unreachable for
+      // two more minutes.
+      'grpc.max_reconnect_backoff_ms': 1000,
+    })
     return { client, calls: 0 }
   }
 

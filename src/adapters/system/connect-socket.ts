@@ -26,8 +26,12 @@ export function socketOptions(
       name,
       isAdvertised,
       isWanted: () => !signal.aborted,
-      ask: (answered) => dns.lookup(name, options, (...result) => answered(result, !result[0])),
-      done: (result) => callback(...result),
+      ask: (answered) =>
+        dns.lookup(name, { ...options, all: true }, (...result) => answered(result, !result[0])),
+      done: ([error, found]) => {
+        const first = options.all || !Array.isArray(found) ? undefined : found[0]
+        callback(error, first?.address ?? found, first?.family)
+      },
     })
   return { host: ip, port, lookup }
 }

@@ -125,8 +125,8 @@ async function channelOpener(options: SharedOptions): Promise<OpenChannel> {
   const definition = loadAdminService()
   const tls = await connectorOf(options.config, options.variables)
   const meant = await expectedClusterOf(options)
-  return (address, relay) => {
-    const channel = new AdminChannel(address, definition, tls, () => tokenOfCommand(options), relay)
+  return (address, ...route) => {
+    const channel = new AdminChannel(address, definition, tls, () => tokenOfCommand(options), ...route)
     return meant === undefined ? channel : withClusterNameCheck(channel, meant)
   }
 }

@@ -39,6 +39,7 @@ import {
 import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { OrderedCall } from '../order/pending-operation.ts'
+import { readsKeys } from '../order/pending-operation.ts'
 import { encodeCancelFrames, overwriteWithNoOp } from './cancelling.ts'
 import { type CopyPool, POOLED_BYTES_MIN } from './copy-pool.ts'
 import { FramesInFlight } from './frames-in-flight.ts'
@@ -130,6 +131,16 @@ export class Batcher {
   /** Operations sent and not answered. */
   get unansweredCount(): number {
     return this.#unansweredCount
+  }
+
+  /** Whether an operation that was sent and is unanswered could change anything. */
+  get hasUnansweredChanges(): boolean {
+    for (const frame of this.#frames)
+      for (let n = 0; frame.state === 'sent' && n < frame.count; n++) {
+        const request = this.ring.find((frame.firstId + n) >>> 0)
+        if (request?.frame === frame && !readsKeys(request.call)) return true
+      }
+    return false
   }
 
   /** Writes the operation into the open frame. @throws CacheError OVERLOADED, or what encoding it throws. */

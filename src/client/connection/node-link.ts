@@ -21,6 +21,7 @@ import { NOTICES_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
+import { readsKeys } from '../order/pending-operation.ts'
 import { type BulkCall, type BulkHost, BulkTransfers } from './bulk.ts'
 import { Connection } from './connection.ts'
 import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
@@ -184,7 +185,7 @@ export class NodeLink implements BulkHost {
   }
 
   submit(call: Call, slot: number, target: Target): void {
-    if (this.awaitsFence) throw this.operations.downError ?? this.#fenceError()
+    if (this.awaitsFence && !readsKeys(call)) throw this.operations.downError ?? this.#fenceError()
     if (call.lane !== 'bulk') {
       this.operations.submit(call, slot, target)
       return
@@ -274,9 +275,13 @@ export class NodeLink implements BulkHost {
 
   #fenceError(): CacheError {
     const what = `node ${this.name} has not confirmed the end of this client's earlier connection`
-    return new CacheError('UNAVAILABLE', `${what}: check that new connections to ${this.address} reach it`, {
-      node: this.name,
-    })
+    return new CacheError(
+      'UNAVAILABLE',
+      `${what}: check that new connections to ${this.address} reach it, and that it is below limits.streams`,
+      {
+        node: this.name,
+      },
+    )
   }
 
   /** Whether the call has a value to upload for which the stream of operations has room. */

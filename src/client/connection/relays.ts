@@ -69,15 +69,12 @@ export class Relays {
   awaitsSlowTunnels(timeoutMs: number): boolean {
     const { all, seedAddresses } = this.#options.links
     const advertised = all.filter(({ address }) => !seedAddresses.includes(address))
-    const answered = all.filter(
-      ({ incarnation, operations }) => incarnation !== '' && operations.route.relayAddress === undefined,
-    )
-    const isFarRelay = (link: NodeLink): boolean =>
-      !advertised.includes(link) &&
-      link.protocolVersion >= RELAY_VERSION &&
-      FIRST_TUNNEL_HANDSHAKES * link.operations.route.handshakeMs > timeoutMs / 2
+    const entrances = this.#entrances()
     return (
-      answered.every(isFarRelay) &&
+      entrances.length > 0 &&
+      entrances.every(
+        ({ operations }) => FIRST_TUNNEL_HANDSHAKES * operations.route.handshakeMs > timeoutMs / 2,
+      ) &&
       advertised.some((link) => this.#targetOf(link) !== undefined && link.operations.route.mayOpenSoon)
     )
   }
@@ -88,7 +85,7 @@ export class Relays {
     let turn: number | undefined
     return {
       target: () => this.#targetOf(link),
-      isAdvertised: () => this.isEnabled && !links.seedAddresses.includes(link.address),
+      isAdvertised: () => !links.seedAddresses.includes(link.address) && this.#entrances().length > 0,
       entrance: () => (this.#hasRelayed || link.incarnation === '' ? this.#entrance() : undefined),
       handshakeMsOf: (relay) =>
         links.all.find(({ address }) => address === relay)?.operations.route.handshakeMs ?? 0,
@@ -141,15 +138,21 @@ export class Relays {
     return node && isUp(node.state) ? { clusterId, nodeId: node.nodeId, address: node.address } : undefined
   }
 
-  #entrance(): Entrance | undefined {
-    const { links, credentials, random } = this.#options
+  /** Returns the links to given addresses that offer tunnels, or none if the client reaches an advertised address. */
+  #entrances(): NodeLink[] {
+    const { all } = this.#options.links
     const advertised = new Set(this.#options.topology().nodes.map(({ address }) => address))
+    const isInside = ({ address, connectedNodeId, operations }: NodeLink): boolean =>
+      advertised.has(address) && connectedNodeId !== undefined && operations.route.relayAddress === undefined
+    if (!this.isEnabled || all.some(isInside)) return []
+    return all.filter((link) => !advertised.has(link.address) && link.protocolVersion >= RELAY_VERSION)
+  }
+
+  #entrance(): Entrance | undefined {
+    const { credentials, random } = this.#options
     const token = credentials.current
-    if (typeof token !== 'string' || links.all.some((link) => link.isDirect && advertised.has(link.address)))
-      return undefined
-    const given = links.all.filter(
-      (link) => !advertised.has(link.address) && link.protocolVersion >= RELAY_VERSION,
-    )
+    if (typeof token !== 'string') return undefined
+    const given = this.#entrances()
     const link = given[given.length > 1 ? random.uint32() % given.length : 0]
     return (
       link && {

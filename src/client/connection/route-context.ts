@@ -30,7 +30,7 @@ export interface Entrance {
 }
 
 export interface RouteContext {
-  /** Whether the client knows the connection's address only from the topology. */
+  /** Whether the client knows the connection's address only from the topology, and may be outside its network. */
   isAdvertised(): boolean
   /** Returns one of the client's entrances, if it has any. */
   entrance(): Entrance | undefined

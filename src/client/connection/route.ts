@@ -282,7 +282,7 @@ export class Route {
       ageMs < EAGER_MS &&
       this.#trouble?.isFinal === false &&
       this.#context.target() !== undefined &&
-      this.#context.hasRecentCalls() &&
+      (ageMs < HOPE_MS || this.#context.hasRecentCalls()) &&
       !this.#isAnswered
     return isEager ? backoffMs(QUESTION_PAUSE, Math.max(0, setbacks - ASKED_MAX)) : LONG_PAUSE_MS
   }
@@ -319,6 +319,8 @@ export class Route {
   #searchTunnel(trouble: Trouble): void {
     const [target, entrance] = [this.#context.target(), this.#context.entrance()]
     if (target === undefined || entrance === undefined || trouble.isFinal || this.#isAnswered) return
+    // A tunnel that the search has found only waits for its WELCOME.
+    if (this.#isTunnelling && this.#attempt?.dialledMs !== undefined) return
     const tunnelMs = 2 * entrance.handshakeMs
     let dueMs = entrance.isNeeded ? 0 : trouble.sinceMs + Math.max(HOPE_MS, tunnelMs)
     if (this.#pingedMs !== undefined) dueMs = this.#pingedMs + PATIENCE_MS.stream + entrance.handshakeMs
@@ -339,6 +341,8 @@ export class Route {
       return
     }
     trouble.reached = { relayAddress, sinceMs: reached?.sinceMs ?? askedMs }
+    // Through an entrance, the search opens the tunnel.
+    if (!trouble.isFinal && this.#context.entrance()?.isNeeded === true) return
     const attempt = this.#attempt
     if (attempt?.failure === undefined) {
       if (askedMs > trouble.reached.sinceMs && this.#hasWaitedEnough(answer)) this.turnTo(relayAddress)

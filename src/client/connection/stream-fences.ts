@@ -7,7 +7,7 @@
  * to its own. The old stream is then *orphaned*, and the client *fences* it by repeating its HELLO on a short
  * connection. The repeated stream number ends no newer stream, so the HELLO does no harm if it reaches another node.
  *
- * Invariant: a link takes no operation for a process that may still read requests from an orphaned stream. A process
+ * Invariant: a link takes only reads for a process that may still get other requests from an orphaned stream. A process
  * therefore has at most one orphaned stream for each lane.
  */
 
@@ -66,7 +66,7 @@ export class StreamFences {
     for (const stream of this.#streams) {
       if (stream.connection !== connection || !stream.isOpen) continue
       stream.isOpen = false
-      if (connection.batcher.unansweredCount === 0 && stream.fence === undefined) this.#forget(stream)
+      if (!connection.batcher.hasUnansweredChanges && stream.fence === undefined) this.#forget(stream)
     }
   }
 
@@ -84,7 +84,7 @@ export class StreamFences {
         if (!stream.isOpen) this.#forget(stream)
         continue
       }
-      if (link !== stream.link && (!stream.isOpen || stream.connection.batcher.unansweredCount > 0))
+      if (link !== stream.link && (!stream.isOpen || stream.connection.batcher.hasUnansweredChanges))
         orphan(stream)
       if (stream.fence === undefined) continue
       link.awaitsFence = true

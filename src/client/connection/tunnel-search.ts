@@ -3,9 +3,9 @@
  * client's only way into the cluster.
  *
  * Each connection to an entrance may lead to another node, or to one that has just stopped and gives no answer. What
- * the node on an open stream says thus proves nothing about the next connection. So the search opens new tunnels, one
- * after the other and without ending the earlier ones, and takes the first in which the node answers. A relay dials a
- * node only if that node has time, so the search costs a slow node nothing.
+ * the node on an open stream says thus proves nothing about the next connection. So the search opens connections, without
+ * ending the earlier ones, until a node answers on one of them. It then waits for that node's tunnel, because further
+ * tunnels would only slow down a busy target.
  */
 
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
@@ -17,13 +17,16 @@ import type { Entrance } from './route-context.ts'
 /** This many probes follow each other quickly. If one in three connections is lost, all are lost once in 59,000 times. */
 const QUICK_PROBES = 10
 const SLOW_PAUSE: Backoff = { firstMs: 500, maxMs: 2000 }
+/** A relay that has answered gets this long to open its tunnel or to refuse it. */
+const RELAY_PATIENCE_MS = 1000
 /** After this many failed probes, calls no longer wait for the search. */
 const FAILURES_MAX = 4
 
 export class TunnelSearch {
   readonly #ports: ConnectionPorts
   readonly #found: (proven: ProvenStream) => void
-  readonly #probes = new Set<Probe>()
+  /** The running probes, each with the time at which its relay has answered. */
+  readonly #probes = new Map<Probe, number>()
   #count = 0
   #failures = 0
   #lastProbeMs = Number.NEGATIVE_INFINITY
@@ -43,13 +46,19 @@ export class TunnelSearch {
    */
   advance(target: Target & { readonly address: string }, entrance: Entrance, isDoubtful: boolean): void {
     const nowMs = this.#ports.clock.nowMs()
+    if (nowMs - Math.max(...this.#probes.values()) < RELAY_PATIENCE_MS + 2 * entrance.handshakeMs) return
     const isSlow = isDoubtful || this.#count >= QUICK_PROBES
     const pauseMs = isSlow ? backoffMs(SLOW_PAUSE, Math.max(0, this.#count - QUICK_PROBES)) : 0
     if (nowMs - this.#lastProbeMs < pauseMs + 2 * entrance.handshakeMs) return
     this.#lastProbeMs = nowMs
     this.#count++
-    const relay = { address: entrance.address, request: encodeRelay({ ...target, token: entrance.token }) }
-    const probe = startProbe(this.#ports, target, { address: target.address, relay }, (proven) => {
+    const onAnswer = (): void => void this.#probes.set(probe, this.#ports.clock.nowMs())
+    const relay = {
+      onAnswer,
+      address: entrance.address,
+      request: encodeRelay({ ...target, token: entrance.token }),
+    }
+    const probe: Probe = startProbe(this.#ports, target, { address: target.address, relay }, (proven) => {
       this.#probes.delete(probe)
       if (proven === undefined) this.#failures++
       else {
@@ -58,11 +67,11 @@ export class TunnelSearch {
         this.#found(proven)
       }
     })
-    this.#probes.add(probe)
+    this.#probes.set(probe, Number.NEGATIVE_INFINITY)
   }
 
   cancel(): void {
-    for (const probe of this.#probes) probe.cancel()
+    for (const probe of this.#probes.keys()) probe.cancel()
     this.#probes.clear()
   }
 }

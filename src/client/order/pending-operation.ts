@@ -35,6 +35,10 @@ export interface Reader extends OrderedCall {
   promote(slot: number, createOperation: () => PendingOperation): PendingOperation
 }
 
+export function readsKeys(call: Call): call is Reader {
+  return 'promote' in call
+}
+
 /** `fetch` is a read that may wait at the node for a loader. */
 export type Access = 'read' | 'fetch' | 'write'
 

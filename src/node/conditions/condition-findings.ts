@@ -11,7 +11,7 @@ export interface ConditionReport {
   /** Why the node is not a member of a working cluster. */
   readonly obstacle?: string | undefined
   readonly duplicates: readonly Duplicate[]
-  /** The members from which the node has received nothing for several seconds. */
+  /** The members from which the node has received nothing for several seconds, or to which it cannot connect. */
   readonly unheard: readonly string[]
   /** The members to which the node hands over no primaries, because they were repeatedly silent (R69). */
   readonly unsteady: readonly string[]

@@ -34,6 +34,8 @@ const QUICK_TIMEOUT_MS = 300
 const PROBE_WAIT_MS = 500
 /** A peer that is silent for this long is reported. The time exceeds the pauses that are usual on shared machines. */
 const SILENT_MS = 5000
+/** A firewall may block only the connections that this node opens. Their longest attempt takes 8 s. */
+const UNLINKED_MS = 9000
 /** A rebalance without a commit for this long is reported, even if no cause is known. */
 const STANDSTILL_MS = 6000
 /** If a topology change takes longer than this, the node asks the voters whether their disks can be written. */
@@ -44,9 +46,17 @@ export class NodeConditions implements NodeModule {
   readonly processes: DuplicateWatch
   readonly #node: NodeContext
   readonly #isLoading: () => boolean
+  readonly #unlinkedMs: (node: NodeIndex) => number
   #adoptedMs = 0
 
-  constructor(node: NodeContext, disk: DiskWatch, isLoading: () => boolean) {
+  /** @param unlinkedMs returns for how long this node has failed to open its replication stream to a member */
+  constructor(
+    node: NodeContext,
+    disk: DiskWatch,
+    isLoading: () => boolean,
+    unlinkedMs: (node: NodeIndex) => number,
+  ) {
+    this.#unlinkedMs = unlinkedMs
     this.#node = node
     this.disk = disk
     this.processes = new DuplicateWatch(node.ports.clock)
@@ -175,7 +185,11 @@ export class NodeConditions implements NodeModule {
   #silentPeers(): string[] {
     const { dataPlane, ports } = this.#node
     const nowMs = ports.clock.monotonicMs()
-    return this.#peers((node) => (dataPlane?.replicator.peerActivity.silentMs(node, nowMs) ?? 0) >= SILENT_MS)
+    return this.#peers(
+      (node) =>
+        (dataPlane?.replicator.peerActivity.silentMs(node, nowMs) ?? 0) >= SILENT_MS ||
+        this.#unlinkedMs(node) >= UNLINKED_MS,
+    )
   }
 
   #oftenSilentPeers(): string[] {

@@ -38,6 +38,8 @@ export class PeerLink {
   readonly nodeId: string
   readonly incarnation: string
   readonly address: string
+  /** When the stream of operations last ended, or else when the link was created. */
+  lostMs: number
   readonly #log: Log
   readonly #handler: PeerLinkHandler
   readonly #operations: PeerStream
@@ -52,6 +54,7 @@ export class PeerLink {
     this.nodeId = nodeId
     this.incarnation = incarnation
     this.address = address
+    this.lostMs = ports.clock.monotonicMs()
     this.#log = ports.log
     this.#handler = handler
     const target = { nodeId, incarnation, address }
@@ -60,7 +63,9 @@ export class PeerLink {
       opened: () => {},
       received,
       lost: (_error, peer) => {
-        if (peer !== undefined) handler.lost(this)
+        if (peer === undefined) return
+        this.lostMs = ports.clock.monotonicMs()
+        handler.lost(this)
       },
     })
     this.#bulk = new PeerStream(target, identity, { lane: 'bulk' }, ports, {

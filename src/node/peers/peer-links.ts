@@ -61,6 +61,12 @@ export class PeerLinks implements PeerLinkHandler {
       })
   }
 
+  /** For how long the stream to the process at this index has not been open. */
+  unlinkedMs(node: number): number {
+    const link = [...this.#links.values()].find((one) => this.#indexOf(one) === node)
+    return link === undefined || link.isLinked ? 0 : this.#ports.clock.monotonicMs() - link.lostMs
+  }
+
   /** Closes links to processes that left the cluster. Call it before the topology is adopted. */
   closeObsolete(topology: Topology, self: number): void {
     for (const [name, link] of this.#links) {

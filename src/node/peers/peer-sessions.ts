@@ -38,7 +38,10 @@ export class PeerSessions {
       admitNewcomer: (hello) => {
         if (hello.lane !== 'control') throw noClusterYet(hello)
         const namesake = control.namesakeOf(hello)
-        if (namesake === undefined) return
+        const configured = options.nodes.find(({ nodeId }) => nodeId === hello.nodeId)?.address
+        // The configured node may take its place back from a process at another address.
+        if (namesake === undefined || (hello.address === configured && namesake.address !== configured))
+          return
         if (
           node.admin.members().some(({ nodeId, liveness }) => nodeId === hello.nodeId && liveness === 'alive')
         )

@@ -2,6 +2,7 @@
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { createTestCluster, type TestNode } from '../../../src/testing/index.ts'
+import { adminOf } from '../../harness/admin-on-cluster.ts'
 
 describe.each(['returns', 'joins'])('a node that %s', (how) => {
   it.for(['both ways', 'outwards', 'inwards'])(
@@ -20,7 +21,13 @@ describe.each(['returns', 'joins'])('a node that %s', (how) => {
       cluster.startNode(node)
       const errors: string[] = []
       for (let i = 0; i < 300; i++) {
-        if (i === 150) cluster.network.resolve = undefined
+        if (i === 150) {
+          const { findings } = await cluster.run(adminOf(cluster, cluster.nodes.slice(0, 1), true).check())
+          expect(findings.find(({ code }) => code === 'links-cut')?.message).toContain(
+            `node-2 and ${node.nodeId}`,
+          )
+          cluster.network.resolve = undefined
+        }
         cache.increment(`k${i % 61}`).catch((error) => errors.push(error.message))
         await cluster.time.advance(100)
       }
