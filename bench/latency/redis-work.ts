@@ -52,7 +52,10 @@ export function redisWork({ portBase, copies, entries }: Setup): Works {
       run: () =>
         repeated(300, 10, () => redis.publish('news', randomValue()))
           .run()
-          .finally(() => Promise.all(subscribers.splice(0).map((subscriber) => subscriber.quit()))),
+          .then(async (result) => {
+            await Promise.all(subscribers.splice(0).map((subscriber) => subscriber.quit()))
+            return result
+          }),
     },
     mset: { run: () => writeExtra() },
     pattern: {

@@ -68,7 +68,10 @@ export async function ringcacheWork(setup: Setup): Promise<Works> {
       run: () =>
         repeated(300, 10, () => cache.publish('news', randomValue()))
           .run()
-          .finally(() => Promise.all(subscribers.splice(0).map((subscriber) => subscriber.close()))),
+          .then(async (result) => {
+            await Promise.all(subscribers.splice(0).map((subscriber) => subscriber.close()))
+            return result
+          }),
     },
     mset: { run: () => writeExtra() },
     tag: removal(() => extra.invalidateTags('all')),

@@ -70,7 +70,8 @@ export class TimingWheel {
 
   /** Whether `advance(nowMs)` may have anything to do. */
   isBehind(nowMs: number): boolean {
-    return this.#count > 0 && (this.#tick <= nowMs || this.#first[OVERDUE] !== NIL)
+    const overdue = this.#first[OVERDUE] as number
+    return this.#count > 0 && (this.#tick <= nowMs || (overdue !== NIL && this.#dueMs(overdue) <= nowMs))
   }
 
   /**

@@ -79,9 +79,7 @@ export class Maintenance {
     }
     const urgency = (): Urgency => {
       if (memory.level === 'full' || (kind === 'eviction' && memory.level !== 'normal')) return URGENT
-      return behindSinceMs === undefined
-        ? CAN_WAIT
-        : (work.clock.monotonicMs() - behindSinceMs) / URGENT_AFTER_MS
+      return Math.max(CAN_WAIT, (work.clock.monotonicMs() - (behindSinceMs ?? 0)) / URGENT_AFTER_MS)
     }
     const task = work.task(kind, advance, urgency)
     const wake = (): void => {
@@ -93,8 +91,9 @@ export class Maintenance {
   #expire(): boolean {
     const { work, engine } = this.#parts
     const nowMs = work.clock.monotonicMs()
-    if (this.#parts.replicator().expiryAndEviction.expireDue(STEP_ENTRIES) > 0) this.timer.wake()
+    const removed = this.#parts.replicator().expiryAndEviction.expireDue(STEP_ENTRIES)
+    if (removed > 0) this.timer.wake()
     // A step may only move entries between the levels of the timing wheel, so its removals do not show what is left.
-    return engine.isExpiryBehind(nowMs)
+    return removed === STEP_ENTRIES || engine.isExpiryBehind(nowMs)
   }
 }

@@ -14,7 +14,7 @@ import { toggleTerm } from './term-table.ts'
 
 const CAPACITY_MIN = 1024
 /** The number of 64-bit entry hashes that the generator `sections()` encodes into each chunk. */
-const TERMS_PER_SLICE = 16_384
+const TERMS_PER_SLICE = 2048
 const NOWHERE = -1
 
 export class LiveTerms {
@@ -59,7 +59,7 @@ export class LiveTerms {
 
   /**
    * Yields the digest terms (64-bit hashes) of all live entries in encoded form, and also XORs them into `digest`. Each
-   * yielded chunk has about 128 KiB, so that the caller can pause between chunks. `readTerms` decodes this format:
+   * yielded chunk has about 16 KiB, so that the caller can pause between chunks. `readTerms` decodes this format:
    *
    * `(bucket:u8 count:varint (low:u32 high:u32)*)*`
    */

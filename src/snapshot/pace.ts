@@ -38,6 +38,11 @@ export class Pace {
     return this.#work.isSliceOver()
   }
 
+  /** Whether calls are arriving. */
+  get isShared(): boolean {
+    return this.#work.isShared
+  }
+
   /** Whether the work has exceeded its limit of bytes per second, and must wait. */
   get isThrottled(): boolean {
     return this.#owedMs > 0

@@ -100,6 +100,8 @@ export interface SnapshotWriterOptions {
 
 /** Entries are stored in groups, called records. A new record begins when the current record reaches this size. */
 const RECORD_BYTES = 224 * 1024
+/** A record is compressed in one step, so it is smaller while calls arrive. */
+const SHORT_RECORD_BYTES = 48 * 1024
 /**
  * The maximum number of attempts to read one partition. An attempt is repeated if too many entries changed during it.
  */
@@ -277,7 +279,8 @@ export class SnapshotWriter {
         }
         walk.stop()
       }
-      if (seal !== undefined || batch.bytes >= RECORD_BYTES || batch.large.length > 0) {
+      const recordBytes = pace.isShared ? SHORT_RECORD_BYTES : RECORD_BYTES
+      if (seal !== undefined || batch.bytes >= recordBytes || batch.large.length > 0) {
         await this.#emit(partition, batch, tally, numbers)
         if (seal !== undefined) return seal
         this.#report()

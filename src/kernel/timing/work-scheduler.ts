@@ -16,9 +16,11 @@ import type { Clock } from '../clock.ts'
 import type { Scheduler, Timer } from '../scheduler.ts'
 import { type WorkKind, WorkTimes } from './work-times.ts'
 
-/** A number from CAN_WAIT to URGENT. The values in between suit work that is falling behind. */
+/** The share of the time that work may take while calls arrive. It counts as at least UNHURRIED and at most URGENT. */
 export type Urgency = number
-export const CAN_WAIT: Urgency = 0
+/** For work whose end nobody awaits. */
+export const UNHURRIED: Urgency = 0.05
+export const CAN_WAIT: Urgency = 0.4
 /** Urgent work never rests. That includes all work for which a call waits. */
 export const URGENT: Urgency = 1
 
@@ -30,20 +32,18 @@ export interface Task {
 }
 
 /** The number of entries that one step should change or copy, which takes about 0.1 ms. */
-export const STEP_ENTRIES = 32
+export const STEP_ENTRIES = 16
 /** The number of entries that one step should look at. */
 export const VISITED_PER_STEP = 128
 /** The number of bytes that one step should copy. */
 export const STEP_BYTES: number = 32 * 1024
 export const SLICE_MS = 0.25
 /** The length of a slice that delays no short call, because none has arrived for QUIET_MS. */
-export const QUIET_SLICE_MS = 2
+const QUIET_SLICE_MS = 2
 export const QUIET_MS = 100
 const SLICE_MS_MAX = 50
 export const STEP_MS_MIN = 0.002
-/** The share of the time that work which can wait may take while calls arrive. */
-const SHARE = 0.4
-/** Work that can wait gets this fraction of the time that urgent work gets, or that the calls of a busy node take. */
+/** All work gets at least this fraction of the time that urgent work gets, or that the calls of a busy node take. */
 const WEIGHT_MIN = 1 / 8
 /** Timers cannot wait for less, so shorter rests are added up. */
 const REST_MS_MIN = 1
@@ -211,8 +211,11 @@ export class WorkScheduler {
     group.pass = this.#pass + tookMs / weightOf(urgency)
     this.#sliceEndMs = Number.NEGATIVE_INFINITY
     this.#plannedMs = undefined
-    if (urgency < URGENT && this.isShared)
-      this.#rest(startMs, tookMs / (SHARE + (1 - SHARE) * urgency), nowMs)
+    if (urgency < URGENT && this.isShared) {
+      // All work that can wait rests together, so it has the share of the kind that is in the greatest hurry.
+      const share = Math.max(urgency, ...this.#groups.map(urgencyOf).filter((other) => other < URGENT))
+      this.#rest(startMs, tookMs / share, nowMs)
+    }
     this.#plan()
   }
 
@@ -233,12 +236,12 @@ export class WorkScheduler {
 
 /** A kind is as urgent as its most urgent task. */
 function urgencyOf({ queue }: Group): Urgency {
-  let urgency = CAN_WAIT
+  let urgency = UNHURRIED
   for (let i = 0; i < queue.length && urgency < URGENT; i++)
-    urgency = Math.max(urgency, queue[i]?.urgency() ?? CAN_WAIT)
+    urgency = Math.max(urgency, queue[i]?.urgency() ?? 0)
   return Math.min(URGENT, urgency)
 }
 
 function weightOf(urgency: Urgency): number {
-  return WEIGHT_MIN + (1 - WEIGHT_MIN) * urgency
+  return Math.max(WEIGHT_MIN, urgency ** 2)
 }

@@ -6,7 +6,7 @@
  * proposes caught-up learners for promotion to the in-sync set.
  *
  * A copy of a partition that is already fully replicated only moves data. While clients are served, such copies are
- * *throttled* (copy-pace.ts).
+ * *throttled*.
  *
  * Limits: `sessionsMax` concurrent attempts; NODE_WINDOW_BYTES per learner; one slice of work per event-loop turn.
  */
@@ -16,7 +16,7 @@ import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
-import { type Task, URGENT, type Urgency } from '../../kernel/timing/work-scheduler.ts'
+import { CAN_WAIT, type Task, URGENT, type Urgency } from '../../kernel/timing/work-scheduler.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
 import {
@@ -309,7 +309,7 @@ export class SyncSource {
       if (!this.#isThrottled(session)) return URGENT
       failures = Math.max(failures, session.failures)
     }
-    return failures / URGENT_AFTER_FAILURES
+    return Math.max(CAN_WAIT, failures / URGENT_AFTER_FAILURES)
   }
 
   /** Begins the sessions that are due, and sends one range. @returns whether there was one */

@@ -1,7 +1,7 @@
 /**
  * Invalidating a tag only hides its entries. A *sweep* then removes them in steps to free their memory, and until then
- * the invalidation is *pending*. Sweeps can wait, and are hurried
- * only where a live entry would have to be evicted otherwise.
+ * the invalidation is *pending*. Sweeps are slow while clients are active, because each removal takes CPU time on every
+ * replica of the entry. They are hurried only where a live entry would have to be evicted otherwise.
  *
  * Each removal is logged, so that all replicas remove the same entries (R11). An entry with a grace period remains as a
  * stale entry, and its expiry is set to the end of that period.
@@ -9,7 +9,14 @@
 
 import { type EntryIndex, PENDING_MAX, type PendingInvalidation } from '../../engine/engine.ts'
 import { CacheError } from '../../kernel/errors.ts'
-import { STEP_ENTRIES, type Task, URGENT } from '../../kernel/timing/work-scheduler.ts'
+import {
+  CAN_WAIT,
+  STEP_ENTRIES,
+  type Task,
+  UNHURRIED,
+  URGENT,
+  type Urgency,
+} from '../../kernel/timing/work-scheduler.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import { EffectKind, writeEffectStart } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
@@ -25,8 +32,13 @@ export interface TagSweepsParts extends NodeState {
 
 /** Up to this number of entries in a partition are removed together with the invalidation. Most tags have no more. */
 const IMMEDIATE_ENTRIES_MAX = 32
+/**
+ * While clients are active, larger removals start after this delay. The invalidation has reached all partitions by
+ * then, so calls do not compete with the invalidation and the removal at once.
+ */
+const DELAY_MS = 1000
 /** Sweeps that do not catch up gain share, and are urgent after this time. */
-const URGENT_AFTER_MS = 30_000
+const URGENT_AFTER_MS = 120_000
 /** Above this number of pending invalidations, sweeping is urgent, because a partition accepts only PENDING_MAX. */
 const URGENT_PENDING_COUNT = PENDING_MAX / 4
 /** Examining this number of entries takes about as long as removing one entry. */
@@ -60,7 +72,7 @@ export class TagSweeps {
     this.#task = parts.work.task(
       'invalidation',
       () => this.#step(),
-      () => (this.#isUrgent ? URGENT : (parts.clock.monotonicMs() - this.#busySinceMs) / URGENT_AFTER_MS),
+      () => this.#urgency(),
     )
   }
 
@@ -139,8 +151,20 @@ export class TagSweeps {
       this.#regionsToSweep.add(regionId)
   }
 
-  /** @returns whether there may be more to do */
+  #urgency(): Urgency {
+    const { clock, memory } = this.#parts
+    if (this.#isUrgent) return URGENT
+    return Math.max(
+      memory.level === 'normal' ? UNHURRIED : CAN_WAIT,
+      (clock.monotonicMs() - this.#busySinceMs) / URGENT_AFTER_MS,
+    )
+  }
+
+  /** @returns whether there may be more to do now. After the delay, `tick` wakes the task again. */
   #step(): boolean {
+    const { clock, work } = this.#parts
+    if (clock.monotonicMs() - this.#busySinceMs < DELAY_MS && work.isShared && this.#urgency() === UNHURRIED)
+      return false
     this.#removeEntries(STEP_ENTRIES)
     if (this.#replicasToSweep.size === 0) this.#isUrgent = false
     return this.#replicasToSweep.size > 0

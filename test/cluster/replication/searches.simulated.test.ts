@@ -146,7 +146,7 @@ describe('repeated key searches over the same partitions', () => {
     const sink = { waits: vi.fn(), completed: vi.fn(), failed: vi.fn() }
     const partitions = FIRST_NODE_PARTITIONS.map((partition) => ({ partition, partitionEpoch: 1 }))
     const turns = vi.spyOn(cluster.node(0).host, 'nextTurn')
-    let longVisits = 40
+    let longVisits = 4000
     for (let i = 0; i < 100; i++) {
       const outcome = new Outcome(sink, i, Opcode.findPrefix, Number.POSITIVE_INFINITY)
       keySearches.add({ region, durability: 'quorum', partitions, outcome }, () =>

@@ -1,10 +1,12 @@
 /** Tests that each page of a SCAN stays within its time budget, however slow the pattern is to match. */
 
 import { afterEach, expect, it } from 'vitest'
-import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
+import { ByteReader } from '../../../src/kernel/bytes.ts'
+import type { Outcome } from '../../../src/replication/state/clients/outcome.ts'
 import { ScanRequests } from '../../../src/server/scan-requests.ts'
 import { Opcode, Operation } from '../../../src/wire/operations.ts'
 import { ClusterBench, partitionOfKey, text } from '../../support/clusters/cluster-bench.ts'
+import { SimulatedCpu } from '../../support/clusters/simulated-cpu.ts'
 
 let bench: ClusterBench
 afterEach(() => bench.cluster.close())
@@ -20,9 +22,8 @@ it('a SCAN page ends after the current hash bucket when time runs out, and the n
   const plane = bench.node(bench.primaryOf(partition)).core?.dataPlane
   if (plane === undefined) throw new Error('the node has no data')
   const { engine, replicator } = plane
-  let nowMs = bench.cluster.time.monotonicMs()
-  /** This clock advances by 2 ms each time it is read, so a page runs out of time after three buckets. */
-  const clock = { monotonicMs: () => (nowMs += 2), wallMs: () => 0 }
+  const clock = bench.node(bench.primaryOf(partition)).host
+  new SimulatedCpu(clock, bench.cluster.time).charge(engine, 'copyKey', 0.5)
   const scans = new ScanRequests({ engine, replicator, clock, nodeId: 'n' })
 
   const op = Object.assign(new Operation(), { opcode: Opcode.scan, partition, bytesMax: 100_000 })
@@ -30,15 +31,18 @@ it('a SCAN page ends after the current hash bucket when time runs out, and the n
   const found: string[] = []
   const pages: number[] = []
   while (op.bucket < 64) {
-    const w = new ByteWriter(64)
-    const context = { op, body: new Uint8Array(0), requestId: 1, results: w, timeoutMs: 1000, access }
-    scans.execute(context as never)
-    const r = new ByteReader(w.bytes, 5, w.length)
+    const answer = new Promise<Uint8Array | undefined>((resolve, reject) => {
+      const sink = { waits: () => {}, completed: ({ payload }: Outcome) => resolve(payload), failed: reject }
+      scans.execute({ op, body: new Uint8Array(0), requestId: 1, sink, timeoutMs: 1000, access } as never)
+    })
+    const payload = (await bench.run(answer)) ?? expect.unreachable()
+    const r = new ByteReader(payload, 0, payload.length)
     const next = r.varint()
     pages.push(next - op.bucket)
     op.bucket = next
     for (let count = r.varint(); count > 0; count--) found.push(r.text())
   }
   expect(found.sort()).toEqual(keys.sort())
-  expect(pages).toEqual([...new Array<number>(21).fill(3), 1])
+  expect(pages.length).toBeGreaterThanOrEqual(8)
+  expect(pages.length).toBeLessThanOrEqual(16)
 })

@@ -58,6 +58,7 @@ function seal(input: Uint8Array): Uint8Array {
 }
 
 const NO_TIME = { monotonicMs: () => 0, wallMs: () => 0 }
+const AT_ONCE = Object.assign(new VirtualTime(), { nextTurn: setImmediate, endOfTurn: setImmediate })
 
 function samples(): Uint8Array[] {
   const released = readGolden('released-backup.txt')
@@ -80,7 +81,7 @@ export const backups: Target = target({
     const reader = await BackupReader.open(NAME, {
       store,
       compression: immediateCompression,
-      pace: new Pace(new WorkScheduler(NO_TIME, new VirtualTime())),
+      pace: new Pace(new WorkScheduler(NO_TIME, AT_ONCE)),
     })
     let entries = 0
     const sink: EntrySink = {

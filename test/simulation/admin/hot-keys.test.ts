@@ -19,6 +19,7 @@ import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { Opcode, Operation } from '../../../src/wire/operations.ts'
 import { openOwnCluster } from '../../support/clients/client-on-cluster.ts'
 import { GuardedCluster } from '../../support/clusters/guarded-cluster.ts'
+import { SimulatedCpu } from '../../support/clusters/simulated-cpu.ts'
 import { sized } from '../../support/runner/test-size.ts'
 import { hotKeysOf, mitigate, topKeysFound } from '../../support/workloads/hot-keys.ts'
 import { lockState } from '../harness/lock-state.ts'
@@ -159,8 +160,23 @@ describe('slow calls', () => {
     host.resume()
     await run(read)
     const calls = await slowCalls(cluster)
-    expect(calls).toMatchObject([{ operation: 'get', key: 'k', bytes: 5, cause: 'stall' }])
+    expect(calls).toMatchObject([{ operation: 'get', key: 'k', bytes: 5, cause: 'stall', stalledBy: '' }])
     expect(calls[0]?.durationMs).toBeGreaterThanOrEqual(350)
+  })
+
+  it('names the kind of work that stalled the node, and counts its time', async () => {
+    const { cluster, cache, run } = await openOwnCluster({}, { nodes: 1 })
+    await run(cache.set('k', 'value'))
+    const { host, core } = cluster.nodes[0] as TestNode
+    const cpu = new SimulatedCpu(host, cluster.time)
+    const step = (): boolean => {
+      cpu.spend(400)
+      return false
+    }
+    core?.ports.work.task('compaction', step).wake()
+    await run(cache.get('k'))
+    expect(await slowCalls(cluster)).toMatchObject([{ cause: 'stall', stalledBy: 'compaction' }])
+    expect(core?.ports.work.times.totalsMs.get('compaction')).toBeCloseTo(400)
   })
 })
 

@@ -8,6 +8,7 @@ import type { BootstrapRegion } from '../../../src/control/node-options.ts'
 import { LINKED_PER_SLICE } from '../../../src/engine/index-builder.ts'
 import { memoryStore, type TestClusterOptions, type TestNode } from '../../../src/testing/index.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
+import { SimulatedCpu } from '../../support/clusters/simulated-cpu.ts'
 import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
 
 const MIB = 2 ** 20
@@ -165,6 +166,7 @@ it('a new replica applies only a few batches of copied entries per event-loop tu
   cluster.startNode(learner)
   const range = await cluster.holdNext(FrameType.syncRange)
   learner.host.nextTurn = () => {}
+  new SimulatedCpu(learner.host, cluster.time).charge(cluster.plane(learner).engine, 'put', 0.01)
   range.release()
   await cluster.time.advance(200)
   expect(cluster.plane(learner).engine.entries(0)).toBeGreaterThan(0)

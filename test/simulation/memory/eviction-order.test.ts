@@ -1,6 +1,6 @@
 /** Tests which entries a full region evicts after a takeover, and while it holds dead entries. */
 
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { every } from '../../../src/kernel/scheduler.ts'
 import type { TestRegion } from '../../../src/testing/test-regions.ts'
@@ -157,6 +157,17 @@ describe('a full region', () => {
       Promise.all([cache.set('large', new Uint8Array(5000)), cache.has('large')]),
     )
     expect(isPresent).toBe(false)
+  })
+
+  it('lets a write sweep only a few entries if they just become stale, which frees no room', async () => {
+    const cluster = await startBusy()
+    await cluster.fill(OLD, 1, { tags: ['old'], ttl: '1h', grace: '1h' })
+    await cluster.run(cluster.cache.invalidateTags('old', { mode: 'stale' }))
+    const plane = cluster.plane(cluster.node(0))
+    plane.maintenance.run = () => {}
+    const swept = vi.spyOn(plane.engine, 'setExpiry')
+    await cluster.fill(keysOf(20, 'new'), 1)
+    expect(swept.mock.calls.length).toBeLessThan(OLD.length / 2)
   })
 
   it('does not hurry the removal of invalidated entries in another region', async () => {

@@ -13,6 +13,7 @@ import {
   type TestClusterOptions,
   type TestNode,
 } from '../../../src/testing/test-cluster.ts'
+import { SimulatedCpu } from '../../support/clusters/simulated-cpu.ts'
 import { isFull, sized } from '../../support/runner/test-size.ts'
 
 let cluster: TestCluster
@@ -40,19 +41,21 @@ async function fill(cache: Cache, count: number, prefix = '{a}', ttl?: number): 
 }
 
 /**
- * Starts counting how many entries each node reads from its index in one event-loop turn.
+ * Starts counting how many entries each node reads from its index in one event-loop turn. Each takes 10 µs.
  * @returns a function that gives the highest count so far
  */
 function trackEntriesPerTurn(nodes: readonly TestNode[] = running()): () => number {
   let most = 0
   for (const node of nodes) {
     const { index } = engineOf(node)
+    const cpu = new SimulatedCpu(node.host, cluster.time)
     let inTurn = 0
     const counting = <T>(into: number[], collect: () => T): T => {
       const before = into.length
       const result = collect()
       if (inTurn === 0) node.host.endOfTurn(() => (inTurn = 0))
       inTurn += into.length - before
+      cpu.spend((into.length - before) / 100)
       most = Math.max(most, inTurn)
       return result
     }
@@ -212,7 +215,7 @@ it('a node that returns with many outdated entries removes only a few thousand p
   await cluster.waitFor(() => node.core?.dataPlane !== undefined)
   const most = trackEntriesPerTurn([node])
   await cluster.waitFor(() => most() > 0 && engineOf(node).stats.entries === 0, 60_000)
-  expect(most()).toBeGreaterThan(2000)
+  expect(most()).toBeGreaterThan(100)
   expect(most()).toBeLessThan(sized(9000, 20_000))
 })
 

@@ -11,6 +11,7 @@ import { GhostQueue } from '../../../src/engine/eviction/ghost-queue.ts'
 import { EVICTION_POLICIES, type EvictionPolicyName } from '../../../src/engine/eviction/policy.ts'
 import { MemoryAccount } from '../../../src/kernel/memory/memory-account.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { VISITED_PER_STEP } from '../../../src/kernel/timing/work-scheduler.ts'
 import { sized } from '../../support/runner/test-size.ts'
 import { type NaivePolicy, naiveS3Fifo, naiveWTinyLfu } from './naive-policies.ts'
 
@@ -290,6 +291,9 @@ describe.each(ADMITTING)('the eviction policy %s', (policy) => {
     keys.engine.setPolicy(REGION, policy)
     let slices = 1
     while (keys.engine.maintain(1000)) slices++
-    expect([slices, [...keys.engine.linkedEntries(REGION)].length]).toEqual([4, 7000])
+    expect([slices, [...keys.engine.linkedEntries(REGION)].length]).toEqual([
+      Math.ceil(7000 / VISITED_PER_STEP),
+      7000,
+    ])
   })
 })

@@ -82,6 +82,14 @@ describe('TimingWheel', () => {
     expect(wheel.isBehind(10_000)).toBe(false)
   })
 
+  it('is not behind for an entry that is due within the present tick, so that its caller does not spin', () => {
+    const { wheel, table } = wheelWith([])
+    advance(wheel, 10_000.5)
+    const entry = add(table, wheel, 10_001)
+    expect(wheel.isBehind(10_000.5)).toBe(false)
+    expect(advance(wheel, 10_001)).toEqual([entry])
+  })
+
   it('does a limited amount of work per call, and continues in later calls', () => {
     const { wheel } = wheelWith(Array.from({ length: 5000 }, () => 1_800_000_000_000))
     const seen = new Set<number>()

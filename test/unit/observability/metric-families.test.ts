@@ -63,7 +63,7 @@ describe.each(Object.entries(METRICS))('the metric %s', (name, { type, unit, hel
   it('follows the naming conventions of Prometheus', () => {
     expect(name).toMatch(/^ringcache_[a-z_]+$/)
     expect(name.endsWith('_total')).toBe(type === 'counter')
-    expect(name.endsWith('_seconds')).toBe(unit.startsWith('seconds'))
+    expect(/_seconds(_total)?$/.test(name)).toBe(unit.startsWith('seconds'))
     expect(name.endsWith('_bytes')).toBe(unit === 'bytes')
     expect(help).toMatch(/^[A-Za-z].*\.$/)
     expect(Object.keys(labels)).not.toContain('node')

@@ -9,7 +9,7 @@
  * - It is kept while the partition lacks a replica and memory allows, and then freed in slices.
  */
 
-import { CAN_WAIT, STEP_ENTRIES, type Task, URGENT } from '../../../kernel/timing/work-scheduler.ts'
+import { STEP_ENTRIES, type Task, UNHURRIED, URGENT } from '../../../kernel/timing/work-scheduler.ts'
 import { isAbandoned } from '../../../topology/abandoned-ranges.ts'
 import type { NodeState } from '../node-state.ts'
 import type { LogEnd } from './log-end.ts'
@@ -62,7 +62,7 @@ export class SpareCopies {
     this.#task = node.work.task(
       'compaction',
       () => this.#freeSome(),
-      () => (node.memory.level === 'normal' ? CAN_WAIT : URGENT),
+      () => (node.memory.level === 'normal' ? UNHURRIED : URGENT),
     )
   }
 

@@ -1,0 +1,73 @@
+import fc from 'fast-check'
+import { expect, it } from 'vitest'
+import { every } from '../../../src/kernel/scheduler.ts'
+import {
+  CAN_WAIT,
+  SLICE_MS,
+  UNHURRIED,
+  URGENT,
+  WorkScheduler,
+} from '../../../src/kernel/timing/work-scheduler.ts'
+import { WORK_KINDS } from '../../../src/kernel/timing/work-times.ts'
+import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
+import { VirtualTime } from '../../../src/testing/virtual-time.ts'
+import { SimulatedCpu } from '../../support/clusters/simulated-cpu.ts'
+
+const STEP_MS = 0.1
+const RUN_MS = 400
+
+/** Runs one endless task for each urgency. Calls arrive each millisecond, or take 4 ms of every turn. */
+async function run(urgencies: readonly number[], calls: 'none' | 'few' | 'saturating') {
+  const time = new VirtualTime()
+  const host = new SimulatedHost('node', time)
+  const cpu = new SimulatedCpu(host, time)
+  const work = new WorkScheduler(host, host)
+  const shares = urgencies.map(() => 0)
+  let longestWaitMs = 0
+  const call = (sentMs: number): void => {
+    longestWaitMs = Math.max(longestWaitMs, host.monotonicMs() - sentMs)
+    work.recordCall(host.monotonicMs(), true)
+    if (calls !== 'saturating') return
+    cpu.spend(4)
+    host.nextTurn(() => call(host.monotonicMs()))
+  }
+  if (calls !== 'none') call(0)
+  if (calls === 'few') every(time, 1, () => host.receive(call.bind(undefined, time.monotonicMs())))
+  for (const [i, urgency] of urgencies.entries()) {
+    const step = (): boolean => {
+      cpu.spend(STEP_MS)
+      shares[i] = (shares[i] ?? 0) + STEP_MS / RUN_MS
+      return true
+    }
+    work.task(WORK_KINDS[i] ?? 'gc', step, () => urgency).wake()
+  }
+  await time.advance(RUN_MS)
+  return { shares, longestWaitMs }
+}
+
+it.for([UNHURRIED, CAN_WAIT, URGENT])(
+  'work of urgency %d gets that share beside calls, and all time without them',
+  async (urgency) => {
+    expect((await run([urgency], 'few')).shares[0]).toBeCloseTo(urgency, 1)
+    expect((await run([urgency], 'none')).shares[0]).toBeCloseTo(1, 1)
+  },
+)
+
+it('keeps a minimum share for work on a saturated node, and half of the time for urgent work', async () => {
+  expect((await run([CAN_WAIT], 'saturating')).shares[0]).toBeGreaterThan(0.1)
+  expect((await run([URGENT], 'saturating')).shares[0]).toBeGreaterThan(0.45)
+})
+
+it('lets a call wait for one slice at most and starves no task, whatever work there is', async () => {
+  const mixes = fc.array(fc.constantFrom(UNHURRIED, CAN_WAIT, 0.7, URGENT), { minLength: 1, maxLength: 6 })
+  const property = fc.asyncProperty(mixes, async (urgencies) => {
+    const { shares, longestWaitMs } = await run(urgencies, 'few')
+    expect(longestWaitMs).toBeLessThanOrEqual(SLICE_MS + STEP_MS)
+    expect(Math.min(...shares)).toBeGreaterThan(0.004)
+  })
+  await fc.assert(property, { numRuns: 20, seed: 1 })
+})
+
+it('does not let unhurried work slow down other work', async () => {
+  expect((await run([CAN_WAIT, UNHURRIED], 'few')).shares[0]).toBeGreaterThan(CAN_WAIT / 2)
+})
