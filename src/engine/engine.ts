@@ -28,15 +28,16 @@ import type { EntryDraft } from './entry-draft.ts'
 import { EntryReader } from './entry-reader.ts'
 import { type EntryIndex, EntryTable, NIL, UNLINKED } from './entry-table.ts'
 import { EntryTags } from './entry-tags.ts'
-import { EntryWriter, RemovalReason } from './entry-writer.ts'
+import { EntryWriter, type RemovalReason } from './entry-writer.ts'
 import type { EvictionPolicyName } from './eviction/policy.ts'
+import { UseTimes } from './eviction/use-times.ts'
 import { IndexBuilder } from './index-builder.ts'
 import { InvalidationStamps } from './invalidation-stamps.ts'
 import { invariant } from './invariant.ts'
 import { KeyIndex } from './key-index.ts'
 import { INLINE_VALUE_BYTES_MAX, type LargeValue, LargeValues } from './large-value.ts'
 import { MemoryLog } from './memory-log.ts'
-import type { NewestEviction, Partition, PartitionWatcher } from './partition.ts'
+import type { Partition, PartitionWatcher } from './partition.ts'
 import type { PartitionClock } from './partition-clock.ts'
 import { PartitionTags } from './partition-tags.ts'
 import { RECORD_SLOTS } from './record.ts'
@@ -53,7 +54,7 @@ export { Freshness } from './freshness.ts'
 export { type InvalidationStamps, STAMP_END, type StampScope, WHOLE_TABLE } from './invalidation-stamps.ts'
 export { HASH_END } from './key-index.ts'
 export { INLINE_VALUE_BYTES_MAX, type LargeValue } from './large-value.ts'
-export type { NewestEviction, PartitionWatcher } from './partition.ts'
+export type { PartitionWatcher } from './partition.ts'
 export type { RegionStats } from './region.ts'
 export {
   isClearedBy,
@@ -103,6 +104,7 @@ export class Engine extends EntryReader {
   readonly invalidationStamps: InvalidationStamps
   readonly tags: PartitionTags
   readonly clears: Clears
+  readonly uses: UseTimes
   readonly #hashKey: HashKey
   readonly #pool: SegmentPool
   readonly #indexBuilder: IndexBuilder
@@ -140,7 +142,16 @@ export class Engine extends EntryReader {
     super(storage)
     const index = new KeyIndex(memory, table, log)
     const wheel = new TimingWheel(table, (e) => this.#dueMs(e))
-    const indexBuilder = new IndexBuilder({ table, index, wheel, tags: entryTags, catalog, reader: this })
+    this.uses = new UseTimes(this, catalog, index)
+    const indexBuilder = new IndexBuilder({
+      table,
+      index,
+      wheel,
+      tags: entryTags,
+      catalog,
+      reader: this,
+      uses: this.uses,
+    })
     this.index = index
     this.wheel = wheel
     this.invalidationStamps = new InvalidationStamps(hashKey, memory, options.brokenRules)
@@ -162,6 +173,8 @@ export class Engine extends EntryReader {
       table,
       memory,
       bytesOf: (e) => this.entryBytes(e),
+      uses: this.uses,
+      usedMs: (e) => this.uses.lastMs(e) - catalog.partitionOf(e).clock.offsetMs,
       writtenMs: (e) => this.createdAtMs(e) - catalog.partitionOf(e).clock.offsetMs,
     }
   }
@@ -272,7 +285,7 @@ export class Engine extends EntryReader {
     for (const region of p.entries === 0 ? [] : this.catalog.regions) {
       const entries = region.storedEntries(p.slot)
       region.count(sign * entries, sign * region.storedBytes(p.slot))
-      if (primary && entries > 0) region.policy.tookOver?.()
+      if (primary && entries > 0) region.policy.tookOver?.(this.uses.areReported)
     }
     p.tags?.close()
     p.tags = undefined
@@ -329,10 +342,10 @@ export class Engine extends EntryReader {
    */
   touch(e: EntryIndex): void {
     const slots = this.log.field(e, RECORD_SLOTS)
-    if (!(this.catalog.partitions[slots >>> 16] as Partition).primary || this.table.next(e) === UNLINKED)
-      return
+    const p = this.catalog.partitions[slots >>> 16] as Partition
     const region = this.catalog.regions[slots & 0xffff] as Region
-    if (!region.isPinned) region.policy.touched(e)
+    if (!p.primary || region.isPinned) return
+    if (this.table.next(e) !== UNLINKED) region.policy.touched(e)
   }
 
   // The following methods write and remove entries.
@@ -355,7 +368,6 @@ export class Engine extends EntryReader {
   }
 
   remove(e: EntryIndex, reason?: RemovalReason): void {
-    if (reason === RemovalReason.evicted) this.#noteEviction(e)
     this.#writer.remove(e, reason)
   }
 
@@ -390,19 +402,6 @@ export class Engine extends EntryReader {
     const helps = partitions && ((e: EntryIndex): boolean => partitions.has(this.partition(e)))
     const e = this.#indexBuilder.victim(this.catalog.region(regionId), helps)
     return e === NIL ? NO_ENTRY : e
-  }
-
-  /** Returns what a copy or a snapshot of the partition must carry, so that its next primary keeps popular entries. */
-  newestEvictions(partition: number): NewestEviction[] {
-    const { newestEvictedMs } = this.catalog.partition(partition)
-    return [...newestEvictedMs].map(([regionId, createdAtMs]) => ({ regionId, createdAtMs }))
-  }
-
-  setNewestEvictions(partition: number, evictions: readonly NewestEviction[]): void {
-    const known = evictions.filter(({ regionId }) => this.hasRegion(regionId))
-    this.catalog.partition(partition).newestEvictedMs = new Map(
-      known.map(({ regionId, createdAtMs }) => [regionId, createdAtMs]),
-    )
   }
 
   /** Returns the entries that the region's eviction policy tracks. */
@@ -607,15 +606,6 @@ export class Engine extends EntryReader {
   }
 
   // The following methods are private helpers.
-
-  #noteEviction(e: EntryIndex): void {
-    const { id, entryBytesMax } = this.catalog.regionOf(e)
-    // An oversized entry is evicted at once, which says nothing about the use of older entries.
-    if (entryBytesMax > 0 && this.keyBytes(e) + this.valueBytes(e) > entryBytesMax) return
-    const { newestEvictedMs } = this.catalog.partitionOf(e)
-    const createdAtMs = this.createdAtMs(e)
-    if (createdAtMs > (newestEvictedMs.get(id) ?? 0)) newestEvictedMs.set(id, createdAtMs)
-  }
 
   /** Removes about `entriesMax` entries, and frees the partition if it is then empty. Returns whether it was freed. */
   #drain(p: Partition, entriesMax: number): boolean {

@@ -6,7 +6,7 @@
  * the location of the record, and the two neighbours in the eviction list. Spare bits of one link identify the eviction
  * queue (eviction/queue.ts). Rows are allocated in chunks, so growth copies nothing. Entry 0 does not exist and serves
  * as the null link. Free entries have no location and form free lists through `next`, and empty chunks are released
- * (slot-pool.ts).
+ * (slot-pool.ts). Two more bytes hold the time of the entry's last use (eviction/use-times.ts).
  *
  * Three more columns are allocated per chunk, on demand:
  * - Expiry takes 16 bytes per entry (the time and two links of the timing wheel), once an entry in the chunk gets an
@@ -66,6 +66,7 @@ interface ValueVersionChunk {
 
 /** The bytes that each column takes for one chunk. */
 const ROWS_BYTES = CHUNK_ENTRIES * 16
+const USES_BYTES = CHUNK_ENTRIES * 2
 const EXPIRY_BYTES = CHUNK_ENTRIES * 16
 const VALUE_VERSIONS_BYTES = CHUNK_ENTRIES * 12
 const STAMPS_BYTES = CHUNK_ENTRIES * 8
@@ -74,6 +75,7 @@ export class EntryTable {
   readonly #memory: MemoryAccount
   readonly #slots = new SlotPool(CHUNK_SHIFT)
   readonly #rows: Uint32Array[] = []
+  readonly #uses: (Uint16Array | undefined)[] = []
   readonly #expiry: (ExpiryChunk | undefined)[] = []
   readonly #valueVersions: (ValueVersionChunk | undefined)[] = []
   readonly #stamps: (Float64Array | undefined)[] = []
@@ -105,7 +107,9 @@ export class EntryTable {
     if (chunk << CHUNK_SHIFT > ENTRIES_MAX) {
       throw new CacheError('OVERLOADED', `a node holds at most ${ENTRIES_MAX} entries; add nodes`)
     }
-    this.#rows[chunk] = new Uint32Array(this.#allocate(chunk, ROWS_BYTES)).fill(NO_LOCATION)
+    const buffer = this.#allocate(chunk, ROWS_BYTES + USES_BYTES)
+    this.#rows[chunk] = new Uint32Array(buffer, 0, ROWS_BYTES / 4).fill(NO_LOCATION)
+    this.#uses[chunk] = new Uint16Array(buffer, ROWS_BYTES, CHUNK_ENTRIES)
     this.#expiry[chunk] = this.#valueVersions[chunk] = this.#stamps[chunk] = undefined
     this.#slots.addChunk((e, nextFree) => this.setNext(e, nextFree), NIL + 1)
   }
@@ -117,6 +121,7 @@ export class EntryTable {
       // The rows of the first released chunk are kept, and stand in for the rows of all released chunks.
       this.#vacantRows ??= new Uint32Array((buffers.shift() as Uint8Array).buffer)
       this.#rows[chunk] = this.#vacantRows
+      this.#uses[chunk] = undefined
       this.#expiry[chunk] = this.#valueVersions[chunk] = this.#stamps[chunk] = undefined
       for (const buffer of buffers) {
         this.#bytes -= buffer.length
@@ -169,6 +174,15 @@ export class EntryTable {
   }
   setNext(e: EntryIndex, to: EntryIndex): void {
     ;(this.#rows[e >>> CHUNK_SHIFT] as Uint32Array)[((e & CHUNK_MASK) << 2) + NEXT] = to
+  }
+
+  /** Returns the encoded time from the entry's write to its last known read, or 0 if no read is known. */
+  lastUse(e: EntryIndex): number {
+    return (this.#uses[e >>> CHUNK_SHIFT] as Uint16Array)[e & CHUNK_MASK] as number
+  }
+
+  setLastUse(e: EntryIndex, duration: number): void {
+    ;(this.#uses[e >>> CHUNK_SHIFT] as Uint16Array)[e & CHUNK_MASK] = duration
   }
 
   /** Ensures that an expiry can be set on `e`. @throws CacheError OVERLOADED */

@@ -23,6 +23,7 @@ import {
   FLAG_LARGE,
   KEY_MASK,
   largeIndexOf,
+  RECORD_CREATED,
   RECORD_ENTRY,
   RECORD_EPOCH,
   RECORD_HIGHS,
@@ -112,6 +113,9 @@ export class EntryWriter {
     if (draft.stamp !== 0) this.#table.reserveStamp(row)
     // Retain the new large value before the old value is released, because both may be the same object.
     large?.retain()
+    // The time of last use counts from the creation time, which updates such as an increment keep.
+    if (e === NIL || this.#log.field(e, RECORD_CREATED) !== draft.createdAtMs >>> 0)
+      this.#table.setLastUse(row, 0)
     if (e === NIL) {
       e = this.#table.add(hash, this.#log.append(words))
       this.#index.add(p.directory, hash, e)

@@ -18,6 +18,7 @@ import type { EntryReader } from './entry-reader.ts'
 import { type EntryIndex, type EntryTable, NIL, UNLINKED } from './entry-table.ts'
 import type { EntryTags } from './entry-tags.ts'
 import type { IsUsefulVictim } from './eviction/policy.ts'
+import type { UseTimes } from './eviction/use-times.ts'
 import { HASH_END, type KeyIndex } from './key-index.ts'
 import type { Partition } from './partition.ts'
 import type { Region } from './region.ts'
@@ -30,6 +31,7 @@ export interface IndexBuilderParts {
   readonly tags: EntryTags
   readonly catalog: Catalog
   readonly reader: EntryReader
+  readonly uses: UseTimes
 }
 
 /**
@@ -157,14 +159,11 @@ export class IndexBuilder {
     if (!region.isPinned) this.#parts.table.setPrevious(e, NIL)
   }
 
-  /**
-   * Adds the entries to the timing wheel, the tag index and the eviction policy. The entries are added in write order,
-   * because a new primary does not know when they were last read (eviction/inherited-entries.ts).
-   */
+  /** Adds the entries to the timing wheel, the tag index and the eviction policy. */
   #link(p: Partition, entries: readonly EntryIndex[]): void {
-    const { table, wheel, tags, catalog, reader } = this.#parts
+    const { table, wheel, tags, catalog } = this.#parts
     const byRegion = new Map<Region, EntryIndex[]>()
-    for (const e of this.#inWriteOrder(entries)) {
+    for (const e of this.#oldestFirst(p, entries)) {
       // Cancel any old expiry timer first. If this node was primary before, the entry may still be scheduled with an
       // outdated clock offset.
       wheel.cancel(e)
@@ -174,14 +173,14 @@ export class IndexBuilder {
       if (region.isPinned || table.next(e) !== UNLINKED) continue
       if (byRegion.get(region)?.push(e) === undefined) byRegion.set(region, [e])
     }
-    for (const [region, inherited] of byRegion) {
-      const newestEvictedMs = p.newestEvictedMs.get(region.id) ?? Number.POSITIVE_INFINITY
-      region.policy.inherited(inherited, (e) => reader.createdAtMs(e) >= newestEvictedMs)
-    }
+    for (const [region, inherited] of byRegion) region.policy.inherited(inherited)
   }
 
-  #inWriteOrder(entries: readonly EntryIndex[]): Uint32Array {
-    const { table, reader } = this.#parts
+  #oldestFirst(p: Partition, entries: readonly EntryIndex[]): Uint32Array {
+    const { table, reader, catalog, uses } = this.#parts
+    const times = entries.map((e) =>
+      uses.areReported && p.lastReadMs > 0 && catalog.regionOf(e).countsUses ? uses.lastMs(e) : 0,
+    )
     const epochs = new Float64Array(entries.length)
     const sequences = new Float64Array(entries.length)
     const order = new Uint32Array(entries.length)
@@ -190,10 +189,11 @@ export class IndexBuilder {
       sequences[i] = reader.versionSequence(entries[i] as number)
       order[i] = i
     }
-    // Sort the entries by version. Entries that were written in one batch share a version, so break ties by key hash to
-    // get the same order on every node.
+    // Without times of use, entries are sorted by version. Those of one batch share a version too, so the key hash decides,
+    // which gives the same order on every node.
     order.sort(
       (a, b) =>
+        (times[a] as number) - (times[b] as number) ||
         (epochs[a] as number) - (epochs[b] as number) ||
         (sequences[a] as number) - (sequences[b] as number) ||
         table.hash(entries[a] as number) - table.hash(entries[b] as number),

@@ -146,6 +146,22 @@ export class KeyIndex {
     }
   }
 
+  /** Returns any entry whose key has this hash, or NIL. */
+  findHash(directory: Directory, hash: number): EntryIndex {
+    const page = pageOf(directory, hash)
+    const chunk = this.#chunks[page >>> CHUNK_SHIFT] as Uint32Array
+    const base = (page & CHUNK_MASK) * SLOTS
+    for (let slot = homeSlot(hash, this.#head(page) & DEPTH_MASK); ; slot = (slot + 1) % SLOTS) {
+      const content = chunk[base + slot] as number
+      const e = content & ENTRY_MASK
+      if (
+        e === NIL ||
+        ((content ^ (hash << ENTRY_BITS)) >>> ENTRY_BITS === 0 && this.#table.hash(e) === hash)
+      )
+        return e
+    }
+  }
+
   /** Ensures that the next `add` with this hash succeeds. @throws CacheError OVERLOADED */
   reserve(directory: Directory, hash: number): void {
     for (;;) {

@@ -14,12 +14,6 @@ export interface PartitionWatcher {
   changed(hash: number): void
 }
 
-/** The creation time of the newest evicted entry of a region in one partition, by the partition's clock. */
-export interface NewestEviction {
-  readonly regionId: number
-  readonly createdAtMs: number
-}
-
 /** This node's replica of one partition: its index, digest and size. */
 export class Partition {
   /** The number that identifies the partition throughout the cluster. */
@@ -40,11 +34,8 @@ export class Partition {
   bytes = 0
   /** The part of `bytes` that belongs to regions that have a size limit or are never evicted. */
   budgetedBytes = 0
-  /**
-   * For each region id, the creation time of the newest entry that was evicted to make room. A new primary uses it to
-   * recognize popular entries (eviction/inherited-entries.ts).
-   */
-  newestEvictedMs: Map<number, number> = new Map()
+  /** The time of the latest known read, by `clock`, or 0 if none is known. */
+  lastReadMs = 0
   /** The partition's tag invalidations, or undefined if no tag was ever invalidated. */
   invalidations: TagInvalidations | undefined = undefined
   /** The index from tags to entries. It exists only on the primary, once an entry has tags. */

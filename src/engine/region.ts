@@ -7,7 +7,7 @@ import { type EntryIndex, NIL } from './entry-table.ts'
 import { ChangingPolicy } from './eviction/changing-policy.ts'
 import { EntryList } from './eviction/entry-list.ts'
 import { FifoPolicy } from './eviction/fifo.ts'
-import { InheritedEntries, type WrittenMs } from './eviction/inherited-entries.ts'
+import { InheritedEntries, type TimeOf } from './eviction/inherited-entries.ts'
 import { LruPolicy } from './eviction/lru.ts'
 import type {
   EvictionPolicy,
@@ -29,7 +29,9 @@ const POLICIES_OF_ONE_LIST: readonly EvictionPolicyName[] = ['lru', 'fifo']
 
 /** The parts of the engine that the eviction policies of all regions need. */
 export interface RegionParts extends Pick<PolicyParts, 'table' | 'memory' | 'bytesOf'> {
-  readonly writtenMs: WrittenMs
+  readonly writtenMs: TimeOf
+  readonly usedMs: TimeOf
+  readonly uses: { note(e: EntryIndex, region: Region, isDue: boolean): void }
 }
 
 export interface RegionStats {
@@ -62,6 +64,11 @@ export class Region {
   bytes = 0
   evicted = 0
   expired = 0
+  /** Returns the time by which an entry is ordered after a takeover. */
+  readonly #timeOf: TimeOf
+  /** How far the known time of an entry's last use may lag behind, and when that was computed. */
+  useLagMs = 0
+  useLagSetMs: number = Number.NaN
   /** The region's entry count and byte count for each partition slot, for primary and follower partitions alike. */
   #stored: Float64Array = new Float64Array(0)
   /**
@@ -82,11 +89,20 @@ export class Region {
   #oversized: Set<EntryIndex> | undefined = undefined
 
   constructor(id: number, slot: number, parts: RegionParts, policy: EvictionPolicyName, isPinned = false) {
-    const { table, memory, bytesOf, writtenMs } = parts
+    const { table, memory, bytesOf, writtenMs, usedMs } = parts
     this.id = id
     this.slot = slot
-    const [list, inherited] = [new EntryList(table), new InheritedEntries(table, writtenMs)]
-    this.#policyParts = { table, memory, bytesOf, fill: this, list, inherited }
+    this.#timeOf = (e) => (this.countsUses ? usedMs(e) : writtenMs(e))
+    const [list, inherited] = [new EntryList(table), new InheritedEntries(table, this.#timeOf)]
+    this.#policyParts = {
+      table,
+      memory,
+      bytesOf,
+      fill: this,
+      list,
+      inherited,
+      noteUse: (e, isDue) => parts.uses.note(e, this, isDue),
+    }
     this.policy = this.#current = new POLICY_CLASSES[policy](this.#policyParts)
     this.#currentName = this.#wantedName = policy
     this.isPinned = isPinned
@@ -150,6 +166,17 @@ export class Region {
   /** Whether the eviction order has entries that this node inherited when it became primary of a partition. */
   get hasInherited(): boolean {
     return this.#policyParts.inherited.oldest !== NIL
+  }
+
+  get countsUses(): boolean {
+    return this.#currentName !== 'fifo'
+  }
+
+  /** The monotonic time at which the least valuable entry was last used, or Infinity if the policy has no entry. */
+  get coldestMs(): number {
+    const { inherited } = this.#policyParts
+    const e = inherited.older(inherited.oldest, this.#current.coldest())
+    return e === NIL ? Number.POSITIVE_INFINITY : this.#timeOf(e)
   }
 
   get hasOversized(): boolean {

@@ -20,6 +20,7 @@ import {
 } from './followers/invalidation-stamp-frames.ts'
 import type { LogReceiver } from './followers/log-receiver.ts'
 import type { TailSource } from './followers/tail-source.ts'
+import { applyUsesFrame } from './followers/use-reports.ts'
 
 export interface FollowerServicesParts extends InvalidationStampsParts {
   readonly fence: EpochFence
@@ -77,6 +78,9 @@ export class FollowerServices {
         return
       case FrameType.invalidationStamps:
         mergeInvalidationStamps(this.#parts, body)
+        return
+      case FrameType.uses:
+        applyUsesFrame(this.#parts.engine, r)
         return
       default:
         throw new CacheError('PROTOCOL_ERROR', `unexpected frame type 0x${(body[0] ?? 0).toString(16)}`)

@@ -46,6 +46,7 @@ import type { LogReceiver, LogReceiverParts } from './followers/log-receiver.ts'
 import { FrameStamps } from './followers/log-sender.ts'
 import { LogShipping } from './followers/log-shipping.ts'
 import { TailSource } from './followers/tail-source.ts'
+import { UseReports } from './followers/use-reports.ts'
 import { LargeValueReceiver } from './large-values/large-value-receiver.ts'
 import { LargeValueSender } from './large-values/large-value-sender.ts'
 import { Applier } from './log/applier.ts'
@@ -155,6 +156,7 @@ export class Replicator {
   /** Divides this node's memory for entries into quotas for the primaries. */
   readonly room: EntryRoom
   readonly #memoryQuotas: MemoryQuotas
+  readonly #useReports: UseReports
   readonly #clearSteps: ClearSteps
   readonly tagSweeps: TagSweeps
   readonly tagInvalidator: TagInvalidator
@@ -304,6 +306,7 @@ export class Replicator {
     this.log = log
     this.reservedRemovals = applier.reservedRemovals
     this.shipping = shipping
+    this.#useReports = new UseReports(state, shipping)
 
     // Memory
     const receivers = new Map<NodeIndex, LogReceiver>()
@@ -506,6 +509,7 @@ export class Replicator {
     this.#regions.adopt(topology)
     if (topology.regions !== previous?.regions) this.sites.adopt(topology)
     this.#engine.keepsValueVersions = isSupported(topology, 'valueVersions')
+    this.#engine.uses.areReported = isSupported(topology, 'useTimes')
     if (regionIds !== this.#regions.ids)
       for (const regionId of regionIds)
         if (this.#regions.get(regionId) === undefined) this.tracker.onRegionDropped(regionId)
@@ -617,7 +621,7 @@ export class Replicator {
    * @throws CacheError PROTOCOL_ERROR if it is malformed or of an unknown type.
    */
   peerAsked(receiver: LogReceiver, body: Uint8Array): void {
-    if (body[0] !== FrameType.compare) this.#idleness.recordActivity()
+    if (body[0] !== FrameType.compare && body[0] !== FrameType.uses) this.#idleness.recordActivity()
     this.#followerServices.onRequest(receiver, body)
     this.room.divideIfChanged()
   }
@@ -669,6 +673,7 @@ export class Replicator {
     this.locks.close()
     this.unacknowledged.close()
     this.tagSweeps.close()
+    this.#useReports.close()
     this.#clearSteps.close()
     const error = new CacheError(
       'OUTCOME_UNKNOWN',

@@ -3,6 +3,7 @@
  *
  * ```
  * <id>/p0000012/00000034   a record of a partition
+ * <id>/p0000012/u00000001  a record with times of last use, which earlier releases do not look for
  * <id>/p0000012/~          the partition's summary, after its other records
  * <id>/t00000001           a record with invalidation stamps of tags, after all partitions
  * <id>/~                   the manifest, after all others
@@ -55,6 +56,10 @@ export function partitionKey(id: string, partition: number): string {
 
 export function recordKey(id: string, partition: number, number: number): string {
   return `${partitionPrefix(id, partition)}/${String(number).padStart(8, '0')}`
+}
+
+export function usesKey(id: string, partition: number, number: number): string {
+  return `${partitionPrefix(id, partition)}/u${String(number).padStart(8, '0')}`
 }
 
 export function invalidationStampsKey(id: string, number: number): string {

@@ -16,7 +16,6 @@
  * FORMAT_MIN never rises, so every release reads the snapshots of all earlier releases.
  */
 
-import type { NewestEviction } from '../engine/engine.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { SealedWith } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
@@ -122,8 +121,8 @@ export interface PartitionSummary extends SnapshotPosition {
    * invalidated.
    */
   readonly invalidations?: string
-  /** The creation time of each region's newest evicted entry. The field is absent if nothing was evicted. */
-  readonly evictions?: readonly NewestEviction[]
+  /** The number of records with times of last use. They cover all entries, also those in the base snapshots. */
+  readonly useRecords?: number
   /**
    * A flag for each of the partition's 64 hash buckets. It is 1 if this snapshot lists the bucket's live entries, and 0
    * if the bucket is unchanged since the base snapshot.
@@ -186,7 +185,7 @@ const SUMMARY = {
   crc: isCount,
   digest: isListOf(isCount),
   invalidations: isOptional(isText),
-  evictions: isOptional(isListOf(isRecordOf({ regionId: isCount, createdAtMs: isNumber }))),
+  useRecords: isOptional(isCount),
   described: isListOf(isCount),
 }
 

@@ -14,7 +14,7 @@ import { URGENT } from '../kernel/timing/work-scheduler.ts'
 import type { Opener } from '../security/sealer.ts'
 import { openerFor } from '../security/storage-keys.ts'
 import type { Compression } from './compression.ts'
-import { invalidationStampsKey, partitionKey, recordKey } from './layout.ts'
+import { invalidationStampsKey, partitionKey, recordKey, usesKey } from './layout.ts'
 import { readTerms } from './live-terms.ts'
 import { decodeSummary, type PartitionSummary, type SnapshotManifest } from './manifest.ts'
 import type { Pace } from './pace.ts'
@@ -175,14 +175,22 @@ export class SnapshotChain {
    */
   async *invalidationStamps(): AsyncGenerator<OpenedRecord> {
     const { id, markRecords = 0 } = this.newest
-    for (let number = 0; number < markRecords; number++) {
-      const key = invalidationStampsKey(id, number)
-      const bytes = await this.#store.get(key)
-      if (bytes === undefined) throw damaged(key, 'it is missing')
-      const record = await this.#open(id, key, bytes)
-      if (record.kind !== RecordKind.invalidationStamps) throw damaged(key, 'it has the wrong record type')
-      yield record
-    }
+    for (let number = 0; number < markRecords; number++)
+      yield await this.#newestRecord(invalidationStampsKey(id, number), RecordKind.invalidationStamps)
+  }
+
+  /** Yields the records with a partition's times of last use. @throws CacheError DATA_LOSS */
+  async *uses({ partition, useRecords = 0 }: PartitionSummary): AsyncGenerator<OpenedRecord> {
+    for (let number = 0; number < useRecords; number++)
+      yield await this.#newestRecord(usesKey(this.newest.id, partition, number), RecordKind.uses)
+  }
+
+  async #newestRecord(key: string, kind: RecordKind): Promise<OpenedRecord> {
+    const bytes = await this.#store.get(key)
+    if (bytes === undefined) throw damaged(key, 'it is missing')
+    const record = await this.#open(this.newest.id, key, bytes)
+    if (record.kind !== kind) throw damaged(key, 'it has the wrong record type')
+    return record
   }
 
   /** Returns the object that decrypts a snapshot, or undefined if the snapshot is not encrypted. */

@@ -18,6 +18,7 @@ import type { Log } from '../kernel/log.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
 import { WorkScheduler } from '../kernel/timing/work-scheduler.ts'
+import { readUses } from '../kernel/uses.ts'
 import { openerFor } from '../security/storage-keys.ts'
 import type { Compression } from './compression.ts'
 import { EngineLoader } from './engine-loader.ts'
@@ -266,7 +267,18 @@ export class SnapshotLibrary {
     const read = await this.read(id, partition, loader, { ...options, keepsTimes: true })
     if (read === undefined) return undefined
     engine.tags.setInvalidations(partition, invalidationsOf(read.summary))
-    engine.setNewestEvictions(partition, read.summary.evictions ?? [])
+    const loadUses = async (chain: SnapshotChain): Promise<void> => {
+      for await (const { raw } of chain.uses(read.summary))
+        for (const r = new ByteReader(raw); r.remaining > 0; ) engine.uses.merge(partition, readUses(r))
+    }
+    await this.#reading(id, loadUses, options.records).catch((error: unknown) => {
+      const why = toCacheError(error).message
+      this.#ports.log.warn('a partition was loaded without its order of eviction', {
+        snapshot: id,
+        partition,
+        why,
+      })
+    })
     const { loaded, ofUnknownRegions } = loader
     return { ...read, loaded, ofUnknownRegions }
   }
@@ -308,6 +320,7 @@ export class SnapshotLibrary {
           }).read()
           entries += read?.entries ?? 0
           storedBytes += read?.storedBytes ?? 0
+          if (read) for await (const record of chain.uses(read.summary)) storedBytes += record.storedBytes
         } catch (error) {
           const { code } = toCacheError(error)
           if (code !== 'DATA_LOSS') throw error

@@ -10,23 +10,25 @@
  */
 
 import { DIGEST_BUCKETS } from '../engine/digest.ts'
-import {
-  type Engine,
-  type InvalidationStamps,
-  type LargeValue,
-  type NewestEviction,
-  WHOLE_TABLE,
-} from '../engine/engine.ts'
+import { type Engine, type InvalidationStamps, type LargeValue, WHOLE_TABLE } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { URGENT } from '../kernel/timing/work-scheduler.ts'
+import { writeUses } from '../kernel/uses.ts'
 import type { Sealer } from '../security/sealer.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 import type { Compression } from './compression.ts'
 import { EntryBatch, PIECE_BYTES, piecesOf } from './entry-record.ts'
-import { invalidationStampsKey, manifestKey, partitionKey, partitionRange, recordKey } from './layout.ts'
+import {
+  invalidationStampsKey,
+  manifestKey,
+  partitionKey,
+  partitionRange,
+  recordKey,
+  usesKey,
+} from './layout.ts'
 import { LiveTerms } from './live-terms.ts'
 import {
   encodeJson,
@@ -57,6 +59,8 @@ export interface SnapshotSource {
    * writes.
    */
   readonly invalidationStamps?: InvalidationStamps | undefined
+  /** Whether to save the times of last use, which a backup omits too. */
+  readonly savesUses?: boolean
   /** Returns the partitions to write, in ascending order. */
   partitions(): readonly number[]
   /** Returns the partition's current log position, or undefined if this node has no complete copy of the partition. */
@@ -115,7 +119,6 @@ interface Seal {
   readonly digest: Uint32Array
   readonly entries: number
   readonly invalidations: string | undefined
-  readonly evictions: readonly NewestEviction[]
 }
 
 /** The running checksum and sizes of the records encoded for one partition. */
@@ -275,7 +278,6 @@ export class SnapshotWriter {
           digest: engine.digest(partition).slice(),
           entries: engine.entries(partition),
           invalidations: this.#invalidations(partition),
-          evictions: engine.newestEvictions(partition),
         }
         walk.stop()
       }
@@ -400,6 +402,7 @@ export class SnapshotWriter {
     const same = sameBuckets(digest, seal.digest)
     if (described.some((walked, bucket) => walked === 1 && same[bucket] !== 1))
       return 'the entries read do not match its digest; please report this'
+    const useRecords = await this.#writeUses(partition, tally)
     const { next: records, writtenEntries } = numbers
     const summary = (): PartitionSummary => ({
       partition,
@@ -413,7 +416,7 @@ export class SnapshotWriter {
       crc: tally.crc,
       digest: [...seal.digest],
       ...(seal.invalidations === undefined ? {} : { invalidations: seal.invalidations }),
-      ...(seal.evictions.length === 0 ? {} : { evictions: seal.evictions }),
+      ...(useRecords === 0 ? {} : { useRecords }),
       described,
     })
     await this.#pipe.add({
@@ -426,8 +429,39 @@ export class SnapshotWriter {
     })
     this.#entries += seal.entries
     this.#writtenEntries += writtenEntries
-    this.#records += records + 1
+    this.#records += records + useRecords + 1
     return undefined
+  }
+
+  /** Writes the times of last use. They are hints, and need not match one moment. @returns the number of records */
+  async #writeUses(partition: number, tally: Tally): Promise<number> {
+    const { source, pace, id } = this.#options
+    if (source.savesUses !== true) return 0
+    const w = new ByteWriter()
+    let records = 0
+    const emit = (): Promise<void> => {
+      const raw = w.toBytes()
+      w.clear()
+      pace.moved(raw.length)
+      const framed = (_: number, storedBytes: number): void => {
+        tally.rawBytes += raw.length
+        tally.storedBytes += storedBytes
+      }
+      return this.#pipe.add({
+        key: usesKey(id, partition, records++),
+        kind: RecordKind.uses,
+        raw,
+        dense: true,
+        framed,
+      })
+    }
+    for (const uses of source.engine.uses.list(partition)) {
+      if (uses.hashes.length > 0) writeUses(w, uses)
+      if (w.length >= SHORT_RECORD_BYTES) await emit()
+      if (pace.over) await pace.turn()
+    }
+    if (w.length > 0) await emit()
+    return records
   }
 
   /** Returns the lowest snapshot format that can represent the written data. */

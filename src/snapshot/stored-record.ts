@@ -28,6 +28,8 @@ export const RecordKind = {
   manifest: 5,
   /** A part of the node's table of invalidated tags (engine/invalidation-stamps.ts). */
   invalidationStamps: 6,
+  /** The times at which entries were last read (kernel/uses.ts). */
+  uses: 7,
 } as const
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind]
 

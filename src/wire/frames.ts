@@ -105,6 +105,7 @@ export const FrameType = {
   /** Carries the medium-sized value of a log record. Used from feature level 8 on. */
   recordValue: 0x3a,
   tunnelCaller: 0x3b,
+  uses: 0x3c,
 
   prepare: 0x30,
   acceptValue: 0x31,

@@ -21,6 +21,9 @@ interface Event {
   /** Whether the requests pause during the event, because no node serves. */
   readonly pausesRequests?: true
   readonly nodes?: number
+  readonly measuredSteps?: number
+  /** With fewer requests, an entry stays through several events. */
+  readonly keysPerStep?: number
 }
 
 export interface Draw {
@@ -33,7 +36,17 @@ export interface Draw {
   readonly skew: number
   /** The share of the requests that ask for a key only once. */
   readonly onceShare: number
+  /** How the requests change over time. By default, they do not. */
+  readonly course?: (typeof COURSES)[number]
 }
+
+export const COURSES = [
+  'steady popularity',
+  'drifting popularity',
+  'entries that were popular once',
+  'quiet hours',
+  'a region that fills late',
+] as const
 
 const KIB = 1024
 /** The number of entries that the cache holds, roughly. */
@@ -77,15 +90,20 @@ function replacingCatalog(remove: Action, region = 'default', pauseMs = 100): Ev
   }
 }
 
-export const EVENTS: Readonly<Record<string, Event>> = {
-  'a rolling restart': {
+function rollingRestarts(count: number): Event {
+  return {
     async happen(cluster) {
-      for (const node of cluster.nodes) {
+      for (const node of Array.from({ length: count }, () => cluster.nodes).flat()) {
         await cluster.run(cluster.stopNode(node))
         await restart(cluster, node, 500)
       }
     },
-  },
+  }
+}
+
+export const EVENTS: Readonly<Record<string, Event>> = {
+  'a rolling restart': rollingRestarts(1),
+  'repeated restarts': { ...rollingRestarts(9), measuredSteps: 5 * MEASURED_STEPS, keysPerStep: 25 },
   'a crash': {
     async happen(cluster) {
       const node = cluster.nodes[1] as TestNode
@@ -138,12 +156,12 @@ export function drawOf(seed: number, event?: string): Draw {
   }
 }
 
-/** Returns the misses that the event adds, as a share of the entries in the cache. */
-export async function addedMissShare(draw: Draw): Promise<number> {
+/** Returns the misses that the event adds, as a share of the entries in the cache or of the misses without it. */
+export async function addedMissShare(draw: Draw, of: 'entries' | 'misses' = 'entries'): Promise<number> {
   const event = EVENTS[draw.event] as Event
   const reference = await replay(draw, event, event.reference)
   const disturbed = await replay(draw, event, event.happen)
-  return (disturbed.misses - reference.misses) / reference.entries
+  return (disturbed.misses - reference.misses) / reference[of]
 }
 
 async function replay(draw: Draw, event: Event, action: Action | undefined) {
@@ -173,8 +191,9 @@ async function replay(draw: Draw, event: Event, action: Action | undefined) {
   try {
     const cache = await cluster.connect({ timeout: '20s', compression: false })
     const nextKey = workloadOf(draw)
+    let keysPerStep = KEYS_PER_STEP
     const step = async (): Promise<number> => {
-      const keys = [...new Set(Array.from({ length: KEYS_PER_STEP }, nextKey))]
+      const keys = [...new Set(Array.from({ length: keysPerStep }, nextKey))]
       const [values] = await Promise.all([cache.mget(keys), sleep(cluster.time, STEP_MS)])
       const missed = keys.filter((_, at) => values[at] === undefined)
       await cache.mset(missed.map((key) => [key, VALUE] as const))
@@ -185,9 +204,16 @@ async function replay(draw: Draw, event: Event, action: Action | undefined) {
       for (let left = count; left > 0; left--) misses += await step()
       return misses
     }
-    await cluster.run(steps(WARM_STEPS))
+    const fillsLate = draw.course === 'a region that fills late'
+    await cluster.run(steps(fillsLate ? WARM_STEPS / 10 : WARM_STEPS))
     const { entries, evictions } = await cluster.run(cache.stats())
-    if (evictions === 0) throw new Error('the workload has not filled the cache')
+    if (evictions === 0 && !fillsLate) throw new Error('the workload has not filled the cache')
+    if (draw.course === 'quiet hours') {
+      // The pause is long compared with the seconds that an entry stays, and the event also happens within it.
+      await cluster.time.advance(60_000)
+      await action?.(cluster, cache)
+    }
+    keysPerStep = event.keysPerStep ?? KEYS_PER_STEP
     const options = { tags: ['catalog'], ...(draw.event === 'an expiry' && { ttl: CATALOG_TTL_MS }) }
     if (event.catalogRegion)
       await cluster.run(
@@ -197,21 +223,26 @@ async function replay(draw: Draw, event: Event, action: Action | undefined) {
         ),
       )
     if (event.pausesRequests) await action?.(cluster, cache)
-    const requests = steps(MEASURED_STEPS)
+    const requests = steps(event.measuredSteps ?? MEASURED_STEPS)
     if (!event.pausesRequests) await action?.(cluster, cache)
-    return { entries, misses: await cluster.run(requests) }
+    return { entries, misses: await cluster.time.until(requests, 600_000) }
   } finally {
     cluster.close()
   }
 }
 
 /** Returns a function that draws the next key. The popular keys are far more than the cache holds. */
-function workloadOf({ seed, skew, onceShare }: Draw): () => string {
+function workloadOf({ seed, skew, onceShare, course }: Draw): () => string {
   const random = new SeededRandom(seed)
   const span = (10 * CAPACITY) ** (1 - skew) - 1
-  let onceCount = 0
-  return () =>
-    uniform(random) < onceShare
-      ? `once:${onceCount++}`
-      : `key:${Math.floor((1 + span * uniform(random)) ** (1 / (1 - skew)))}`
+  let count = 0
+  return () => {
+    count++
+    if (uniform(random) < onceShare) return `once:${count}`
+    // Every 20th request brings a new key, and the interest in a key fades with its age.
+    if (course === 'drifting popularity')
+      return `key:${Math.floor(count / 20 + 0.4 * CAPACITY * Math.log(1 - uniform(random)))}`
+    const isOver = course === 'entries that were popular once' && count > WARM_STEPS * KEYS_PER_STEP
+    return `${isOver ? 'next' : 'key'}:${Math.floor((1 + span * uniform(random)) ** (1 / (1 - skew)))}`
+  }
 }

@@ -7,7 +7,7 @@
  */
 
 import { type EntryIndex, NIL } from '../entry-table.ts'
-import type { EvictionPolicy, IsRecent, IsUsefulVictim, ReplaceablePolicy } from './policy.ts'
+import type { EvictionPolicy, IsUsefulVictim, ReplaceablePolicy } from './policy.ts'
 
 /**
  * The number of entries moved to the new policy before each eviction, so that the new policy has cold entries to choose
@@ -43,12 +43,12 @@ export class ChangingPolicy implements EvictionPolicy {
     this.next.inserted(e)
   }
 
-  tookOver(): void {
-    this.next.tookOver?.()
+  tookOver(knowsUses: boolean): void {
+    this.next.tookOver?.(knowsUses)
   }
 
-  inherited(entries: readonly EntryIndex[], isRecent: IsRecent): void {
-    this.next.inherited(entries, isRecent)
+  inherited(entries: readonly EntryIndex[]): void {
+    this.next.inherited(entries)
   }
 
   touched(e: EntryIndex): void {

@@ -1,7 +1,7 @@
 import type { EntryIndex, EntryTable } from '../entry-table.ts'
 import type { EntryList } from './entry-list.ts'
 import type { InheritedEntries } from './inherited-entries.ts'
-import type { IsRecent, PolicyParts, ReplaceablePolicy } from './policy.ts'
+import type { PolicyParts, ReplaceablePolicy } from './policy.ts'
 import { QueueId, queueOf } from './queue.ts'
 
 /**
@@ -10,10 +10,12 @@ import { QueueId, queueOf } from './queue.ts'
  */
 export class FifoPolicy implements ReplaceablePolicy {
   protected readonly table: EntryTable
+  protected readonly noteUse: PolicyParts['noteUse']
   protected readonly list: EntryList
   protected readonly inheritedEntries: InheritedEntries
 
-  constructor({ table, list, inherited }: PolicyParts) {
+  constructor({ table, list, inherited, noteUse }: PolicyParts) {
+    this.noteUse = noteUse
     this.table = table
     this.list = list
     this.inheritedEntries = inherited
@@ -23,7 +25,7 @@ export class FifoPolicy implements ReplaceablePolicy {
     this.list.append(e)
   }
 
-  inherited(entries: readonly EntryIndex[], _isRecent: IsRecent): void {
+  inherited(entries: readonly EntryIndex[]): void {
     this.inheritedEntries.add(entries)
   }
 

@@ -1,14 +1,14 @@
 import { type EntryIndex, NIL } from '../entry-table.ts'
 import { FifoPolicy } from './fifo.ts'
-import type { IsRecent, IsUsefulVictim } from './policy.ts'
+import type { IsUsefulVictim } from './policy.ts'
 
 /**
  * Exact LRU (least recently used): evicts the entry that has gone longest without a read or write. The policy is a FIFO
  * queue in which a read also moves the entry to the end.
  *
- * When this node becomes primary of a partition, it inherits entries whose read times are unknown
- * (inherited-entries.ts). Recent entries are treated as last used when they were written. Survivors are treated as last
- * used at the takeover, or at the earliest of several takeovers, so they have time to be read again.
+ * When this node becomes primary of a partition, it merges the inherited entries with its own by the time of their last
+ * use. A primary of an earlier release has reported no reads. Its entries are treated as last used at the takeover, or
+ * at the earliest of several takeovers, so that the popular ones have time to be read again.
  *
  * There is one exception. A follower that is short of memory needs this node to evict from the partitions that the
  * follower holds. If the normal victim is outside those partitions, an older inherited entry from within them is
@@ -17,16 +17,21 @@ import type { IsRecent, IsUsefulVictim } from './policy.ts'
 export class LruPolicy extends FifoPolicy {
   /** The last entry of `list` that has not been used since the takeover, or NIL if there is none. */
   #lastBeforeTakeover: EntryIndex = NIL
+  #knowsUses = true
 
-  tookOver(): void {
+  tookOver(knowsUses: boolean): void {
+    this.#knowsUses = knowsUses
     if (this.inheritedEntries.oldest === NIL) this.#lastBeforeTakeover = this.list.last
   }
 
-  override inherited(entries: readonly EntryIndex[], isRecent: IsRecent): void {
-    this.inheritedEntries.add(entries, isRecent)
+  override inserted(e: EntryIndex): void {
+    super.inserted(e)
+    // This matters for the writes that keep an old creation time.
+    this.noteUse(e, false)
   }
 
   override touched(e: EntryIndex): void {
+    this.noteUse(e, false)
     if (this.list.last === e && this.#lastBeforeTakeover !== e) return
     this.removed(e)
     this.list.append(e)
@@ -39,13 +44,9 @@ export class LruPolicy extends FifoPolicy {
 
   override victim(helps?: IsUsefulVictim): EntryIndex {
     const inherited = this.inheritedEntries
-    const { first } = this.list
-    // An entry that was used after the takeover may have an old write time, so it must not be compared by that time.
-    // NIL is 0, so `||` selects the first candidate that exists.
-    const next =
-      this.#lastBeforeTakeover === NIL
-        ? inherited.oldestRecent || inherited.oldestSurvivor || first
-        : inherited.older(inherited.oldestRecent, first)
+    const next = this.#knowsUses
+      ? super.victim()
+      : (this.#lastBeforeTakeover === NIL && inherited.oldest) || this.list.first
     if (helps === undefined || next === NIL || helps(next)) return next
     return inherited.older(inherited.oldestOf(helps), next)
   }

@@ -6,9 +6,6 @@ import type { InheritedEntries } from './inherited-entries.ts'
 /** Returns whether evicting the entry would help, because it belongs to a partition that must shrink. */
 export type IsUsefulVictim = (e: EntryIndex) => boolean
 
-/** Returns whether the entry is newer than the newest evicted entry of its partition (inherited-entries.ts). */
-export type IsRecent = (e: EntryIndex) => boolean
-
 /**
  * Decides which entry of a region is evicted next. The policy tracks only the entries for which this node is primary,
  * because followers remove entries only as the replication log dictates. Methods that handle a single entry take
@@ -23,13 +20,14 @@ export interface EvictionPolicy {
   /**
    * Called when this node becomes primary of a partition that has entries of the region. Those entries are then passed
    * to `inherited` in batches.
+   * @param knowsUses whether the previous primary has reported its reads
    */
-  tookOver?(): void
+  tookOver?(knowsUses: boolean): void
   /**
-   * Adds a batch of a partition's existing entries after this node has become its primary. The entries are in write
-   * order.
+   * Adds a batch of a partition's existing entries after this node has become its primary. The oldest entry comes
+   * first.
    */
-  inherited(entries: readonly EntryIndex[], isRecent: IsRecent): void
+  inherited(entries: readonly EntryIndex[]): void
   /** Called when the entry is read. */
   touched(e: EntryIndex): void
   /** Called when the entry is removed, and before it gets a new value. */
@@ -78,6 +76,8 @@ export interface PolicyParts {
   readonly memory: MemoryAccount
   /** Returns the bytes that an entry counts towards budgets. */
   readonly bytesOf: (e: EntryIndex) => number
+  /** Lets the next primary know of a use. Unless `isDue` is set, that is skipped if it knows of a recent one. */
+  readonly noteUse: (e: EntryIndex, isDue: boolean) => void
   readonly fill: RegionFill
   /** The list in which the LRU and FIFO policies keep their eviction order. */
   readonly list: EntryList

@@ -8,13 +8,13 @@
  *   when the next entry arrives, so that a write never evicts its own entry while other entries exist.
  * - Queue sizes are fractions of the region's size at the time of eviction. That size is the region's capacity,
  *   whichever limit determines it.
- * - Of the entries inherited from a previous primary (inherited-entries.ts), the recent ones join the small queue. The
- *   survivors count as added to the main queue when the first of them arrived, as in lru.ts.
+ * - Only entries that have earned the main queue get a time of last use (use-times.ts). So a new primary puts those
+ *   without a time into the small queue. The others count as added to the main queue when the first of them arrived.
  */
 
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
 import { GhostQueue } from './ghost-queue.ts'
-import type { IsRecent, IsUsefulVictim, PolicyParts, ReplaceablePolicy } from './policy.ts'
+import type { IsUsefulVictim, PolicyParts, ReplaceablePolicy } from './policy.ts'
 import { countsEntries, mark, Queue, QueueId, queueOf, USES_MAX, usesOf } from './queue.ts'
 
 const SMALL_SHARE = 0.1
@@ -61,15 +61,19 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     // Overwriting an existing entry counts as a use.
     if (this.holds(e)) this.touched(e)
     else mark(table, e, this.#ghosts.take(table.hash(e)) ? QueueId.main : QueueId.small, 0)
+    this.#noteIfMain(e)
   }
 
   tookOver(): void {
     if (this.#parts.inherited.oldest === NIL) this.#passesBeforeInherited = this.#main.entries
   }
 
-  inherited(entries: readonly EntryIndex[], isRecent: IsRecent): void {
-    for (const e of entries) if (isRecent(e)) this.#small.append(e)
-    this.#parts.inherited.add(entries.filter((e) => !isRecent(e)))
+  inherited(entries: readonly EntryIndex[]): void {
+    // If no entry has a time, the times may be missing, and all entries get the benefit of the doubt.
+    const hasTimes = entries.some((e) => this.#table.lastUse(e) !== 0)
+    const isSmall = (e: EntryIndex): boolean => hasTimes && this.#table.lastUse(e) === 0
+    for (const e of entries) if (isSmall(e)) this.#small.append(e)
+    this.#parts.inherited.add(entries.filter((e) => !isSmall(e)))
   }
 
   adopted(e: EntryIndex): void {
@@ -83,6 +87,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
       this.removed(e)
       this.#main.append(e, 1)
     } else if (usesOf(table, e) < USES_MAX) mark(table, e, queue, usesOf(table, e) + 1)
+    this.#noteIfMain(e)
   }
 
   removed(e: EntryIndex): void {
@@ -139,6 +144,11 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     return countsEntries(fill)
       ? this.#small.entries >= Math.floor((fill.entries - (hasNewest ? 1 : 0)) * SMALL_SHARE)
       : this.#small.bytes >= (fill.bytes - (hasNewest ? bytesOf(this.#newest) : 0)) * SMALL_SHARE
+  }
+
+  #noteIfMain(e: EntryIndex): void {
+    if (queueOf(this.#table, e) === QueueId.main || usesOf(this.#table, e) >= USES_TO_PROMOTE)
+      this.#parts.noteUse(e, this.#table.lastUse(e) === 0)
   }
 
   #enqueueNewest(): void {

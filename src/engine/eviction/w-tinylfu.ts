@@ -9,7 +9,7 @@
  * - List sizes are fractions of the region's current size. At the time of eviction, that size is the region's capacity,
  *   whichever limit determines it.
  * - Entries inherited from a previous primary are on probation and count as used once, so keys that occur only once do
- *   not displace them.
+ *   not displace them. Those that were read count as used twice.
  */
 
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
@@ -47,6 +47,7 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
 
   inserted(e: EntryIndex): void {
     this.#countNew(e)
+    this.#parts.noteUse(e, false)
     // Overwriting an existing entry counts as a use.
     if (this.holds(e) && queueOf(this.#table, e) !== QueueId.window) {
       this.#protect(e)
@@ -60,7 +61,10 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
 
   inherited(entries: readonly EntryIndex[]): void {
     this.#parts.inherited.add(entries)
-    for (const e of entries) this.#countNew(e)
+    for (const e of entries) {
+      this.#countNew(e)
+      if (this.#table.lastUse(e) !== 0) this.#sketch.count(this.#table.hash(e))
+    }
   }
 
   adopted(e: EntryIndex): void {
@@ -69,6 +73,7 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
   }
 
   touched(e: EntryIndex): void {
+    this.#parts.noteUse(e, false)
     this.#sketch.count(this.#table.hash(e))
     const queue = queueOf(this.#table, e)
     if (queue === QueueId.protected) this.#protected.moveToEnd(e)

@@ -185,6 +185,7 @@ export class PeerSession implements FrameHandler {
       case FrameType.syncEnd:
       case FrameType.compare:
       case FrameType.verify:
+      case FrameType.uses:
       case FrameType.silence:
       case FrameType.invalidationStamps:
         if (this.#receiver === undefined)

@@ -130,6 +130,7 @@ export class NodeSnapshots implements NodeModule {
   #announcedCount = -1
   /** Counts the steps of all snapshots, and the accesses to the disk. */
   #progress = 0
+  #savedUseChanges = 0
   /** The monotonic deadline of the shutdown snapshot. Undefined unless the node is stopping and saves a snapshot. */
   #stopDeadlineMs: number | undefined
   /** Whether the node has stopped accepting and acknowledging writes. */
@@ -449,9 +450,17 @@ export class NodeSnapshots implements NodeModule {
       : undefined
     const savesLogs = this.#isDrained && !plane.replicator.sites.isEmpty
     const stop = (partition: number): SnapshotPosition['stop'] => shutdownStateOf(plane, partition)
-    const source = { ...snapshotSourceOf(plane, isShutdown), invalidationStamps, ...(savesLogs && { stop }) }
+    const source = {
+      ...snapshotSourceOf(plane, isShutdown),
+      invalidationStamps,
+      savesUses: true,
+      ...(savesLogs && { stop }),
+    }
     const fingerprint = fingerprintOf(source)
-    if ((fingerprint === this.#lastFingerprint && !savesLogs) || fingerprint === '')
+    const useChanges = plane.engine.uses.changes
+    // Reads alone cause a snapshot only once, at the beginning of a stop.
+    const hasNewUses = isShutdown && !this.#isDrained && useChanges !== this.#savedUseChanges
+    if ((fingerprint === this.#lastFingerprint && !savesLogs && !hasNewUses) || fingerprint === '')
       return this.#recordSuccess()
     const begunMs = clock.monotonicMs()
     const { clusterId } = plane
@@ -470,6 +479,7 @@ export class NodeSnapshots implements NodeModule {
     } as const
     const manifest = await library.create(options)
     this.#lastManifest = manifest
+    this.#savedUseChanges = useChanges
     this.#needsFullSnapshot = false
     this.#lastFingerprint = manifest.skipped.length === 0 ? fingerprint : ''
     const { id, entries, writtenEntries, storedBytes } = manifest

@@ -19,6 +19,7 @@
 
 import type { ByteWriter } from '../../kernel/bytes.ts'
 import { isRuleEnabled } from '../../kernel/rule-switch.ts'
+import type { Uses } from '../../kernel/uses.ts'
 import { FrameType, REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
 import {
   beginSyncFrame,
@@ -28,6 +29,7 @@ import {
 } from '../../wire/peers/replica-frames.ts'
 import type { LogSender } from '../followers/log-sender.ts'
 import { writeWatermark } from '../followers/session-watermarks.ts'
+import { writeUsesFrame } from '../followers/use-reports.ts'
 import type { LargeValueSender } from '../large-values/large-value-sender.ts'
 import type { SessionOutcomes, StoredOutcome } from '../state/clients/operation-table.ts'
 import type { NodeState } from '../state/node-state.ts'
@@ -96,6 +98,7 @@ export class SyncAttempt {
   #waitsToStage = false
   #lastProgressMs: number
   #unsentBytes = 0
+  #uses: Iterator<Uses, undefined> | undefined
 
   /** Sends SYNC_BEGIN. The learner then receives every record that is logged from now on. */
   constructor(name: SyncName, replica: Replica, peer: LogSender, parts: SyncAttemptParts) {
@@ -160,7 +163,7 @@ export class SyncAttempt {
     const phase = this.#phase
     if (phase.kind === 'ids') return this.#sendOutcomes(phase.sessions)
     if (phase.kind !== 'walking') return 0
-    if (this.#nextHash >= HASH_SPACE_SIZE) return this.#sendEnd()
+    if (this.#nextHash >= HASH_SPACE_SIZE) return this.#sendUses() || this.#sendEnd()
     return limits.rangeBytes === 0 || this.inFlightBytes >= WINDOW_BYTES ? 0 : this.#sendRange(limits)
   }
 
@@ -231,11 +234,24 @@ export class SyncAttempt {
     return bytes
   }
 
+  /** Sends the next times of last use, also those of equal buckets. @returns 0 after the last */
+  #sendUses(): number {
+    const { engine, w } = this.#parts
+    const { partition } = this.#replica
+    if (!engine.uses.areReported) return 0
+    this.#uses ??= engine.uses.list(partition)
+    const uses = this.#uses.next().value
+    if (uses === undefined) return 0
+    if (uses.hashes.length === 0) return 1
+    writeUsesFrame(w, [[partition, uses]])
+    return this.#send()
+  }
+
   #sendEnd(): number {
     const { engine, w } = this.#parts
     const { partition, lastSequence } = this.#replica
     const content = { entries: engine.entries(partition), digests: engine.digest(partition) }
-    writeSyncEnd(w, this.name, lastSequence, content, engine.newestEvictions(partition))
+    writeSyncEnd(w, this.name, lastSequence, content)
     this.#phase = { kind: 'ending' }
     return this.#send()
   }

@@ -203,9 +203,7 @@ export class SyncTarget {
       return
     }
     discardOldOutcomes(replica, this.#parts.operations)
-    const end = decodeSyncEnd(r)
-    this.#parts.engine.setNewestEvictions(replica.partition, end.evictions)
-    learner.end(end)
+    learner.end(decodeSyncEnd(r))
     const report = concludeCopy(replica, this.#parts)
     if (report !== undefined) this.#send(from, report)
   }

@@ -120,6 +120,8 @@ const LEVEL_OF = {
   abandonedRanges: 9,
   /** Nodes tell each other how long a client session has been idle (replication/followers/session-watermarks.ts). */
   sessionIdleTimes: 9,
+  /** Primaries tell their followers which entries were read (frame USES). */
+  useTimes: 10,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF

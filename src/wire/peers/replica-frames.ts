@@ -263,11 +263,8 @@ export interface SyncEnd {
    * this field.
    */
   readonly content: ContentSummary | undefined
-  /** The creation time of each region's newest evicted entry. Releases before 1.3 neither send nor read this field. */
-  readonly evictions: readonly { readonly regionId: number; readonly createdAtMs: number }[]
 }
 
-const EVICTIONS = rest(struct<SyncEnd['evictions'][number]>({ regionId: varint, createdAtMs: float64 }))
 const CONTENT_SUMMARY = struct<ContentSummary>({ entries: varint, digests: DIGESTS })
 
 export function writeSyncEnd(
@@ -275,19 +272,17 @@ export function writeSyncEnd(
   name: SyncName,
   lastSequence: number,
   content: ContentSummary,
-  evictions: SyncEnd['evictions'] = [],
 ): void {
   beginSyncFrame(w, FrameType.syncEnd, name)
   w.uint48(lastSequence)
   CONTENT_SUMMARY.write(w, content)
-  EVICTIONS.write(w, evictions)
 }
 
-/** Decodes the fields of a SYNC_END frame that follow its `SyncName`. */
+/** Decodes the fields of a SYNC_END frame that follow its `SyncName`. What release 1.3 appends is ignored. */
 export function decodeSyncEnd(r: ByteReader): SyncEnd {
   const lastSequence = r.uint48()
   const content = r.remaining > 0 ? CONTENT_SUMMARY.read(r) : undefined
-  return { lastSequence, content, evictions: EVICTIONS.read(r) }
+  return { lastSequence, content }
 }
 
 /** The ways in which a SYNC_RANGE frame can represent an entry. */

@@ -4,6 +4,7 @@ import { describe, expect, it, vi } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { every } from '../../../src/kernel/scheduler.ts'
 import type { TestRegion } from '../../../src/testing/test-regions.ts'
+import { FrameType } from '../../../src/wire/frames.ts'
 import { keysOf, ScriptedCluster } from '../harness/scripted-cluster.ts'
 
 function start(region: Omit<TestRegion, 'name'>, nodes = 3): Promise<ScriptedCluster> {
@@ -23,14 +24,14 @@ describe('a new primary', () => {
   async function fillWithPopular(cluster: ScriptedCluster): Promise<void> {
     await cluster.fill(POPULAR, 1)
     for (let round = 0; round < 30; round++) {
-      await cluster.time.advance(10)
+      await cluster.time.advance(100)
       await cluster.run(cluster.cache.mget(POPULAR))
       await cluster.fill(keysOf(10, `once-${round}`), 1)
     }
   }
 
   it.for(['lru', 's3-fifo'] as const)(
-    'of a %s region evicts the entries that have survived evictions last',
+    'of a %s region keeps the old entries that the previous primary has read',
     async (policy) => {
       const cluster = await start({ policy, maxEntries: 200 })
       await fillWithPopular(cluster)
@@ -84,14 +85,40 @@ describe('a new primary', () => {
     expect(await countPresent(cluster, POPULAR)).toBe(20)
   })
 
-  it('does not take the eviction of an oversized entry for a sign that older entries were used', async () => {
-    const cluster = await start({ maxEntries: 200, maxEntryBytes: 4096 })
-    await fillWithPopular(cluster)
-    await cluster.run(cluster.cache.set('oversized', new Uint8Array(5000)))
-    cluster.killNode(cluster.replicas()[0])
+  it('knows the reads since the last periodic snapshot after an orderly stop', async () => {
+    const snapshots = { intervalMs: 1000, onStop: true, keepFulls: 1, bytesPerSecond: 0 }
+    const regions = [{ name: 'default', maxEntries: 200 }]
+    const cluster = await ScriptedCluster.start({ nodes: 1, regions, node: { partitionCount: 1, snapshots } })
+    await cluster.fill([...POPULAR, ...keysOf(180)], 1)
+    await cluster.time.advance(5000)
+    await cluster.run(cluster.cache.mget(POPULAR))
+    await cluster.stopAll()
+    cluster.startAll()
     await cluster.fill(keysOf(100, 'later'), 1)
     expect(await countPresent(cluster, POPULAR)).toBe(20)
   })
+})
+
+describe('reports of reads', () => {
+  it.for([
+    ['lru', 10, 2],
+    ['fifo', 10, 0],
+    ['lru', 9, 0],
+  ] as const)(
+    'of a %s region at feature level %d take %d frames, and none while nobody reads',
+    async ([policy, max, frames]) => {
+      const node = { partitionCount: 1, featureLevels: { min: 1, max } }
+      const cluster = await ScriptedCluster.start({ regions: [{ name: 'default', policy }], node })
+      await cluster.fill(keysOf(100), 1)
+      await cluster.time.advance(10_000)
+      for (let round = 0; round < 5; round++) {
+        await cluster.run(cluster.cache.mget(keysOf(50)))
+        await cluster.time.advance(150)
+      }
+      await cluster.time.advance(10_000)
+      expect(cluster.delivered(FrameType.uses)).toBe(frames)
+    },
+  )
 })
 
 describe('a full region', () => {

@@ -45,6 +45,8 @@ class Run {
       memory: this.memory,
       segmentBytes: 128 * 1024,
     })
+    this.engine.uses.areReported = true
+    this.engine.uses.beginBatch = () => this.nowMs
     this.engine.keepsValueVersions = true
     this.noise = Buffer.alloc(400_000)
     for (let i = 0; i < this.noise.length; i++) this.noise[i] = this.random.uint32()
@@ -57,8 +59,6 @@ class Run {
         bytes: 0,
         order: new Map(),
         inherited: new Set(),
-        survivors: new Set(),
-        earlier: new Set(),
       })
     }
     for (const partition of PARTITIONS) this.addPartition(partition)
@@ -73,7 +73,7 @@ class Run {
   addPartition(partition: number): void {
     this.engine.addPartition(partition)
     this.model.partitions.set(partition, false)
-    this.model.newestEvictedMs.set(partition, new Map())
+    this.model.readPartitions.delete(partition)
     this.setPrimary(partition, this.below(4) > 0)
   }
   setPrimary(partition: number, primary: boolean): void {
@@ -103,6 +103,7 @@ class Run {
   }
 
   step(): void {
+    this.engine.uses.endBatch()
     this.nowMs += this.below(1000) === 0 ? this.below(40 * MS_PER_DAY) : this.below(20)
     const dice = uniform(this.random)
     if (dice < 0.4) this.get()
@@ -143,6 +144,14 @@ class Run {
     }
     this.engine.touch(e)
     this.model.touch(held)
+    if (this.engine.uses.lastMs(e) > held.createdAtMs) this.model.readPartitions.add(held.partition)
+    held.usedMs = this.engine.uses.lastMs(e)
+    assert.ok(
+      held.usedMs <= this.nowMs + (this.nowMs - held.createdAtMs) / 2048,
+      'a use is rounded up only a little',
+    )
+    if (this.model.region(held.regionId).touchMoves && this.engine.isPrimary(held.partition))
+      assert.ok(held.usedMs >= this.nowMs - 60_000, 'a use lags by a minute at most')
   }
 
   set(): void {
@@ -301,7 +310,7 @@ class Run {
       assert.equal(this.engine.victim(regionId), victim?.number ?? NO_ENTRY, 'the victim')
       if (victim === undefined) break
       this.engine.remove(victim.number, 1)
-      this.model.evict(victim)
+      this.model.remove(victim)
     }
     const isBudgeted = (id: number): boolean => {
       const { budgetBytes, budgetEntries } = this.engine.regionStats(id)
@@ -316,7 +325,7 @@ class Run {
         const victim = this.model.victim(fullest)
         if (victim === undefined) break
         this.engine.remove(this.engine.victim(fullest), 1)
-        this.model.evict(victim)
+        this.model.remove(victim)
       }
     }
   }

@@ -117,7 +117,7 @@ describe('eviction order', () => {
     ['lru', ['own', 'b1', 'a3', 'b4', 'a2', 'later']],
     ['fifo', ['b1', 'a2', 'a3', 'b4', 'own', 'later']],
   ] as const)(
-    '%s: a new primary evicts the oldest entries first, across all partitions that it took over',
+    '%s: without times of last use, a new primary evicts the oldest entries first, across all partitions that it took over',
     (policy, order) => {
       const engine = engineWith({ policy })
       for (const partition of [1, 2]) engine.addPartition(partition)

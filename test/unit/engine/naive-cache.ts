@@ -18,6 +18,8 @@ export interface NaiveEntry {
   /** The entry's epoch and sequence at the time when its value was written. */
   readonly valueVersion?: readonly [number, number]
   createdAtMs: number
+  /** The time of the last read, as far as the engine has noted it. */
+  usedMs?: number
   expiresAtMs: number
   graceMs: number
   tags: Buffer
@@ -37,10 +39,6 @@ export interface NaiveRegion {
   order: Map<string, NaiveEntry>
   /** The ids of the entries that have not been used since this node became the primary of their partition. */
   readonly inherited: Set<string>
-  /** The ids in `inherited` whose entries are older than an evicted entry, or whose partitions have seen no eviction. */
-  readonly survivors: Set<string>
-  /** The ids of the entries whose last use was before this node took over the entries in `inherited`. */
-  earlier: Set<string>
 }
 
 export class NaiveCache {
@@ -49,8 +47,7 @@ export class NaiveCache {
   readonly #byPartition: Map<number, Set<NaiveEntry>> = new Map()
   /** Maps each partition number to whether this node is its primary. */
   readonly partitions: Map<number, boolean> = new Map()
-  /** For each partition and region, the creation time of the newest evicted entry. */
-  readonly newestEvictedMs: Map<number, Map<number, number>> = new Map()
+  readonly readPartitions: Set<number> = new Set()
 
   region(id: number): NaiveRegion {
     return this.regions.get(id) as NaiveRegion
@@ -75,12 +72,6 @@ export class NaiveCache {
     this.#byPartition.get(entry.partition)?.delete(entry)
   }
 
-  evict(entry: NaiveEntry): void {
-    const times = this.newestEvictedMs.get(entry.partition)
-    times?.set(entry.regionId, Math.max(entry.createdAtMs, times.get(entry.regionId) ?? 0))
-    this.remove(entry)
-  }
-
   touch(entry: NaiveEntry): void {
     const region = this.region(entry.regionId)
     if (!region.touchMoves || !this.partitions.get(entry.partition)) return
@@ -96,7 +87,11 @@ export class NaiveCache {
   setPrimary(partition: number, primary: boolean): void {
     if (this.partitions.get(partition) === primary) return
     const entries = this.ofPartition(partition)
-    entries.sort((a, b) => a.epoch - b.epoch || a.sequence - b.sequence || a.hash - b.hash)
+    const usedMs = (entry: NaiveEntry): number =>
+      this.readPartitions.has(partition) && this.region(entry.regionId).touchMoves ? timeOf(entry) : 0
+    entries.sort(
+      (a, b) => usedMs(a) - usedMs(b) || a.epoch - b.epoch || a.sequence - b.sequence || a.hash - b.hash,
+    )
     for (const entry of entries) primary ? this.#inherit(entry) : this.#unlink(entry)
     this.partitions.set(partition, primary)
   }
@@ -106,22 +101,15 @@ export class NaiveCache {
   }
 
   victim(regionId: number): NaiveEntry | undefined {
-    const { order, inherited, survivors, earlier, touchMoves } = this.region(regionId)
-    let used: NaiveEntry | undefined
-    const firstRecent = new Map<number, NaiveEntry>()
-    const firstSurvivors = new Map<number, NaiveEntry>()
+    const { order, inherited } = this.region(regionId)
+    // The candidates are the first of the node's own entries, and the first inherited entry of each partition.
+    const firsts = new Map<number | 'own', NaiveEntry>()
     for (const entry of order.values()) {
-      const firsts = survivors.has(entry.id) ? firstSurvivors : firstRecent
-      if (!inherited.has(entry.id)) used ??= entry
-      else if (!firsts.has(entry.partition)) firsts.set(entry.partition, entry)
+      const list = inherited.has(entry.id) ? entry.partition : 'own'
+      if (!firsts.has(list)) firsts.set(list, entry)
       if (inherited.size === 0) break
     }
-    const oldest = (...entries: NaiveEntry[]): NaiveEntry | undefined =>
-      entries.sort((a, b) => a.createdAtMs - b.createdAtMs || a.number - b.number)[0]
-    const own = used === undefined ? [] : [used]
-    if (!touchMoves) return oldest(...firstSurvivors.values(), ...own)
-    if (earlier.size > 0 || inherited.size === 0) return oldest(...firstRecent.values(), ...own)
-    return oldest(...firstRecent.values()) ?? oldest(...firstSurvivors.values())
+    return [...firsts.values()].sort((a, b) => timeOf(a) - timeOf(b) || a.number - b.number)[0]
   }
 
   overBudget(regionId: number): boolean {
@@ -131,11 +119,6 @@ export class NaiveCache {
 
   #inherit(entry: NaiveEntry): void {
     const region = this.region(entry.regionId)
-    const newestEvictedMs =
-      this.newestEvictedMs.get(entry.partition)?.get(entry.regionId) ?? Number.POSITIVE_INFINITY
-    const isSurvivor = !region.touchMoves || entry.createdAtMs < newestEvictedMs
-    if (region.inherited.size === 0) region.earlier = new Set(region.order.keys())
-    if (isSurvivor) region.survivors.add(entry.id)
     region.inherited.add(entry.id)
     this.#link(entry)
   }
@@ -155,11 +138,11 @@ export class NaiveCache {
   }
 }
 
-function forget({ order, inherited, survivors, earlier }: NaiveRegion, { id }: NaiveEntry): void {
+const timeOf = (entry: NaiveEntry): number => entry.usedMs ?? entry.createdAtMs
+
+function forget({ order, inherited }: NaiveRegion, { id }: NaiveEntry): void {
   order.delete(id)
   inherited.delete(id)
-  survivors.delete(id)
-  earlier.delete(id)
 }
 
 /** Returns the bytes that an entry counts towards a budget, computed from the documented memory layout. */

@@ -277,7 +277,7 @@ describe.each(ADMITTING)('the eviction policy %s', (policy) => {
     const [own, lru, fifo] = [policy, 'lru' as const, 'fifo' as const].map((name) => {
       const keys = new NumericKeyEngine(name, 0, 3000)
       for (const key of range(0, 6000)) keys.put(key)
-      expect(keys.engine.stats.columnBytes).toBe(16 * 2 ** 14)
+      expect(keys.engine.stats.columnBytes).toBe(18 * 2 ** 14)
       return keys.policyBytes
     })
     expect([lru, fifo]).toEqual([0, 0])

@@ -3,6 +3,8 @@
 import { PING, PONG } from '../../../src/adapters/grpc/stream-pings.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { ERROR_KINDS, type ErrorCode } from '../../../src/kernel/errors.ts'
+import { readUses } from '../../../src/kernel/uses.ts'
+import { writeUsesFrame } from '../../../src/replication/followers/use-reports.ts'
 import { FIRST_LEVEL, type LevelRange } from '../../../src/wire/feature-levels.ts'
 import { beginFrame, FrameType, finishFrame, openFrame } from '../../../src/wire/frames.ts'
 import {
@@ -403,8 +405,10 @@ function replication(): Sample[] {
   const end = {
     lastSequence: 70_000,
     content: { entries: 300, digests: Uint32Array.from({ length: 128 }, (_, i) => i) },
-    evictions: [],
   } satisfies SyncEnd
+  const uses = { clockMs: 1_700_000_000_000, hashes: [1, 2 ** 31], ages: [0, 5000] }
+  const used = new ByteWriter()
+  writeUsesFrame(used, [[200, uses]])
   const ended = new ByteWriter()
   writeSyncEnd(
     ended,
@@ -481,6 +485,7 @@ function replication(): Sample[] {
     frame('SYNC_END with content', finishFrame(ended), (r) => readSyncName(r) && decodeSyncEnd(r), end),
     frame('SILENCE', encodeSilence(FrameType.silence, silence), decodeSilence, silence),
     frame('SILENT', encodeSilence(FrameType.silent, silence), decodeSilence, silence),
+    frame('USES', finishFrame(used), (r) => r.varint() && readUses(r), uses),
     frame('MEMORY_QUOTA', encodeMemoryQuota(quota), decodeMemoryQuota, quota),
     frame('SYNC_HELD', finishFrame(held), listed, [
       sync,
