@@ -23,6 +23,7 @@ const BATCH_READS_MAX = 4096
 const LAG_SHARE = 1 / 8
 /** A region that is not full may have very old entries, and must still know its order when it fills. */
 const LAG_MS_MAX = 60_000
+const LAG_MS_MIN = 10
 const LISTED_PER_STEP = 1024
 const MANTISSA_BITS = 11
 const MANTISSA_END = 2 ** MANTISSA_BITS
@@ -129,6 +130,9 @@ export class UseTimes {
 
   #setLag(region: Region): void {
     region.useLagSetMs = this.#batchMs
-    region.useLagMs = Math.min(LAG_MS_MAX, Math.max(0, this.#batchMs - region.coldestMs) * LAG_SHARE)
+    region.useLagMs = Math.min(
+      LAG_MS_MAX,
+      Math.max(LAG_MS_MIN, (this.#batchMs - region.coldestMs) * LAG_SHARE),
+    )
   }
 }
