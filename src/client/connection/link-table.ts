@@ -63,8 +63,13 @@ export class LinkTable {
       const { nodeId, state } = node
       if (state === 'gone') return undefined
       const formerLink = formerLinks[i]
+      // An idle link to a node that has fallen silent is likely to be cut as well, so the tunnel gets its chance first.
+      const isEvading =
+        formerLink?.operations.route.isEvading === true &&
+        formerLink.name === nodeId &&
+        formerLink.connectedNodeId === undefined
       const link =
-        (formerLink?.connectedNodeId === nodeId ? formerLink : undefined) ??
+        (formerLink?.connectedNodeId === nodeId || isEvading ? formerLink : undefined) ??
         candidates.find(({ connectedNodeId }) => connectedNodeId === nodeId) ??
         givenLinks.find(({ name }) => name === nodeId) ??
         this.#advertisedLink(node)

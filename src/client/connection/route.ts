@@ -18,7 +18,7 @@
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { type Backoff, backoffMs } from '../../kernel/timing/backoff.ts'
-import type { DialOptions, FrameStream } from '../../wire/transport.ts'
+import type { DialOptions } from '../../wire/transport.ts'
 import { encodeRelay } from '../../wire/tunnel.ts'
 import type { ConnectionPorts } from './connection-ports.ts'
 import { DirectReturn, type ReturningConnection } from './direct-return.ts'
@@ -90,6 +90,8 @@ export class Route {
   relayAddress: string | undefined
   /** The shortest time in which a stream has opened, or 0. Longer times may include lost packets. */
   handshakeMs = 0
+  /** Whether an open stream has fallen silent, and its first tunnel is being opened. */
+  isEvading = false
   readonly #connection: RoutedConnection
   readonly #address: string
   readonly #ports: ConnectionPorts
@@ -158,6 +160,7 @@ export class Route {
   }
 
   onReady(): void {
+    this.isEvading = false
     if (this.#context.isIdentified()) this.#endTrouble()
     if (this.relayAddress === undefined) this.#return.onDirect()
     else this.#return.start(this.relayAddress)
@@ -179,6 +182,7 @@ export class Route {
       return error
     }
     attempt.failure = error
+    this.isEvading = false
     if (relayAddress !== undefined) {
       // The list starts over if its relay was chosen again, which happens only when all relays have failed.
       if (trouble.failedRelays.has(relayAddress)) trouble.failedRelays.clear()
@@ -208,7 +212,7 @@ export class Route {
     const { stream, unansweredSinceMs } = this.#connection
     if (stream === undefined || unansweredSinceMs === Number.POSITIVE_INFINITY) return false
     const silentMs = this.#ports.clock.nowMs() - Math.max(unansweredSinceMs, this.#pongMs)
-    if (silentMs >= PING_AFTER_MS && this.#pingedMs === undefined) this.#ping(stream)
+    if (silentMs >= PING_AFTER_MS) this.ping()
     return true
   }
 
@@ -220,6 +224,7 @@ export class Route {
   /** Ends the present stream or attempt, and connects through this relay. */
   turnTo(relayAddress: string): void {
     this.#nextRelayAddress = relayAddress
+    this.isEvading = this.isSilent
     this.#connection.reconnect(UNREACHED)
   }
 
@@ -234,8 +239,10 @@ export class Route {
     return this.#context.canAsk() || (trouble.search.isHopeful && this.#context.entrance()?.isNeeded === true)
   }
 
-  #ping(stream: FrameStream): void {
-    if (stream.checkAlive === undefined) return
+  /** Tests the open stream, and looks for a relay if it stays silent. */
+  ping(): void {
+    const { stream } = this.#connection
+    if (stream?.checkAlive === undefined || this.isSilent) return
     this.#pingedMs = this.#ports.clock.nowMs()
     this.#beginTrouble()
     stream.checkAlive(() => {

@@ -108,6 +108,8 @@ export class StreamFences {
       fence.timer = undefined
       this.review()
     })
+    // The link sends no writes meanwhile, so it might not notice that its route is cut.
+    if (fence.rounds > 1) link.operations.route.ping()
     const token = credentials.current
     if (typeof token !== 'string') return
     const request = encodeRelay({ clusterId: this.#options.topology().clusterId, nodeId, token })

@@ -134,3 +134,17 @@ describe('at a forwarded port', () => {
     expect(await connectMs('second')).toBeLessThan(healthyMs + 200)
   })
 })
+
+it('a client that is cut off from a node turns to a relay in time, although it has an idle second link to that node', async () => {
+  const { cluster, nodes } = await start()
+  const [first, , third] = nodes
+  // The client's DNS cache is outdated: the address of the third node leads to the first.
+  cluster.network.resolve = (host, address) =>
+    host === 'app' && address === third.address ? first.address : address
+  const cache = await cluster.connect({}, 'app')
+  const incrementAll = () => cluster.run(Promise.all(KEYS.map((key) => cache.increment(key))))
+  await incrementAll()
+  cluster.network.cut('app', first.nodeId)
+  cluster.network.cut(first.nodeId, 'app')
+  expect(await incrementAll()).toEqual(KEYS.map(() => 2))
+})

@@ -180,6 +180,8 @@ class RestartRun {
     if (end === 'return' && hasSnapshots) {
       await this.#checkWait(cache, stopped)
       await this.#start(stopped)
+      // If no node was running, the client refuses calls at once until it has reconnected.
+      await cluster.waitFor(() => cache.status !== 'disconnected')
       if ((await this.#read(cache)).some((value) => value !== 1)) this.#log.violation('entries are lost')
       const [loss] = await cluster.run(ledger.losses(cache))
       if (loss !== undefined) this.#log.violation(`a write is lost: ${loss}`)
