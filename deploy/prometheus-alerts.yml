@@ -38,6 +38,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} does not hear a node that is running. `ringcache cluster check` names it.'
+      - alert: RingcacheCommandsRefused
+        expr: max by (job) (ringcache_proxies_refusing) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A Redis proxy keeps refusing commands, which the application may hide. `ringcache cluster check` names them.'
       - alert: RingcacheMemoryFull
         expr: ringcache_memory_used_ratio > 0.95
         for: 2m

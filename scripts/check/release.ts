@@ -84,7 +84,7 @@ const RELEASES: Readonly<Record<string, Readonly<Record<string, number>>>> = {
     siteMessage: 1,
   },
   '1.4.0': {
-    protocol: 11,
+    protocol: 12,
     featureLevel: 10,
     snapshot: 6,
     backup: 6,

@@ -225,7 +225,7 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   /**
    * Sends a message to the current subscribers of the channel, at most once, and returns the number of
    * subscriptions. Messages from one client to one channel arrive in the order of the calls. There is no order across
-   * channels. A message takes at most 64 KiB.
+   * channels. A message takes at most 4 MiB.
    */
   publish(channel: string, message: unknown, options?: PublishOptions): Promise<number>
   /**

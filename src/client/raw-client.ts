@@ -5,6 +5,7 @@ import { RawValueCodec } from './codecs/raw-value.ts'
 import type { ClientSettings } from './options/client-options.ts'
 
 export class RawClientCore extends ClientCore {
+  skipsLargeMessages = false
   override readonly values: RawValueCodec = new RawValueCodec()
 
   constructor(ports: ClientPorts, settings: ClientSettings) {

@@ -17,7 +17,7 @@ import { warnOfUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/timing/sleep.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 
-/** The maximum total length of the keys in one message, in characters. A message may have at most 64 KiB. */
+/** The maximum total length of the keys in one message, in characters. Earlier releases take only 64 KiB. */
 const KEYS_LENGTH_MAX = 16_000
 const RETRY_MS = 1000
 /**

@@ -180,6 +180,10 @@ export class NodeCore implements NodeContext {
       disk,
       () => this.snapshots?.isReady === false,
       (node) => this.#links.unlinkedMs(node),
+      () =>
+        this.#clients
+          .all()
+          .flatMap(({ host, refusedCommands: commands }) => (commands.length > 0 ? { host, commands } : [])),
     )
     this.control = this.#createControlPlane(streamPorts)
     this.#gossip = this.#createGossip(streamPorts)
@@ -362,7 +366,8 @@ export class NodeCore implements NodeContext {
       const { topology, self } = this.control
       const isOtherNodeUp = topology?.nodes.some((node, index) => index !== self && isUp(node.state))
       const awaitsTakeover = isOtherNodeUp === true && isUp(topology?.nodes[self]?.state)
-      return (awaitsTakeover || this.#clients.isSending) && clock.monotonicMs() < untilMs
+      const awaitsSubscribers = isOtherNodeUp === true && this.#plane?.messages.handover.isBusy === true
+      return (awaitsTakeover || awaitsSubscribers || this.#clients.isSending) && clock.monotonicMs() < untilMs
     }
     while (mustStay()) await sleep(scheduler, LEAVE_CHECK_MS)
   }

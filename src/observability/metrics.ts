@@ -103,6 +103,12 @@ const catalogue = {
     help: 'Members that have not been declared failed, but that this node has not heard for 5 s.',
     labels: {},
   },
+  ringcache_proxies_refusing: {
+    type: 'gauge',
+    unit: 'proxies',
+    help: 'Connected Redis proxies that keep refusing commands. Commands that clients only probe for do not count.',
+    labels: {},
+  },
   ringcache_work_seconds_total: {
     type: 'counter',
     unit: 'seconds',

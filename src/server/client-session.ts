@@ -29,6 +29,7 @@ import {
   type Hello,
   negotiate,
 } from '../wire/handshake.ts'
+import { decodeRefused } from '../wire/refused-commands.ts'
 import type { ClientMessage } from '../wire/services/admin.ts'
 import type { FrameHandler, FrameStream, Remote } from '../wire/transport.ts'
 import type { Target } from '../wire/tunnel.ts'
@@ -57,6 +58,8 @@ export interface SessionPorts extends RunnerPorts {
 
 /** A stream without HELLO is closed after this time. */
 const HELLO_TIMEOUT_MS = 5000
+/** A proxy repeats REFUSED each second for as long as it holds. */
+const REFUSED_VALID_MS = 10_000
 
 /** In the state `authenticating`, HELLO has arrived and the handshake waits for the check of the credentials. */
 type State = 'greeting' | 'authenticating' | 'open' | 'relaying' | 'closed'
@@ -80,6 +83,7 @@ export class ClientSession implements FrameHandler {
   #runner: RequestRunner | undefined
   /** Whether this node refuses calls, as last reported to the client. Undefined if the stream gets no such reports. */
   #isRefusing: boolean | undefined
+  #refused: { readonly commands: readonly string[]; readonly atMs: number } | undefined
 
   constructor(stream: FrameStream, remote: Remote, ports: SessionPorts) {
     this.#stream = stream
@@ -118,6 +122,14 @@ export class ClientSession implements FrameHandler {
   /** The caller's identity, which is known once the handshake is over. */
   get identity(): Identity {
     return this.#caller.identity
+  }
+
+  /** The Redis commands that this client keeps refusing, if it is a proxy. */
+  get refusedCommands(): readonly string[] {
+    const refused = this.#refused
+    return refused && this.#ports.clock.monotonicMs() - refused.atMs < REFUSED_VALID_MS
+      ? refused.commands
+      : []
   }
 
   /** The stream as operators see it. Undefined unless it is open. */
@@ -177,6 +189,7 @@ export class ClientSession implements FrameHandler {
   /** The node is about to stop: tells the client to send further operations to other nodes. */
   goAway(): void {
     if (this.#state !== 'open') return
+    this.#runner?.flush()
     const w = new ByteWriter(16)
     beginFrame(w, FrameType.goAway)
     this.#stream.send(finishFrame(w))
@@ -320,6 +333,11 @@ export class ClientSession implements FrameHandler {
     this.#runner?.near.feed?.onFrame()
     if (body[0] === FrameType.token) this.#caller.renew(decodeToken(new ByteReader(body, 1)))
     else if (body[0] === FrameType.locate) this.#relay.answer(body, true)
+    else if (body[0] === FrameType.refused)
+      this.#refused = {
+        commands: decodeRefused(new ByteReader(body, 1)),
+        atMs: this.#ports.clock.monotonicMs(),
+      }
     else this.#runner?.receive(body)
   }
 

@@ -164,6 +164,8 @@ export class DataPlane {
     this.messages = new MessageHub({
       replicator: this.replicator,
       clock,
+      scheduler,
+      calls: ports.calls,
       memoryLimitBytes: options.memoryLimitBytes,
       primaryOf: (op, body) => this.dispatcher.channelPrimary(op, body),
       brokenRules: ports.brokenRules,
@@ -306,6 +308,7 @@ export class DataPlane {
     this.replicator.locks.endWaits()
     this.replicator.fillLeases.endWaits()
     this.watches.endWaits()
+    this.messages.endWaits()
     this.sites.endWaits()
   }
 
@@ -313,6 +316,7 @@ export class DataPlane {
     this.maintenance.close()
     this.#handovers.close()
     this.#foreseenRing.close()
+    this.messages.handover.close()
     this.watches.close()
     this.sites.close()
     this.replicator.close()

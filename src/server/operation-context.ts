@@ -48,4 +48,6 @@ export interface OperationContext {
   readonly client: ClientName
   readonly access: CallerAccess
   readonly outbox: MessageOutbox
+  /** Returns the upload that the operation names. @throws CacheError if it was refused */
+  takeUpload(op: Operation): LargeValue | Uint8Array
 }

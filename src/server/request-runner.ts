@@ -21,6 +21,7 @@ import { FrameType } from '../wire/frames.ts'
 import type { Hello } from '../wire/handshake.ts'
 import { specOf } from '../wire/operation-specs.ts'
 import type { Operation } from '../wire/operations.ts'
+import { Flag, Opcode } from '../wire/operations.ts'
 import { Status, writeErrorResult, writeResult } from '../wire/results.ts'
 import type { FrameStream } from '../wire/transport.ts'
 import type { CallerAccess } from './caller-access.ts'
@@ -181,6 +182,7 @@ export class RequestRunner implements SessionHandlers {
       client: { name: hello.clientName, address },
       access,
       outbox: this.#messages,
+      takeUpload: (op) => this.#uploadedWrites.take(op),
     }
     this.#uploadedWrites = new UploadedWrites({
       clock,
@@ -522,7 +524,8 @@ export class RequestRunner implements SessionHandlers {
       if (plane === undefined) {
         throw new CacheError('NOT_READY', 'the cluster is still starting: no topology is committed yet')
       }
-      if (this.#ports.isStopping())
+      // A node that stops waits until its subscribers have moved, which they report with UNSUBSCRIBE.
+      if (this.#ports.isStopping() && op.opcode !== Opcode.unsubscribe)
         throw new CacheError('NOT_READY', 'this node is stopping: another one takes over in a moment')
       this.#access.check(op, body)
       const context = this.#context
@@ -555,7 +558,11 @@ export class RequestRunner implements SessionHandlers {
 
   /** Frees the uploaded value of a write that will not run. */
   #dropUploadOf(op: Operation): void {
-    if (specOf(op.opcode).kind === 'uploaded-write') this.#uploadedWrites.drop(op.uploadId)
+    if (
+      specOf(op.opcode).kind === 'uploaded-write' ||
+      (op.opcode === Opcode.publish && op.flags & Flag.uploadedMessage)
+    )
+      this.#uploadedWrites.drop(op.uploadId)
   }
 
   #timeoutMs(op: Operation): number {

@@ -87,6 +87,15 @@ export class UploadedWrites {
     if (isBulk) this.#pacer?.spend(bytes)
   }
 
+  /** Takes the upload of a message. If the node had no room for it, it makes room for the client's next attempt. */
+  take({ uploadId, regionId }: Operation): LargeValue | Uint8Array {
+    const upload = this.#uploads?.peek(uploadId)
+    if (upload?.lacksMemory)
+      this.#ports.dataPlane()?.replicator.room.reserveForValue(upload.totalBytes, regionId)
+    if (this.#uploads === undefined) throw invalidArgument(`there is no upload ${uploadId} on this stream`)
+    return this.#uploads.take(uploadId)
+  }
+
   /** The client no longer needs the upload. */
   drop(uploadId: number): void {
     this.#uploads?.drop(uploadId)

@@ -12,13 +12,15 @@ import type { FrameStream } from './transport.ts'
 
 /** The protocol versions of this release. A node and a client use the highest that both support. */
 export const PROTOCOL_VERSION_MIN: number = 1
-export const PROTOCOL_VERSION_MAX: number = 11
+export const PROTOCOL_VERSION_MAX: number = 12
 /** From this version on, clients understand TOPOLOGY_CHANGE. */
 export const TOPOLOGY_CHANGE_VERSION: number = 3
 /** From this protocol version on, a node notifies its clients when it starts and stops refusing calls. */
 export const REFUSING_VERSION: number = 9
 /** From this protocol version on, a node relays connections to other nodes, and accepts relayed ones. */
 export const RELAY_VERSION: number = 11
+/** From this protocol version on, nodes accept REFUSED. */
+export const REFUSED_VERSION: number = 12
 
 /** Bytes before a frame's body: protobuf's tag and padded length. */
 export const FRAME_HEADROOM: number = 6
@@ -76,6 +78,8 @@ export const FrameType = {
   /** LOCATE, RELAY and the frames of tunnels are available from protocol version 11 on (tunnel.ts). */
   locate: 0x09,
   relay: 0x0a,
+  /** The Redis commands that a proxy keeps refusing. */
+  refused: 0x0b,
 
   /** TUNNEL_DATA is sent by either side. */
   tunnelData: 0x7d,

@@ -12,7 +12,39 @@
 import type { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 
 /** Largest message, in encoded bytes. */
-export const MESSAGE_BYTES_MAX: number = 64 * 1024
+export const MESSAGE_BYTES_MAX: number = 4 * 1024 * 1024
+
+/**
+ * The first protocol version with signals, and with messages above INLINE_VALUE_BYTES_MAX. From it on, a node also sends
+ * GO_AWAY only after the result of every PUBLISH that it has carried out.
+ */
+export const SIGNALS_VERSION = 12
+
+/** A *signal* is encoded as a message without a channel, and has one of these numbers in the place of the codec. */
+export const Signal = {
+  /** The value belongs in front of the value of the stream's next message. */
+  piece: 0,
+  /** The primary's term has ended. The value is the last partition epoch of that term. */
+  ended: 1,
+  /** The primary begins to pass messages on. The value is the last epoch in which another primary may have done so. */
+  opened: 2,
+} as const
+
+export const NO_CHANNEL: Uint8Array = new Uint8Array(0)
+
+export function encodeSignal(
+  w: ByteWriter,
+  partition: number,
+  term: number,
+  signal: number,
+  epoch: number,
+): Uint8Array {
+  writeMessageStart(w, partition, term, NO_CHANNEL)
+  w.uint8(signal)
+  w.varint(4)
+  w.uint32(epoch)
+  return w.take()
+}
 
 /**
  * The first protocol version that can count the subscribers of a channel. Each subscription has a weight, which is the
@@ -47,11 +79,15 @@ export function encodeMessage(
   channel: Uint8Array,
   value: Uint8Array,
 ): Uint8Array {
+  writeMessageStart(w, partition, term, channel)
+  w.raw(value)
+  return w.take()
+}
+
+export function writeMessageStart(w: ByteWriter, partition: number, term: number, channel: Uint8Array): void {
   w.varint(partition)
   w.varint(term)
   w.blob(channel)
-  w.raw(value)
-  return w.take()
 }
 
 export function readMessage(r: ByteReader, into: ReceivedMessage): void {

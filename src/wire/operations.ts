@@ -269,6 +269,14 @@ export const Flag = {
   weight: 0x40,
   /** Makes a publish skip the subscriptions to patterns (protocol version 10). */
   withoutPatterns: 0x40,
+  /** The one message of a publish was uploaded before (protocol version 12, like the following). */
+  uploadedMessage: 0x02,
+  /** A subscription takes part in handovers, and gets their signals. */
+  handover: 0x02,
+  /** A subscription takes large messages in pieces. */
+  pieces: 0x04,
+  /** An unsubscribe only says that the subscription is registered at the next primary of one partition. */
+  moved: 0x02,
 } as const
 
 /** The wire codes for the durability of a write. `region` selects the region's default. */
@@ -787,7 +795,12 @@ export function readOperation(r: ByteReader, op: Operation): void {
       return
     case Opcode.publish:
       readTarget(r, op)
-      readMessages(r, op)
+      if (op.flags & Flag.uploadedMessage) {
+        op.codec = r.uint8()
+        op.uploadId = r.uint32()
+        op.count = 0
+        op.valueStart = op.valueEnd = r.at
+      } else readMessages(r, op)
       return
     case Opcode.subscribe:
       op.regionId = r.varint()
@@ -800,6 +813,7 @@ export function readOperation(r: ByteReader, op: Operation): void {
       return
     case Opcode.unsubscribe:
       op.subscription = r.varint()
+      if (op.flags & Flag.moved) op.partition = r.varint()
       return
     case Opcode.watch:
       op.regionId = r.varint()

@@ -1,8 +1,10 @@
 /** Starts three nodes and a Redis proxy in the folder of a package test, using the commands from the guide. */
 
-import { execFileSync, spawn } from 'node:child_process'
+import { execFile, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
 import { freePort } from './documented-example.mjs'
 
 const RINGCACHE = 'node_modules/.bin/ringcache'
@@ -30,6 +32,16 @@ export async function startProxiedCluster() {
     addProxy,
     metrics: async () => (await fetch(`http://${http}/metrics`)).text(),
     killNode: () => process.kill(Number(readFileSync('.ringcache/node2.pid', 'utf8')), 'SIGKILL'),
+    async rollingRestart() {
+      const run = (...words) => promisify(execFile)(RINGCACHE, words)
+      for (const { id } of nodes) {
+        const pid = Number(readFileSync(`.ringcache/${id}.pid`, 'utf8'))
+        process.kill(pid, 'SIGTERM')
+        while (existsSync(`/proc/${pid}/cwd`)) await sleep(50)
+        await run('up', '--detach')
+        await run('cluster', 'safe', '--wait')
+      }
+    },
     stop() {
       for (const proxy of proxies) proxy.kill('SIGKILL')
       execFileSync(RINGCACHE, ['down'])

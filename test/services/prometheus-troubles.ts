@@ -20,6 +20,7 @@ export const ALERT_SCENARIOS: readonly (readonly [alert: string, series: Series]
   ['RingcacheMajorityLost', { ringcache_majority_reached: '1 0x30' }],
   ['RingcacheDiskUnwritable', { ringcache_disk_writable: '1 0x30' }],
   ['RingcacheNodeDuplicated', { ringcache_nodes_duplicated: '0 1x30' }],
+  ['RingcacheCommandsRefused', { ringcache_proxies_refusing: '0 1x30' }],
   ['RingcacheLinkCut', { ringcache_links_cut: '0 1x30' }],
   ['RingcacheMemoryFull', { ringcache_memory_used_ratio: '0.85 0.96x30' }],
   ['RingcacheReplicationLag', { ringcache_replication_lag_seconds: '0 0.75x30' }],

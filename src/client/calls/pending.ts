@@ -48,6 +48,8 @@ export interface Call {
   readonly deadlineMs: number
   /** Whether an unanswered operation may have changed something. */
   readonly isWrite: boolean
+  /** Whether the call's message is on its way to a node. Only that node can tell whether it may be sent again. */
+  readonly mayBePublished?: boolean
   /** Whether the call reads exactly one key. */
   readonly isSingleRead?: boolean
   /** `bulk` if the value may be too large for an operations stream. */

@@ -363,6 +363,10 @@ class Transfer implements Call {
   get isWrite(): boolean {
     return this.call.isWrite
   }
+  get mayBePublished(): boolean {
+    return this.call.mayBePublished === true
+  }
+
   get timed(): Call['timed'] {
     // The origin is the call that the application awaits.
     return (this.call.origin as Partial<Call> | undefined)?.timed

@@ -41,6 +41,8 @@ export interface ClusterViewEvents {
   /** The links call these handlers directly, because the events do not change the view. */
   readonly operations: Pick<LinkEvents, 'failed' | 'answeredLate' | 'replaced' | 'messages'>
   streamLost(link: NodeLink): void
+  /** The topology lists the node as failed, which it also does after an orderly stop. */
+  nodeFailed(link: NodeLink): void
   /** The primaries or epochs of partitions may have changed. This event comes before `primaryReplaced`. */
   primariesUpdated(): void
   /** At least one partition whose primary was reached over this link now has another link, or none. */
@@ -314,7 +316,7 @@ export class ClusterView {
     topology.nodes.forEach((node, i) => {
       const link = this.links.byNodeIndex[i]
       // Unanswered operations move to the nodes that took over.
-      if (node.state === 'failed') link?.giveUp(`node ${node.nodeId} was declared dead by the cluster`)
+      if (node.state === 'failed' && link !== undefined) this.#events.nodeFailed(link)
       // Reconnect now, because the node may get partitions back before the next scheduled attempt.
       else if (!former.some((other) => isSameProcess(other, node) && other.state === node.state))
         link?.retryNow()

@@ -27,6 +27,7 @@ import {
   encodeToken,
   type Welcome,
 } from '../../wire/handshake.ts'
+import { SIGNALS_VERSION } from '../../wire/messages.ts'
 import { readErrorResult, readTimes, Status } from '../../wire/results.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { decodeLocated } from '../../wire/tunnel.ts'
@@ -457,7 +458,12 @@ export class Connection implements RoutedConnection {
     if (state.kind !== 'ready') return
     this.#state = { kind: 'draining', stream: state.stream }
     this.batcher.pause()
-    this.batcher.failUnsent(this.#unavailableError('is going away'))
+    const error = this.#unavailableError('is going away')
+    this.batcher.failUnsent(error)
+    // The node has answered all messages that it has passed on, so the others can go to the next primary.
+    if (this.#link.protocolVersion >= SIGNALS_VERSION)
+      for (const { call, slot } of this.batcher.takeMoved((sent) => sent.mayBePublished === true))
+        this.#events.onFailure(call, slot, error, 'unsent')
     if (this.batcher.unansweredCount === 0) this.#reset(this.#unavailableError('went away'))
   }
 

@@ -75,7 +75,7 @@ export interface LinkEvents extends Pick<ConnectionEvents, 'answeredLate' | 'rep
   topologyChange(link: NodeLink, r: ByteReader): void
   /** `isRefusing` has changed. */
   refusing(link: NodeLink): void
-  messages(r: ByteReader): void
+  messages(from: NodeLink, r: ByteReader): void
   failed(call: Call, slot: number, error: CacheError, stage: FailureStage): void
   lost(link: NodeLink, error: CacheError): void
 }
@@ -335,7 +335,7 @@ export class NodeLink implements BulkHost {
         this.#setRefusing(isRefusing)
         this.#events.refusing(this)
       },
-      onMessages: (r) => this.#events.messages(r),
+      onMessages: (r) => this.#events.messages(this, r),
       onReady: () => {
         transfers.onReady()
         if (lane !== 'operations') return

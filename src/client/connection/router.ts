@@ -7,6 +7,7 @@
 import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
+import type { Timer } from '../../kernel/scheduler.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { needsPrimary, ReadCode } from '../../wire/operations.ts'
 import { finalError } from '../calls/final-error.ts'
@@ -40,11 +41,14 @@ export interface RouterListener {
   topologyChanged(): void
   /** The operations stream to a node has ended, so the node has dropped this client's subscriptions. */
   streamLost(link: NodeLink): void
-  messages(r: ByteReader): void
+  messages(from: NodeLink, r: ByteReader): void
 }
 
+/** A former primary may still owe messages and the answers to them. It is given up when it is this late. */
+const GRACE_MS = 1000
+
 export class Router {
-  /** Set once the client has subscribed to something. */
+  /** Set once the client has published or subscribed. */
   listener: RouterListener | undefined
   readonly order: CallOrder
   readonly #options: RouterOptions
@@ -54,6 +58,7 @@ export class Router {
   readonly #retries: RetryQueue
   readonly #retryPolicy: RetryPolicy
   readonly #refusals: Refusals
+  readonly #graceTimers = new Map<NodeLink, Timer>()
   #roundRobinCounter = 0
 
   constructor(options: RouterOptions) {
@@ -74,11 +79,13 @@ export class Router {
         failed: (call, slot, error, stage) => this.failed(call, slot, error, stage),
         answeredLate: (ring, requestId) => this.order.unconfirmed.end(ring, requestId, true),
         replaced: (ring) => this.order.unconfirmed.endAll(ring),
-        messages: (r) => this.listener?.messages(r),
+        messages: (from, r) => this.listener?.messages(from, r),
       },
       streamLost: (link) => this.listener?.streamLost(link),
       primariesUpdated: () => this.order.unconfirmed.endWhere(this.#isFencedByTopology),
-      primaryReplaced: (former) => this.#moveUnanswered(former),
+      nodeFailed: (link) =>
+        this.#grantGrace(link) || link.giveUp(`node ${link.name} was declared dead by the cluster`),
+      primaryReplaced: (former) => this.#moveUnanswered(former, this.#grantGrace(former)),
       topologyChanged: () => {
         this.#retries.topologyChanged()
         this.listener?.topologyChanged()
@@ -170,7 +177,9 @@ export class Router {
       )
         return
       const readKind = readKindOf(call.readKind, target.regionRead)
-      const connectionError = call.link && this.#linkIfFailed(call.link)?.operations.lastError
+      const failedLink = call.link && this.#linkIfFailed(call.link)
+      const connectionError =
+        failedLink && !this.#graceTimers.has(failedLink) ? failedLink.operations.lastError : undefined
       if (connectionError !== undefined) throw connectionError
       const link = call.link ?? this.#chooseLink(target, readKind)
       if (this.#reachability.needsAdmission)
@@ -242,6 +251,7 @@ export class Router {
     if (this.#view.isClosed) return
     const error = new CacheError('CLOSED', 'the client was closed')
     this.#view.close(error)
+    for (const timer of this.#graceTimers.values()) timer.cancel()
     for (const { call, slot } of [...this.#retries.takeAll(), ...this.order.takeAll()]) {
       this.#options.ports.budget.count--
       this.failed(call, slot, error, 'unsent')
@@ -381,13 +391,29 @@ export class Router {
    * Reroutes the unanswered operations of a former primary to the new primaries. The former primary may hang, or be cut
    * off from its cluster, and never answer. Writes keep their operation ids, so they take effect once (R67).
    */
-  #moveUnanswered(link: NodeLink): void {
+  #moveUnanswered(link: NodeLink, leavesMessages: boolean): void {
     for (const { call, slot, wasSent } of link.takeMoved(
-      (...operation) => !this.#isResponsible(link, ...operation),
+      (call, slot) => !(leavesMessages && call.mayBePublished) && !this.#isResponsible(link, call, slot),
     )) {
       if (wasSent) call.lost(slot)
       this.#send(call, slot, false)
     }
+  }
+
+  /** Returns whether a former primary gets time to finish with this client's messages. */
+  #grantGrace(link: NodeLink): boolean {
+    if (this.listener === undefined || !link.operations.isReady) return false
+    const { clock, scheduler } = this.#options
+    const leftMs = GRACE_MS - Math.max(0, clock.nowMs() - link.operations.batcher.inFlight.unansweredSinceMs)
+    if (leftMs <= 0) return false
+    this.#graceTimers.get(link)?.cancel()
+    const end = (): void => {
+      this.#graceTimers.delete(link)
+      this.#linkIfFailed(link)?.giveUp(`node ${link.name} was declared dead by the cluster`)
+      this.#moveUnanswered(link, false)
+    }
+    this.#graceTimers.set(link, scheduler.after(leftMs, end))
+    return true
   }
 
   /** Whether the node may answer the operation by the present topology. */

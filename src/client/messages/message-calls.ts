@@ -3,18 +3,25 @@
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { WEIGHTS_VERSION } from '../../wire/messages.ts'
-import { Flag, NameKind, Opcode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
+import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
+import { SIGNALS_VERSION, WEIGHTS_VERSION } from '../../wire/messages.ts'
+import { Flag, NameKind, Opcode, ReadCode, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { type Deadline, PrimaryCall } from '../calls/call.ts'
+import { type Deadline, OneCall, PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
 import { requireOpcodeSupport, requireProtocolVersion } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
+import { PooledCopy } from '../connection/copy-pool.ts'
 
 /** The base of all message operations. They go to a primary, but change no entry. */
 abstract class MessageCall<T> extends PrimaryCall<T> {
   readonly isWrite = false
+}
+
+/** Whether the node is known to have no handovers of subscribers. */
+function isEarlier({ streamVersion }: Link): boolean {
+  return streamVersion > 0 && streamVersion < SIGNALS_VERSION
 }
 
 /** A message, encoded. */
@@ -29,7 +36,15 @@ export interface EncodedMessage {
  * Publishes a batch of messages to one channel. If a node may have executed the request, it is not retried, because
  * subscribers would get the messages twice (R83).
  */
-export class PublishCall extends MessageCall<number> implements Call {
+export class PublishCall extends OneCall<number> implements Call {
+  readonly isWrite = false
+  readonly readKind: number = ReadCode.primary
+  // A large message is alone in its batch, and is uploaded like a value. These fields make the call a `BulkCall`.
+  readonly lane: Call['lane']
+  readonly upload: PooledCopy | undefined
+  readonly origin: unknown = this
+  uploadId = 0
+  readonly #timeoutMs: number
   readonly operation = 'publish'
   readonly #region: RegionHandle
   readonly #channel: string
@@ -40,9 +55,13 @@ export class PublishCall extends MessageCall<number> implements Call {
     region: RegionHandle,
     channel: string,
     messages: readonly EncodedMessage[],
-    deadlineMs: number,
+    { deadlineMs, timeoutMs }: Deadline,
   ) {
     super(deadlineMs, undefined)
+    const value = messages[0]?.value
+    this.upload = value && value.length > INLINE_VALUE_BYTES_MAX ? new PooledCopy(value, () => {}) : undefined
+    this.lane = this.upload === undefined ? 'operations' : 'bulk'
+    this.#timeoutMs = timeoutMs
     this.#region = region
     this.#channel = channel
     this.#messages = messages
@@ -64,13 +83,24 @@ export class PublishCall extends MessageCall<number> implements Call {
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     requireOpcodeSupport(Opcode.publish, link)
-    const messages = this.#messages.filter((message) => !message.settled)
-    writeOperationStart(w, Opcode.publish, 0, 0)
+    const messages = this.#messages.filter((message) => !message.settled || this.upload !== undefined)
+    if (this.upload !== undefined && link.protocolVersion < SIGNALS_VERSION)
+      throw new CacheError(
+        'VALUE_TOO_LARGE',
+        `node ${link.name} takes messages of at most ${INLINE_VALUE_BYTES_MAX} bytes: upgrade it, or store the value under a key and publish the key`,
+      )
+    writeOperationStart(
+      w,
+      Opcode.publish,
+      this.upload ? Flag.uploadedMessage : 0,
+      isEarlier(link) ? 0 : this.#timeoutMs,
+    )
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
-    w.varint(messages.length)
+    if (this.upload === undefined) w.varint(messages.length)
     for (const { codec, value } of messages) {
       w.uint8(codec)
-      w.blob(value)
+      if (this.upload === undefined) w.blob(value)
+      else w.uint32(this.uploadId)
     }
     this.#isUnderWay = true
   }
@@ -130,12 +160,19 @@ export function outcomeUnknownError(cause: CacheError): CacheError {
   )
 }
 
+export interface Term {
+  readonly term: number
+  /** Whether the primary still waits for subscribers, and so has passed no message on. */
+  readonly isHeld: boolean
+}
+
 /** What a SubscribeCall needs of the subscription that it registers. */
 export interface SubscriptionState {
   /** The subscription's number on every stream of this client. */
   readonly id: number
   readonly region: RegionHandle
   readonly isClosed: boolean
+  readonly takesPieces: boolean
   /** The channel, or undefined if the subscription is for a pattern. */
   readonly channel: string | undefined
   /** The encoded pattern, including the client's key prefix. */
@@ -154,7 +191,7 @@ export interface SubscriptionState {
    */
   onSubscribeConfirmed(
     link: Link,
-    terms: ReadonlyMap<number, number>,
+    terms: ReadonlyMap<number, Term>,
     topologyAtSend: Topology,
     revision: number,
   ): void
@@ -168,6 +205,7 @@ export class SubscribeCall extends MessageCall<void> implements Call {
   readonly #timeoutMs: number
   #topologyAtSend: Topology | undefined
   #revision = 0
+  #asksForSignals = false
 
   constructor(subscription: SubscriptionState, partition: number, deadline: Deadline) {
     super(deadline.deadlineMs, undefined)
@@ -190,7 +228,10 @@ export class SubscribeCall extends MessageCall<void> implements Call {
     this.#revision = revision
     this.#subscription.onSubscribeSend(link)
     this.#topologyAtSend = target.topology
-    writeOperationStart(w, Opcode.subscribe, hasWeight ? Flag.weight : 0, this.#timeoutMs)
+    // A request that is encoded before the node has answered has these flags too. Earlier versions ignore them.
+    const flags = isEarlier(link) ? 0 : Flag.handover | (this.#subscription.takesPieces ? Flag.pieces : 0)
+    this.#asksForSignals = flags !== 0
+    writeOperationStart(w, Opcode.subscribe, flags | (hasWeight ? Flag.weight : 0), this.#timeoutMs)
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)
     w.varint(target.partition)
@@ -208,8 +249,12 @@ export class SubscribeCall extends MessageCall<void> implements Call {
 
   result(_slot: number, status: number, r: ByteReader, link: Link): void {
     expectStatus(status, Status.ok)
-    const terms = new Map<number, number>()
-    for (let left = r.varint(); left > 0; left--) terms.set(r.varint(), r.varint())
+    const terms = new Map<number, Term>()
+    for (let left = r.varint(); left > 0; left--)
+      terms.set(r.varint(), {
+        term: r.varint(),
+        isHeld: this.#asksForSignals && link.protocolVersion >= SIGNALS_VERSION && r.uint8() === 1,
+      })
     // Record this synchronously, because the stream may end before the promise's callbacks run.
     if (!this.settled && this.#topologyAtSend !== undefined)
       this.#subscription.onSubscribeConfirmed(link, terms, this.#topologyAtSend, this.#revision)
@@ -221,10 +266,13 @@ export class SubscribeCall extends MessageCall<void> implements Call {
 export class UnsubscribeCall extends MessageCall<void> implements Call {
   readonly operation = 'close'
   readonly #id: number
+  readonly #movedPartition: number | undefined
   #isSent = false
 
-  constructor(link: Link, id: number, deadline: Deadline) {
+  /** @param movedPartition if it is given, the subscription stays, and the call only reports the move of this partition */
+  constructor(link: Link, id: number, deadline: Deadline, movedPartition?: number) {
     super(deadline.deadlineMs, link)
+    this.#movedPartition = movedPartition
     this.#id = id
   }
 
@@ -235,8 +283,9 @@ export class UnsubscribeCall extends MessageCall<void> implements Call {
 
   encode(_slot: number, w: ByteWriter, _target: Target, link: Link): void {
     requireOpcodeSupport(Opcode.unsubscribe, link)
-    writeOperationStart(w, Opcode.unsubscribe, 0, 0)
+    writeOperationStart(w, Opcode.unsubscribe, this.#movedPartition === undefined ? 0 : Flag.moved, 0)
     w.varint(this.#id)
+    if (this.#movedPartition !== undefined) w.varint(this.#movedPartition)
   }
 
   result(_slot: number, status: number): void {

@@ -1,8 +1,8 @@
 /** Holds a client's publisher and open subscriptions, and routes each incoming message to its subscription by id. */
 
-import type { ByteReader } from '../../kernel/bytes.ts'
+import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
-import { type ReceivedMessage, readMessage } from '../../wire/messages.ts'
+import { MESSAGE_BYTES_MAX, type ReceivedMessage, readMessage, Signal } from '../../wire/messages.ts'
 import type { Link } from '../calls/pending.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { rawBytesOf } from '../codecs/value-codec.ts'
@@ -24,6 +24,8 @@ export class Messaging implements RouterListener {
   readonly publisher: Publisher
   readonly #services: MessagingServices
   readonly #subscriptions = new Map<number, OpenSubscription>()
+  /** The pieces of the large message that each node is sending. */
+  readonly #pieces = new Map<Link, Uint8Array[]>()
   #nextId = 1
   /** Reused for each message. */
   readonly #message: ReceivedMessage = {
@@ -40,6 +42,7 @@ export class Messaging implements RouterListener {
   constructor(services: MessagingServices) {
     this.#services = services
     this.publisher = new Publisher(services)
+    services.router.listener = this
   }
 
   /** Prepares a subscription, which is not registered yet. */
@@ -48,14 +51,13 @@ export class Messaging implements RouterListener {
     handler: MessageHandler | undefined,
     onMissed: (() => void) | undefined,
   ): OpenSubscription {
-    const { router, scheduler } = this.#services
+    const { scheduler } = this.#services
     const id = this.#nextId++
     const inbox = new Inbox<unknown>({ handler, onMissed, scheduler, close: () => this.end(id) })
     const delayQueue = new DelayedMessageQueue(inbox)
     const registration = new Registration(id, name, this.#services, () => delayQueue.recordGap())
     const subscription: OpenSubscription = { registration, inbox, delayQueue }
     this.#subscriptions.set(id, subscription)
-    router.listener = this
     return subscription
   }
 
@@ -72,26 +74,65 @@ export class Messaging implements RouterListener {
   }
 
   streamLost(link: Link): void {
+    this.#pieces.delete(link)
     for (const { registration } of this.#subscriptions.values()) registration.streamLost(link)
   }
 
-  messages(r: ByteReader): void {
+  messages(link: Link, r: ByteReader): void {
     while (r.remaining > 0) {
       const subscription = this.#subscriptions.get(r.varint())
       const droppedCount = r.varint()
       if (droppedCount > 0) {
+        this.#pieces.delete(link)
         subscription?.delayQueue.drop(droppedCount)
         continue
       }
       readMessage(r, this.#message)
+      if (this.#message.channelStart === this.#message.channelEnd) {
+        this.#onSignal(link, subscription?.registration, r.bytes)
+        continue
+      }
+      const bytes = this.#pieces.size === 0 ? r.bytes : this.#joinPieces(link, r.bytes)
       // Messages may still arrive when a subscription has just been closed.
-      if (subscription !== undefined) this.#deliver(subscription, r.bytes)
+      if (subscription !== undefined) this.#deliver(subscription, bytes)
     }
   }
 
   close(): void {
     this.publisher.close(new CacheError('CLOSED', 'the client was closed'))
     for (const id of [...this.#subscriptions.keys()]) void this.end(id)
+  }
+
+  #onSignal(link: Link, registration: Registration | undefined, bytes: Uint8Array): void {
+    const { partition, term, codec: signal, valueStart, valueEnd } = this.#message
+    if (signal === Signal.piece) {
+      const pieces = [...(this.#pieces.get(link) ?? []), new Uint8Array(bytes.subarray(valueStart, valueEnd))]
+      if (valueStart === valueEnd || pieces.reduce((sum, { length }) => sum + length, 0) > MESSAGE_BYTES_MAX)
+        throw new CacheError(
+          'PROTOCOL_ERROR',
+          `node ${link.name} sent the pieces of a message in wrong sizes`,
+        )
+      this.#pieces.set(link, pieces)
+      return
+    }
+    const epoch = new ByteReader(bytes, valueStart, valueEnd).uint32()
+    if (signal === Signal.ended) registration?.onTermEnded(link, partition, term, epoch)
+    else if (signal === Signal.opened) registration?.onTermOpened(link, partition, term, epoch)
+  }
+
+  /** Inserts the node's pieces before the value of `#message`. Returns the bytes that its offsets refer to. */
+  #joinPieces(link: Link, bytes: Uint8Array): Uint8Array {
+    const pieces = this.#pieces.get(link)
+    if (pieces === undefined) return bytes
+    this.#pieces.delete(link)
+    const { valueStart, valueEnd } = this.#message
+    const joined = Buffer.concat([
+      bytes.subarray(0, valueStart),
+      ...pieces,
+      bytes.subarray(valueStart, valueEnd),
+    ])
+    this.#message.valueEnd = joined.length
+    return joined
   }
 
   #deliver(subscription: OpenSubscription, bytes: Uint8Array): void {

@@ -184,7 +184,8 @@ export class Publisher {
       return
     }
     const deadlineMs = batch.reduce((latest, message) => Math.max(latest, message.deadlineMs), 0)
-    const call = new PublishCall(queue.region, queue.channel, batch, deadlineMs)
+    const timeoutMs = Math.max(1, Math.ceil(deadlineMs - this.#services.clock.nowMs()))
+    const call = new PublishCall(queue.region, queue.channel, batch, { deadlineMs, timeoutMs })
     queue.call = call
     call.promise.then(
       (receiverCount) => {

@@ -3,7 +3,7 @@
  * needs all partitions of the region. The subscription is live once its first registration is complete.
  *
  * A term is an uninterrupted period in which a node is a partition's primary. When the term or the stream to the node
- * ends, messages may be lost, which is called a gap. The client registers again before it reports the gap, so that
+ * ends, messages may be lost, which is called a gap. continuity.ts tells when none were. The client registers again before it reports the gap, so that
  * every message after the report arrives (R82). An unreachable partition delays the report by one timeout.
  *
  * A message that arrives late from an earlier term is dropped, so that each channel stays in order (R81).
@@ -17,6 +17,8 @@ import type { Topology } from '../../topology/topology.ts'
 import type { CallServices, Deadline } from '../calls/call.ts'
 import type { Link } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
+import { Continuity } from './continuity.ts'
+import type { Term } from './message-calls.ts'
 import { SubscribeCall, type SubscriptionState, UnsubscribeCall } from './message-calls.ts'
 
 /** Stands for a channel's partition until the first answer names it. */
@@ -28,6 +30,8 @@ const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 export interface RegistrationServices extends CallServices {
   readonly scheduler: Scheduler
   readonly random: Random
+  /** Set for the client that feeds gRPC streams, which would hold a copy of a large message for each of them. */
+  readonly skipsLargeMessages?: boolean
   /** The time limit of calls without a timeout of their own. */
   deadline(options: undefined): Deadline
 }
@@ -58,6 +62,9 @@ export class Registration implements SubscriptionState {
   readonly #services: RegistrationServices
   readonly #onGap: () => void
   readonly #coverageByPartition = new Map<number, Coverage>()
+  readonly #continuities = new Map<number, Continuity>()
+  /** The former primaries that wait until this subscription is registered for a later term. */
+  #endedTerms: { readonly link: Link; readonly partition: number; readonly term: number }[] = []
   /** Nodes that may have the subscription. */
   readonly #contactedLinks = new Set<Link>()
   /** Maps each partition to the newest term from which a message was accepted. */
@@ -115,7 +122,16 @@ export class Registration implements SubscriptionState {
 
   /** Whether delivery is interrupted now, or an earlier gap has not been reported yet. */
   get isInterrupted(): boolean {
-    return this.#isLive && (this.#hasGap || !this.#isComplete())
+    return (
+      this.#isLive &&
+      (this.#hasGap ||
+        !this.#isComplete() ||
+        [...this.#continuities.values()].some(({ isUndecided }) => isUndecided))
+    )
+  }
+
+  get takesPieces(): boolean {
+    return this.#services.skipsLargeMessages !== true
   }
 
   /** Registers again if necessary. Called when the topology or a connection has changed. */
@@ -128,6 +144,8 @@ export class Registration implements SubscriptionState {
     if (this.#contactedLinks.delete(link)) this.#markEarlyGaps()
     for (const [partition, cover] of this.#coverageByPartition)
       if (cover.link === link) this.#coverageByPartition.delete(partition)
+    for (const continuity of this.#continuities.values()) continuity.streamLost(link)
+    this.#endedTerms = this.#endedTerms.filter((ended) => ended.link !== link)
     this.check()
   }
 
@@ -137,16 +155,46 @@ export class Registration implements SubscriptionState {
 
   onSubscribeConfirmed(
     link: Link,
-    terms: ReadonlyMap<number, number>,
+    terms: ReadonlyMap<number, Term>,
     { partitions }: Topology,
     revision: number,
   ): void {
-    for (const [partition, term] of terms) {
+    for (const [partition, { term, isHeld }] of terms) {
       const before = this.#coverageByPartition.get(partition)
-      if (before?.link !== link || before.term !== term) this.#hasGap = true
+      // The answer of a former primary may arrive after that of its successor.
+      if (
+        before !== undefined &&
+        before.term > term &&
+        before.link === this.#services.router.primaryOf(partition) &&
+        before.link !== link
+      )
+        continue
+      if (before?.link !== link || before.term !== term) {
+        const continuity = this.#continuities.get(partition) ?? new Continuity(this.#isLive ? 0 : term)
+        this.#continuities.set(partition, continuity)
+        if (continuity.registered(link, term, isHeld)) this.#hasGap = true
+      }
       const epoch: number = partitions[partition]?.partitionEpoch ?? 0
       this.#coverageByPartition.set(partition, { link, term, epoch, revision })
     }
+    this.#endedTerms = this.#endedTerms.filter(
+      (ended) => !this.#reportMove(ended.link, ended.partition, ended.term),
+    )
+  }
+
+  onTermEnded(link: Link, partition: number, term: number, lastEpoch: number): void {
+    this.#continuities.get(partition)?.ended(link, term, lastEpoch)
+    if (!this.#reportMove(link, partition, term)) this.#endedTerms.push({ link, partition, term })
+  }
+
+  onTermOpened(link: Link, partition: number, term: number, earlierEpoch: number): void {
+    const coverage = this.#coverageByPartition.get(partition)
+    const isRegistered = coverage?.link === link && coverage.term === term
+    const continuity = this.#continuities.get(partition) ?? new Continuity(0)
+    this.#continuities.set(partition, continuity)
+    if (continuity.opened(link, term, earlierEpoch, isRegistered)) this.#hasGap = true
+    // Renewing a complete registration only reports the gap, and ends the subscription at the former primary.
+    if (this.#isLive && !this.#isRenewing && (this.#hasGap || this.channel !== undefined)) void this.#renew()
   }
 
   /** Whether to deliver a message. A message of an earlier term is refused, because it would be out of order. */
@@ -225,6 +273,8 @@ export class Registration implements SubscriptionState {
       this.#regionId = regionId
       this.#coverageByPartition.clear()
       this.#newestTerms.clear()
+      this.#continuities.clear()
+      this.#endedTerms = []
       this.#markEarlyGaps()
     }
     if (this.channel !== undefined)
@@ -241,7 +291,8 @@ export class Registration implements SubscriptionState {
       try {
         const { deadlineMs, timeoutMs } = this.#services.deadline(undefined)
         await this.#coverAllPartitions({ deadlineMs, timeoutMs })
-        break
+        // The topology may have changed again while this function waited for its turn.
+        if (this.#isComplete()) break
       } catch (error) {
         const { code, node } = toCacheError(error)
         // Give up only if this client is closed. CLOSED from a node means that the node is shutting down.
@@ -255,7 +306,17 @@ export class Registration implements SubscriptionState {
     if (this.isClosed) return
     this.#reportGap()
     const inUse = new Set([...this.#coverageByPartition.values()].map((coverage) => coverage.link))
+    for (const { source } of this.#continuities.values()) if (source !== undefined) inUse.add(source.link)
     void this.#unsubscribe([...this.#contactedLinks].filter((link) => !inUse.has(link)))
+  }
+
+  /** Tells a former primary that its successor need not wait. @returns false if it is too early for that */
+  #reportMove(link: Link, partition: number, term: number): boolean {
+    if ((this.#coverageByPartition.get(partition)?.term ?? term) <= term) return false
+    const call = new UnsubscribeCall(link, this.id, this.#services.deadline(undefined), partition)
+    call.promise.catch(() => {})
+    this.#services.router.submit(call, 0)
+    return true
   }
 
   /** Notes a possible gap in each partition that delivered a message before the subscription was live. */

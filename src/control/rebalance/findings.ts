@@ -70,6 +70,7 @@ const KINDS = {
   'memory-uneven': { severity: 'info' },
   'replicas-differ': { severity: 'warning' },
   'replicas-repaired': { severity: 'warning' },
+  'commands-refused': { severity: 'warning' },
   'config-differs': { severity: 'warning' },
 } as const
 

@@ -15,12 +15,20 @@ export interface ConditionReport {
   readonly unheard: readonly string[]
   /** The members to which the node hands over no primaries, because they were repeatedly silent (R69). */
   readonly unsteady: readonly string[]
+  readonly proxies?: readonly RefusingProxy[]
+}
+
+/** A Redis proxy, and the commands that it keeps refusing. */
+export interface RefusingProxy {
+  readonly host: string
+  readonly commands: readonly string[]
 }
 
 /** The report of each node, by node id. */
 export type ConditionReports = ReadonlyMap<string, ConditionReport>
 
 const LINKS_NAMED_MAX = 6
+const NAMES_MAX = 8
 
 /** Finds the problems that endanger the next failover. @param isAlive whether gossip considers the node alive */
 export function checkDangers(
@@ -41,6 +49,20 @@ export function checkStarts(reports: ConditionReports): Finding[] {
     obstacle === undefined
       ? []
       : findingIfAny('node-waiting', 1, `${nodeId} runs, but does not serve: ${obstacle}`),
+  )
+}
+
+export function checkProxies(reports: ConditionReports): Finding[] {
+  const all = [...reports.values()].flatMap(({ proxies = [] }) => proxies)
+  const hosts = [...new Set(all.map(({ host }) => host))].sort()
+  const commands = [...new Set(all.flatMap((proxy) => proxy.commands))].sort()
+  const listed = (names: string[]): string =>
+    names.slice(0, NAMES_MAX).join(', ') + (names.length > NAMES_MAX ? ' and others' : '')
+  return findingIfAny(
+    'commands-refused',
+    hosts.length,
+    `the Redis proxy on ${listed(hosts)} keeps refusing ${listed(commands.map((name) => name.toUpperCase()))}`,
+    "the application may hide these errors, so read the proxy's log, and change the application or keep Redis for this use",
   )
 }
 

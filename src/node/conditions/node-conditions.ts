@@ -19,7 +19,9 @@ import {
   type ConditionReport,
   type ConditionReports,
   checkDangers,
+  checkProxies,
   checkStarts,
+  type RefusingProxy,
 } from './condition-findings.ts'
 import type { DiskWatch } from './disk-watch.ts'
 import { DuplicateWatch } from './duplicate-watch.ts'
@@ -27,6 +29,7 @@ import { isStray, refusalFindings, startObstacle, strayFindings } from './start-
 
 /** The topic of the call between nodes. */
 const CONDITION_TOPIC = 'condition'
+const PROXIES_MAX = 100
 const TIMEOUT_MS = 1000
 /** The timeout of a report without a disk probe. It is short, because many commands wait for it through `status`. */
 const QUICK_TIMEOUT_MS = 300
@@ -47,6 +50,7 @@ export class NodeConditions implements NodeModule {
   readonly #node: NodeContext
   readonly #isLoading: () => boolean
   readonly #unlinkedMs: (node: NodeIndex) => number
+  readonly #proxies: () => RefusingProxy[]
   #adoptedMs = 0
 
   /** @param unlinkedMs returns for how long this node has failed to open its replication stream to a member */
@@ -55,7 +59,9 @@ export class NodeConditions implements NodeModule {
     disk: DiskWatch,
     isLoading: () => boolean,
     unlinkedMs: (node: NodeIndex) => number,
+    proxies: () => RefusingProxy[],
   ) {
+    this.#proxies = proxies
     this.#unlinkedMs = unlinkedMs
     this.#node = node
     this.disk = disk
@@ -82,6 +88,7 @@ export class NodeConditions implements NodeModule {
   metrics(families: FamilyBuilder): void {
     families.set('ringcache_disk_writable', Number(this.disk.failure === undefined))
     families.set('ringcache_nodes_duplicated', this.processes.duplicates.length)
+    families.set('ringcache_proxies_refusing', this.#proxies().length)
     families.set('ringcache_links_cut', this.#silentPeers().filter(this.#createAlivePredicate()).length)
   }
 
@@ -99,7 +106,12 @@ export class NodeConditions implements NodeModule {
     // Without a majority, no node serves and nothing moves. The finding `voters-lost` already explains both.
     if (!control.hasMajority && !control.isRemoved) return dangers
     const unsteady = [...reports.values()].flatMap((report) => report.unsteady)
-    return [...dangers, ...checkStarts(reports), ...checkMoves(topology, { unsteady, isStill })]
+    return [
+      ...dangers,
+      ...checkStarts(reports),
+      ...checkProxies(reports),
+      ...checkMoves(topology, { unsteady, isStill }),
+    ]
   }
 
   /**
@@ -178,6 +190,7 @@ export class NodeConditions implements NodeModule {
       obstacle: this.obstacle?.reason,
       duplicates: this.processes.duplicates,
       unheard: this.#silentPeers(),
+      proxies: this.#proxies().slice(0, PROXIES_MAX),
       unsteady: this.#oftenSilentPeers(),
     }
   }

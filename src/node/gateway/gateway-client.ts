@@ -68,6 +68,7 @@ export class GatewayClient {
       ...(timeoutMs === undefined ? {} : { timeout: timeoutMs }),
     })
     const core = new RawClientCore(this.#ports, settings)
+    core.skipsLargeMessages = true
     try {
       await core.contact()
     } catch (error) {

@@ -139,6 +139,11 @@ export class Accounts {
     }
   }
 
+  /** The account that was opened last, whose token is the least likely to have expired. */
+  get latest(): Account | undefined {
+    return [...this.#open.values()].at(-1)
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true
     await Promise.all(Array.from(this.#open.values(), ({ client }) => client.close()))

@@ -7,6 +7,8 @@ import type { Duplex } from 'node:stream'
 import { toCacheError } from '../../kernel/errors.ts'
 import { every, type Timer } from '../../kernel/scheduler.ts'
 import type { MetricFamily } from '../../observability/metric-families.ts'
+import { REFUSED_VERSION } from '../../wire/frames.ts'
+import { encodeRefused } from '../../wire/refused-commands.ts'
 import { BUFFERED_BYTES_MAX, CONNECTIONS_MAX, STOP_MS } from '../limits.ts'
 import { LUA_MISSING, Lua, type LuaPorts } from '../lua/lua.ts'
 import { regionAdvice } from './account.ts'
@@ -71,7 +73,7 @@ export class ProxyCore {
       every(ports.scheduler, CHECK_MS, () => this.#check()),
       every(ports.scheduler, REPEAT_MS, () => {
         this.#warned.clear()
-        this.#refusals.forgetOthers()
+        this.#refusals.age()
       }),
     ]
   }
@@ -175,12 +177,21 @@ export class ProxyCore {
     const nowMs = this.#ports.clock.monotonicMs()
     for (const connection of this.#connections) connection.check(nowMs)
     this.#accounts.sweep()
+    this.#reportRefusals()
     if (this.#accounts.hasCluster() === this.#hasCluster) return
     this.#hasCluster = !this.#hasCluster
     // Log every change in the cluster's availability, bypassing the filter for repeated warnings, so that the last line
     // always shows the current state. This cannot flood the log, because the cluster counts as lost only after a whole
     // timeout.
     this.#ports.warn(this.#hasCluster ? CLUSTER_REGAINED : CLUSTER_LOST)
+  }
+
+  /** Tells the nodes what is refused, so that `cluster check` shows it. A report is repeated, and so reaches new streams. */
+  #reportRefusals(): void {
+    const { persistent } = this.#refusals
+    if (persistent.length === 0) return
+    for (const { operations, protocolVersion } of this.#accounts.latest?.client.core.router.nodes ?? [])
+      if (protocolVersion >= REFUSED_VERSION) operations.send(encodeRefused(persistent))
   }
 
   #addBufferedBytes(bytes: number): void {

@@ -8,6 +8,7 @@
  * - Command names come from clients, so the log tracks a limited number of names and contains only printable ASCII.
  */
 
+import { isCommandName } from '../../wire/refused-commands.ts'
 import { REFUSAL_REASONS_MAX, REFUSED_NAMES_MAX } from '../limits.ts'
 import { Refusal } from '../resp/errors.ts'
 import type { Binary, ReplyError } from '../resp/reply.ts'
@@ -15,7 +16,6 @@ import { ARITIES } from './dispatcher.ts'
 import type { ProxyMetrics } from './proxy-metrics.ts'
 
 const OTHER = 'other'
-const NAME = /^[a-z][a-z0-9._-]{0,31}$/
 const REFUSED_BY_CLUSTER =
   /^\w+ ringcache (\w+_TOO_\w+|INVALID_ARGUMENT|OVERLOADED|PERMISSION_DENIED|UNSUPPORTED):/
 /**
@@ -24,16 +24,28 @@ const REFUSED_BY_CLUSTER =
  */
 const DETAILS = /(?<!support )'[^' ]*'|"[^"]*"|\d+/g
 const TEXT_BYTES_MAX = 512
+/** Clients and monitoring tools try these commands to learn about the server, and do without them. */
+const PROBES =
+  /^(acl|client|cluster|command|config|debug|function|hello|latency|memory|module|readonly|readwrite|role|sentinel|slowlog)$/
+/** A command counts as a problem from this many refusals on, until it has not been refused for FORGET_MINUTES. */
+const PERSISTENT_COUNT = 3
+const FORGET_MINUTES = 10
 
 export class RefusalLog {
   readonly #metrics: ProxyMetrics
   readonly #warn: (message: string) => void
   /** The reasons that were logged, by command. */
   readonly #logged = new Map<string, Set<string>>()
+  readonly #recent = new Map<string, { readonly count: number; idleMinutes: number }>()
 
   constructor(metrics: ProxyMetrics, warn: (message: string) => void) {
     this.#metrics = metrics
     this.#warn = warn
+  }
+
+  /** The commands that an application keeps sending although they are refused. */
+  get persistent(): string[] {
+    return [...this.#recent].flatMap(([command, { count }]) => (count >= PERSISTENT_COUNT ? command : []))
   }
 
   /**
@@ -43,8 +55,10 @@ export class RefusalLog {
   add(name: Binary, error: ReplyError, client: string): void {
     if (!(error instanceof Refusal || REFUSED_BY_CLUSTER.test(error.message))) return
     const hasRoom = this.#logged.size < REFUSED_NAMES_MAX || this.#logged.has(name) || ARITIES.has(name)
-    const command = hasRoom && NAME.test(name) ? name : OTHER
+    const command = hasRoom && isCommandName(name) ? name : OTHER
     this.#metrics.refused(command)
+    if (!PROBES.test(name) && !error.message.includes('OVERLOADED'))
+      this.#recent.set(command, { count: (this.#recent.get(command)?.count ?? 0) + 1, idleMinutes: 0 })
     const reasons = this.#logged.get(command) ?? new Set()
     const text = error.message.slice(0, TEXT_BYTES_MAX).replace(/[^ -~]/g, '?')
     const reason = command === OTHER ? text : text.replace(DETAILS, '').toLowerCase()
@@ -56,10 +70,12 @@ export class RefusalLog {
   }
 
   /**
-   * Resets the duplicate filter for commands that are grouped under the name OTHER, so that their refusals are logged
+   * Call this once a minute. It also resets the duplicate filter for commands that are grouped under the name OTHER, so that their refusals are logged
    * again. Commands are grouped there once the log has reached its limit of distinct command names.
    */
-  forgetOthers(): void {
+  age(): void {
+    for (const [command, recent] of this.#recent)
+      if (++recent.idleMinutes > FORGET_MINUTES) this.#recent.delete(command)
     this.#logged.get(OTHER)?.clear()
   }
 }

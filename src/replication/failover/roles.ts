@@ -40,7 +40,19 @@ export interface RolesParts extends NodeState {
   readonly receivers: ReadonlyMap<NodeIndex, LogReceiver>
 }
 
+/** Is told when this node gains and loses the lead of a partition. The lead includes the takeover. */
+export interface LeadObserver {
+  leadBegan(replica: Replica, formerPrimary: NodeIndex): void
+  /** The replica still has the role and the epoch in which it led. */
+  leadEnds(replica: Replica): void
+}
+
+function isLeading(role: Role['kind']): boolean {
+  return role === 'primary' || role === 'taking-over'
+}
+
 export class Roles {
+  observer: LeadObserver | undefined
   readonly #parts: RolesParts
   /** For each dropped replica: where its log ended, and when the last lease that it granted ends at the latest. */
   readonly #droppedReplicas = new Map<
@@ -254,7 +266,10 @@ export class Roles {
     const wasPrimary = replica.role === 'primary'
     if (formerPrimary !== primary) this.#recordLeaseEnd(replica)
     this.#parts.moves.end(replica)
+    const keepsRole = replica.role === role.kind
+    if (isLeading(replica.role) && !keepsRole) this.observer?.leadEnds(replica)
     replica.enter(partitionEpoch, role, primary, inSync, this.#countsOldEpochAcks)
+    if (isLeading(role.kind) && !keepsRole) this.observer?.leadBegan(replica, formerPrimary)
     replica.enteredMs = this.#parts.clock.monotonicMs()
     if (wasPrimary) replica.clock.lead(replica.enteredMs)
     if (wasPrimary && role.kind !== 'primary') this.#stopServing(replica)
@@ -310,6 +325,7 @@ export class Roles {
     this.#recordLeaseEnd(replica)
     const { leaseUntilMs, lastEpoch, lastSequence } = replica
     this.#droppedReplicas.set(partition, { leaseUntilMs, lastEpoch, lastSequence })
+    if (isLeading(replica.role)) this.observer?.leadEnds(replica)
     this.#parts.failover.forget(replica)
     this.#stopServing(replica)
     const receiver = this.#parts.receivers.get(replica.primary)

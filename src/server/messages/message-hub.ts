@@ -8,36 +8,31 @@
  * Cost: one look-up for the channel, and a comparison with each pattern of the region.
  */
 
+import type { LargeValue } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { Glob } from '../../kernel/glob/glob.ts'
-import { Shares } from '../../kernel/memory/shares.ts'
 import { type BrokenRules, isRuleEnabled } from '../../kernel/rule-switch.ts'
-import type { Replicator } from '../../replication/replicator.ts'
 import { Outcome, type OutcomeSink } from '../../replication/state/clients/outcome.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
 import { groupOf } from '../../topology/topology.ts'
-import { encodeMessage, MESSAGE_BYTES_MAX } from '../../wire/messages.ts'
+import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
+import { encodeMessage, encodeSignal, MESSAGE_BYTES_MAX, SIGNALS_VERSION } from '../../wire/messages.ts'
 import { Flag, NameKind, type Operation } from '../../wire/operations.ts'
 import { Status, writeResult } from '../../wire/results.ts'
 import type { OperationContext } from '../operation-context.ts'
-import type { MessageBudget, MessageOutbox, StreamSubscription } from './message-outbox.ts'
+import { LargeMessages } from './large-messages.ts'
+import type { MessageBudget, MessageOutbox } from './message-outbox.ts'
+import { SubscriberHandover, type SubscriberHandoverPorts } from './subscriber-handover.ts'
+import { type Destination, type Subscription, SubscriptionTable } from './subscription-table.ts'
 
-/** The most subscriptions of one stream, and how many of them may be patterns. */
-export const STREAM_SUBSCRIPTIONS_MAX: number = 10_000
-export const STREAM_PATTERNS_MAX: number = 100
-/**
- * The limits for the whole node. Patterns are few, because each message is compared with all patterns of its region.
- */
-const NODE_SUBSCRIPTIONS_MAX = 100_000
-const NODE_PATTERNS_MAX = 1000
 /** Queued messages may take QUEUE_MEMORY_SHARE of the node's memory limit, or this many bytes if that is more. */
 const QUEUE_BYTES_MIN = 16 * 1024 * 1024
 const QUEUE_MEMORY_SHARE = 1 / 16
+/** A publication waits for subscribers that are moving for this long at most, and for half of its timeout. */
+const HOLD_MS_MAX = 1000
 
-export interface MessageHubPorts {
-  readonly replicator: Replicator
+export interface MessageHubPorts extends Pick<SubscriberHandoverPorts, 'replicator' | 'scheduler' | 'calls'> {
   readonly clock: Clock
   readonly memoryLimitBytes: number
   /** The replica of the operation's channel or partition. @throws CacheError when this node does not serve it */
@@ -45,32 +40,13 @@ export interface MessageHubPorts {
   readonly brokenRules?: BrokenRules | undefined
 }
 
-/** What the client that subscribes may receive at the moment. */
-export interface ChannelAccess {
-  mayReceive(regionId: number, bytes: Uint8Array, channelStart: number, channelEnd: number): boolean
-}
-
-interface Subscription extends StreamSubscription {
-  readonly access: ChannelAccess | undefined
-  readonly regionId: number
-  /** The channel or pattern, with one character for each byte. */
-  readonly name: string
-  /** The compiled pattern, or undefined if the name is a channel. */
-  readonly pattern: Glob | undefined
-  /** How many subscribers in the client share this subscription. With 0, it gets no messages. */
-  weight: number
-}
-
-/** The contents of one PUBLISH request. They are queued if the primary has to renew its lease before delivery. */
-interface Publication {
+/** The contents of one PUBLISH request. They wait if the primary has to renew its lease, or subscribers are moving. */
+interface Publication extends Destination {
   readonly replica: Replica
-  readonly regionId: number
-  readonly body: Uint8Array
-  readonly channelStart: number
-  readonly channelEnd: number
   readonly valueStart: number
   readonly count: number
-  readonly reachesPatterns: boolean
+  /** The uploaded message, whose value must be released. */
+  readonly large: { readonly codec: number; readonly value: LargeValue } | undefined
 }
 
 interface DelayedPublication {
@@ -82,19 +58,13 @@ export class MessageHub {
   readonly #ports: MessageHubPorts
   readonly #queueBudget: MessageBudget
   readonly #writer = new ByteWriter(1024)
-  /** The subscriptions to channels, by `channelKey`. */
-  readonly #channels = new Map<string, Set<Subscription>>()
-  /** The subscriptions to patterns, by region id. */
-  readonly #patterns = new Map<string, Set<Subscription>>()
-  /** The subscriptions of each stream, by their id. */
-  readonly #streams = new Map<MessageOutbox, Map<number, Subscription>>()
+  readonly #table = new SubscriptionTable()
+  readonly #largeMessages: LargeMessages
+  readonly handover: SubscriberHandover
   /** The publications that wait for the confirmation that this node is still primary, in order. */
   readonly #delayedPublications = new Map<Replica, DelayedPublication[]>()
   /** This is false only in tests that break the rule. */
   readonly #needsLease: boolean
-  /** Counts the subscriptions of each client host, so that one host cannot use up the node's limit. */
-  readonly #subscriptionShares = new Shares(NODE_SUBSCRIPTIONS_MAX)
-  readonly #patternShares = new Shares(NODE_PATTERNS_MAX)
 
   constructor(ports: MessageHubPorts) {
     this.#ports = ports
@@ -102,19 +72,26 @@ export class MessageHub {
       bytesMax: Math.max(QUEUE_BYTES_MIN, ports.memoryLimitBytes * QUEUE_MEMORY_SHARE),
       heldBytes: 0,
     }
+    this.#largeMessages = new LargeMessages(this.#queueBudget.bytesMax)
+    this.handover = new SubscriberHandover({
+      ...ports,
+      signal: (replica, signal, epoch) => this.#signal(replica, signal, epoch),
+      released: (replica) => this.#proceed(replica),
+    })
     this.#needsLease = isRuleEnabled(ports.brokenRules, 'message-under-lease')
   }
 
   /** The number of subscriptions of all streams. */
   get subscriptions(): number {
-    return this.#subscriptionShares.used
+    return this.#table.count
   }
 
   /**
    * PUBLISH: passes the messages on, and answers with the number of subscribers.
    * @throws CacheError when nothing was passed on
    */
-  publish({ op, body, requestId, results: w, sink, timeoutMs }: OperationContext): void {
+  publish(context: OperationContext): void {
+    const { op, body, requestId, results: w, sink, timeoutMs } = context
     const replica = this.#ports.primaryOf(op, body)
     checkMessages(op, body)
     const publication: Publication = {
@@ -125,9 +102,12 @@ export class MessageHub {
       channelEnd: op.keyEnd,
       valueStart: op.valueStart,
       count: op.count,
+      large: op.flags & Flag.uploadedMessage ? { codec: op.codec, value: takeMessage(context) } : undefined,
       reachesPatterns: (op.flags & Flag.withoutPatterns) === 0,
     }
-    if (!this.#delayedPublications.has(replica) && this.#mayDeliver(replica)) {
+    const isHeld = this.handover.isHeld(replica.partition)
+    if (isHeld) this.handover.openWithin(replica.partition, Math.min(HOLD_MS_MAX, timeoutMs / 2))
+    else if (!this.#delayedPublications.has(replica) && this.#mayDeliver(replica)) {
       const receivers = this.#deliver(publication)
       writeResult(w, requestId, Status.ok)
       w.varint(receivers)
@@ -158,115 +138,69 @@ export class MessageHub {
       throw invalidArgument(`a subscription is to a channel (0) or a pattern (1), not ${op.mode}`)
     if (this.#ports.replicator.region(op.regionId) === undefined)
       throw new CacheError('UNKNOWN_REGION', `there is no region ${op.regionId}`)
+    if (op.clientVersion < SIGNALS_VERSION) op.flags &= ~(Flag.handover | Flag.pieces)
     // The name is copied, so that the subscription does not keep the frame in memory.
     const name = new Uint8Array(body.subarray(op.keyStart, op.keyEnd))
-    this.#register(op, name, isPattern, outbox, access)
+    this.#table.register(op, replica.partition, name, isPattern, outbox, access)
     const primaries = isPattern ? this.#primariesOf(op.regionId) : [replica]
     writeResult(w, requestId, Status.ok)
     w.varint(primaries.length)
     for (const { partition, termEpoch } of primaries) {
       w.varint(partition)
       w.varint(termEpoch)
+      if (op.flags & Flag.handover) w.uint8(Number(this.handover.isHeld(partition)))
     }
   }
 
   unsubscribe({ op, requestId, results: w, outbox }: OperationContext): void {
-    const subscription = this.#streams.get(outbox)?.get(op.subscription)
-    if (subscription !== undefined) this.#remove(subscription)
+    const subscription = this.#table.ofStream(outbox)?.get(op.subscription)
+    if (subscription !== undefined && op.flags & Flag.moved) this.handover.moved(subscription, op.partition)
+    else if (subscription !== undefined) this.#remove(subscription)
     writeResult(w, requestId, subscription === undefined ? Status.absent : Status.ok)
+  }
+
+  /** Refuses the publications that wait, because the node stops. Their clients send them to the next primary. */
+  endWaits(): void {
+    for (const replica of [...this.#delayedPublications.keys()])
+      this.#onConfirmationFailed(
+        replica,
+        new CacheError('NOT_READY', 'this node is stopping: another one takes over in a moment'),
+      )
   }
 
   /** Removes the subscriptions of a stream that has ended. */
   removeStream(outbox: MessageOutbox): void {
-    for (const subscription of [...(this.#streams.get(outbox)?.values() ?? [])]) this.#remove(subscription)
-  }
-
-  #register(
-    op: Operation,
-    name: Uint8Array,
-    isPattern: boolean,
-    outbox: MessageOutbox,
-    access: ChannelAccess | undefined,
-  ): void {
-    const streamSubscriptions = this.#streams.get(outbox) ?? new Map<number, Subscription>()
-    const existing = streamSubscriptions.get(op.subscription)
-    const subscription: Subscription = {
-      id: op.subscription,
-      outbox,
-      access,
-      lost: 0,
-      weight: op.weight,
-      regionId: op.regionId,
-      name: latin1(name, 0, name.length),
-      pattern: isPattern ? new Glob(name) : undefined,
-    }
-    if (existing !== undefined) {
-      existing.weight = op.weight
-      // A repeated request keeps the existing subscription, whose lost messages still have to be reported.
-      const [oldPlace, newPlace] = [this.#placeOf(existing), this.#placeOf(subscription)]
-      if (existing.name === subscription.name && oldPlace[0] === newPlace[0] && oldPlace[1] === newPlace[1])
-        return
-      this.#remove(existing)
-    }
-    this.#checkLimits(streamSubscriptions, isPattern, outbox.host)
-    this.#streams.set(outbox, streamSubscriptions)
-    streamSubscriptions.set(subscription.id, subscription)
-    this.#subscriptionShares.add(outbox.host, 1)
-    if (isPattern) this.#patternShares.add(outbox.host, 1)
-    const [map, key] = this.#placeOf(subscription)
-    const subscriptions = map.get(key)
-    if (subscriptions === undefined) map.set(key, new Set([subscription]))
-    else subscriptions.add(subscription)
-  }
-
-  #checkLimits(
-    streamSubscriptions: ReadonlyMap<number, Subscription>,
-    isPattern: boolean,
-    host: string,
-  ): void {
-    const refuse = (max: number, what: string): never => {
-      throw new CacheError('OVERLOADED', `${what} has ${max} subscriptions: close some first`)
-    }
-    if (streamSubscriptions.size >= STREAM_SUBSCRIPTIONS_MAX) refuse(STREAM_SUBSCRIPTIONS_MAX, 'this client')
-    if (!this.#subscriptionShares.allows(host)) refuse(NODE_SUBSCRIPTIONS_MAX, 'this node')
-    if (!isPattern) return
-    if (!this.#patternShares.allows(host)) refuse(NODE_PATTERNS_MAX, 'for patterns, this node')
-    if (streamSubscriptions.size < STREAM_PATTERNS_MAX) return
-    const patterns = [...streamSubscriptions.values()].filter(({ pattern }) => pattern !== undefined).length
-    if (patterns >= STREAM_PATTERNS_MAX) refuse(STREAM_PATTERNS_MAX, 'for patterns, this client')
+    for (const subscription of [...(this.#table.ofStream(outbox)?.values() ?? [])]) this.#remove(subscription)
   }
 
   #remove(subscription: Subscription): void {
-    const { outbox, id, pattern } = subscription
-    const streamSubscriptions = this.#streams.get(outbox)
-    streamSubscriptions?.delete(id)
-    if (streamSubscriptions?.size === 0) this.#streams.delete(outbox)
-    this.#subscriptionShares.add(outbox.host, -1)
-    if (pattern !== undefined) this.#patternShares.add(outbox.host, -1)
-    const [map, key] = this.#placeOf(subscription)
-    const subscriptions = map.get(key)
-    subscriptions?.delete(subscription)
-    if (subscriptions?.size === 0) map.delete(key)
+    this.#table.remove(subscription)
+    this.handover.moved(subscription)
   }
 
-  /** The map in which a publication looks for this subscription, and the subscription's key in that map. */
-  #placeOf({ regionId, name, pattern }: Subscription): [Map<string, Set<Subscription>>, string] {
-    return pattern === undefined
-      ? [this.#channels, channelKey(regionId, name)]
-      : [this.#patterns, String(regionId)]
+  #signal({ partition, termEpoch }: Replica, signal: number, epoch: number): Subscription[] {
+    const subscriptions = this.#table
+      .ofPartition(partition, (regionId) => this.#isInRegion(partition, regionId))
+      .filter(({ flags }) => flags & Flag.handover)
+    const message = encodeSignal(this.#writer, partition, termEpoch, signal, epoch)
+    for (const subscription of subscriptions)
+      subscription.outbox.add(subscription, message, this.#queueBudget)
+    return subscriptions
   }
 
   /** The replicas of the region's partitions of which this node is the primary. */
   #primariesOf(regionId: number): Replica[] {
+    return [...this.#ports.replicator.replicas()].filter(
+      ({ partition, role }) => role === 'primary' && this.#isInRegion(partition, regionId),
+    )
+  }
+
+  #isInRegion(partition: number, regionId: number): boolean {
     const { replicator } = this.#ports
     const region = replicator.region(regionId)
-    const { topology } = replicator
-    if (region === undefined || topology === undefined) return []
-    const { firstPartition, partitionCount } = groupOf(topology, region)
-    return [...replicator.replicas()].filter(
-      ({ partition, role }) =>
-        role === 'primary' && partition >= firstPartition && partition < firstPartition + partitionCount,
-    )
+    if (region === undefined || replicator.topology === undefined) return false
+    const { firstPartition, partitionCount } = groupOf(replicator.topology, region)
+    return partition >= firstPartition && partition < firstPartition + partitionCount
   }
 
   /**
@@ -289,14 +223,14 @@ export class MessageHub {
       return
     }
     this.#delayedPublications.set(replica, [{ publication, answer }])
-    this.#requestConfirmation(replica, answer)
+    if (!this.handover.isHeld(replica.partition)) this.#requestConfirmation(replica, answer)
   }
 
   /** Asks a quorum to confirm this primary. @param oldest the longest-waiting answer, whose deadline applies */
   #requestConfirmation(replica: Replica, oldest: Outcome): void {
     const sink: OutcomeSink = {
       waits: () => {},
-      completed: () => this.#onConfirmed(replica),
+      completed: () => this.#proceed(replica),
       failed: (_, error) => this.#onConfirmationFailed(replica, error),
     }
     const round = new Outcome(sink, oldest.requestId, oldest.opcode, oldest.deadlineMs)
@@ -304,7 +238,13 @@ export class MessageHub {
     this.#ports.replicator.reads.admit(replica, round, 'lease')
   }
 
-  #onConfirmed(replica: Replica): void {
+  /** Delivers the waiting publications, if nothing holds them back any more. */
+  #proceed(replica: Replica): void {
+    if (replica.role !== 'primary') {
+      this.#onConfirmationFailed(replica, new CacheError('NOT_PRIMARY', 'another node became primary'))
+      return
+    }
+    if (this.handover.isHeld(replica.partition)) return
     const queue = this.#delayedPublications.get(replica) ?? []
     // The quorum's answer renews the lease. If it was so slow that the lease has run out again, ask once more.
     if (!this.#mayDeliver(replica)) {
@@ -329,15 +269,33 @@ export class MessageHub {
     const keepsWaiting = ({ deadlineMs }: Outcome): boolean => error.code === 'TIMEOUT' && deadlineMs > nowMs
     for (const { publication, answer } of queue)
       if (keepsWaiting(answer)) this.#deliverLater(publication, answer)
+      else publication.large?.value.release()
     for (const { answer } of queue) if (!keepsWaiting(answer)) answer.fail(error)
   }
 
   /** @returns the number of subscribers */
   #deliver(publication: Publication): number {
-    const { replica, body, channelStart, channelEnd, valueStart, count } = publication
-    const receivers = this.#receivers(publication)
-    if (receivers.length === 0) return 0
+    const { replica, body, channelStart, channelEnd, valueStart, count, large } = publication
+    const receivers = this.#table.receivers(publication)
+    if (receivers.length === 0) {
+      large?.value.release()
+      return 0
+    }
     const channel = body.subarray(channelStart, channelEnd)
+    if (large !== undefined) {
+      const head = encodeMessage(
+        this.#writer,
+        replica.partition,
+        replica.termEpoch,
+        channel,
+        Uint8Array.of(large.codec),
+      )
+      const message = this.#largeMessages.add(head, large.value)
+      for (const receiver of receivers)
+        if (receiver.flags & Flag.pieces) receiver.outbox.add(receiver, head, this.#queueBudget, message)
+        else receiver.outbox.lose(receiver)
+      message.release()
+    }
     let start = valueStart
     for (let i = 0; i < count; i++) {
       const end = endOfMessage(body, start)
@@ -348,19 +306,6 @@ export class MessageHub {
     }
     return receivers.reduce((sum, { weight }) => sum + weight, 0)
   }
-
-  #receivers(publication: Publication): readonly Subscription[] {
-    const { regionId, body, channelStart: start, channelEnd: end, reachesPatterns } = publication
-    const channelSubscriptions = this.#channels.get(channelKey(regionId, latin1(body, start, end)))
-    const receivers = channelSubscriptions === undefined ? [] : [...channelSubscriptions]
-    for (const subscription of this.#patterns.get(String(regionId)) ?? []) {
-      if (reachesPatterns && subscription.pattern?.matches(body, start, end) === true)
-        receivers.push(subscription)
-    }
-    return receivers.filter(
-      ({ access, weight }) => weight > 0 && access?.mayReceive(regionId, body, start, end) !== false,
-    )
-  }
 }
 
 /** @throws CacheError VALUE_TOO_LARGE */
@@ -368,13 +313,23 @@ function checkMessages(op: Operation, body: Uint8Array): void {
   for (let start = op.valueStart; start < op.valueEnd; ) {
     const end = endOfMessage(body, start)
     const bytes = end - start
-    if (bytes > MESSAGE_BYTES_MAX + HEADER_BYTES_MAX)
+    if (bytes > INLINE_VALUE_BYTES_MAX + HEADER_BYTES_MAX)
       throw new CacheError(
         'VALUE_TOO_LARGE',
-        `a message of ${bytes} bytes; at most ${MESSAGE_BYTES_MAX} are allowed: store the value under a key and publish the key`,
+        `a message of ${bytes} bytes; at most ${INLINE_VALUE_BYTES_MAX} are allowed within a request: upload a larger one first`,
       )
     start = end
   }
+}
+
+/** @throws CacheError if the upload was refused, or has the wrong size for a large message */
+function takeMessage({ op, takeUpload }: OperationContext): LargeValue {
+  const value = takeUpload(op)
+  if (value instanceof Uint8Array)
+    throw invalidArgument(`a message of ${value.length} bytes belongs into the request`)
+  if (value.totalBytes <= MESSAGE_BYTES_MAX) return value
+  value.release()
+  throw new CacheError('VALUE_TOO_LARGE', `a message may have at most ${MESSAGE_BYTES_MAX} bytes`)
 }
 
 /** A codec byte and the length of the value. */
@@ -389,13 +344,4 @@ function endOfMessage(body: Uint8Array, start: number): number {
     bytes += (byte & 0x7f) * factor
     if (byte < 0x80) return offsets + bytes
   }
-}
-
-function channelKey(regionId: number, channel: string): string {
-  return `${regionId} ${channel}`
-}
-
-/** Decodes each byte as one character, so that any name can be the key of a map. */
-function latin1(bytes: Uint8Array, start: number, end: number): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('latin1')
 }

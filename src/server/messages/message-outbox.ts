@@ -3,13 +3,16 @@
  * messages are dropped when its queue is full. The client is told how many messages each subscription lost.
  *
  * Messages share the stream with the results of operations. They are written in small frames, and only while the
- * stream's buffer has space, so that a result never waits behind the whole queue.
+ * stream's buffer has space, so that a result never waits behind the whole queue. A large message is sent in pieces,
+ * one in each turn of the event loop.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { beginFrame, FrameType, sendFrame } from '../../wire/frames.ts'
+import { NO_CHANNEL, Signal, writeMessageStart } from '../../wire/messages.ts'
 import type { FrameStream } from '../../wire/transport.ts'
+import type { LargeMessage } from './large-messages.ts'
 
 /** The most bytes of messages that may wait for one client. */
 const OUTBOX_BYTES_MAX = 4 * 1024 * 1024
@@ -19,6 +22,7 @@ const GUARANTEED_BYTES = 128 * 1024
 const ENTRY_OVERHEAD_BYTES = 64
 /** A frame is closed when its body reaches this size, in bytes. */
 const FRAME_BYTES_TARGET = 48 * 1024
+const PIECE_BYTES = 64 * 1024
 
 /** The memory budget for queued messages, shared by all clients of a node. */
 export interface MessageBudget {
@@ -40,16 +44,20 @@ interface QueueEntry {
   /** Undefined if this entry only reports the number of `lost` messages. */
   readonly message: Uint8Array | undefined
   readonly lost: number
+  /** If it is set, `message` is only its start. */
+  readonly large?: LargeMessage | undefined
 }
 
 export class MessageOutbox {
   readonly host: string
   readonly #stream: FrameStream
-  readonly #scheduler: Pick<Scheduler, 'endOfTurn'>
+  readonly #scheduler: Pick<Scheduler, 'endOfTurn' | 'nextTurn'>
   readonly #writer = new ByteWriter(256)
   #budget: MessageBudget | undefined
   #queue: QueueEntry[] = []
   #heldBytes = 0
+  /** How much of the first large message has been sent. */
+  #piecesBytes = 0
   /** Subscriptions that lost messages of which the client does not know yet. */
   readonly #subscriptionsWithLoss = new Set<StreamSubscription>()
   #isFlushScheduled = false
@@ -62,14 +70,19 @@ export class MessageOutbox {
   }
 
   /** @param host the client's host, against whose quota the subscriptions count */
-  constructor(stream: FrameStream, scheduler: Pick<Scheduler, 'endOfTurn'>, host = '') {
+  constructor(stream: FrameStream, scheduler: Pick<Scheduler, 'endOfTurn' | 'nextTurn'>, host = '') {
     this.host = host
     this.#stream = stream
     this.#scheduler = scheduler
   }
 
   /** Queues an encoded message. If there is no room, it is lost for this subscription. */
-  add(subscription: StreamSubscription, message: Uint8Array, budget: MessageBudget): void {
+  add(
+    subscription: StreamSubscription,
+    message: Uint8Array,
+    budget: MessageBudget,
+    large?: LargeMessage,
+  ): void {
     if (this.#isClosed) return
     this.#budget = budget
     const bytes = message.length + ENTRY_OVERHEAD_BYTES
@@ -78,16 +91,21 @@ export class MessageOutbox {
       heldBytes > OUTBOX_BYTES_MAX ||
       (heldBytes > GUARANTEED_BYTES && budget.heldBytes + bytes > budget.bytesMax)
     ) {
-      subscription.lost++
-      this.#subscriptionsWithLoss.add(subscription)
-      // The loss must be reported even if no other message is queued.
-      this.#flushSoon()
+      this.lose(subscription)
       return
     }
     if (subscription.lost > 0) this.#reportLoss(subscription)
     // A message shares its buffer with others. Copy it if it may wait long, so that the buffer can be freed.
-    this.#queue.push({ subscription, message: this.#isBlocked ? message.slice() : message, lost: 0 })
+    this.#queue.push({ subscription, message: this.#isBlocked ? message.slice() : message, lost: 0, large })
+    large?.retain()
     this.#addHeldBytes(bytes)
+    this.#flushSoon()
+  }
+
+  lose(subscription: StreamSubscription): void {
+    subscription.lost++
+    this.#subscriptionsWithLoss.add(subscription)
+    // The loss must be reported even if no other message is queued.
     this.#flushSoon()
   }
 
@@ -111,6 +129,7 @@ export class MessageOutbox {
   close(): void {
     this.#isClosed = true
     this.#addHeldBytes(-this.#heldBytes)
+    for (const { large } of this.#queue) large?.release()
     this.#queue = []
     this.#subscriptionsWithLoss.clear()
   }
@@ -130,7 +149,7 @@ export class MessageOutbox {
   #flushSoon(): void {
     if (this.#isFlushScheduled || this.#isBlocked) return
     this.#isFlushScheduled = true
-    this.#scheduler.endOfTurn(this.#runScheduledFlush)
+    this.#scheduler[this.#piecesBytes > 0 ? 'nextTurn' : 'endOfTurn'](this.#runScheduledFlush)
   }
 
   #send(): void {
@@ -143,7 +162,9 @@ export class MessageOutbox {
         if (next === this.#queue.length) break
       }
       next = this.#sendFrame(next)
+      if (this.#piecesBytes > 0) break
     }
+    if (this.#piecesBytes > 0) this.#flushSoon()
     this.#queue.splice(0, next)
   }
 
@@ -153,14 +174,38 @@ export class MessageOutbox {
     beginFrame(w, FrameType.message)
     let next = first
     while (next < this.#queue.length && w.length < FRAME_BYTES_TARGET) {
-      const { subscription, message, lost } = this.#queue[next++] as QueueEntry
+      const { subscription, message, lost, large } = this.#queue[next] as QueueEntry
       w.varint(subscription.id)
-      w.varint(lost)
-      if (message === undefined) continue
-      w.raw(message)
-      this.#addHeldBytes(-message.length - ENTRY_OVERHEAD_BYTES)
+      if (large === undefined) {
+        w.varint(lost)
+        if (message !== undefined) w.raw(message)
+      } else if (!this.#writePiece(large)) break
+      next++
+      if (message !== undefined) this.#addHeldBytes(-message.length - ENTRY_OVERHEAD_BYTES)
     }
     this.#isBlocked = !sendFrame(this.#stream, w)
     return next
+  }
+
+  /** Writes the next piece of a large message, or reports its loss. @returns whether the message is done */
+  #writePiece({ start, value, release }: LargeMessage): boolean {
+    const w = this.#writer
+    w.varint(value === undefined ? 1 : 0)
+    if (value !== undefined) {
+      const bytes = Math.min(PIECE_BYTES, value.totalBytes - this.#piecesBytes)
+      const isLast = this.#piecesBytes + bytes === value.totalBytes
+      if (isLast) w.raw(start)
+      else {
+        writeMessageStart(w, 0, 0, NO_CHANNEL)
+        w.uint8(Signal.piece)
+      }
+      w.varint(bytes)
+      for (const view of value.views(this.#piecesBytes, bytes)) w.raw(view)
+      this.#piecesBytes += bytes
+      if (!isLast) return false
+    }
+    this.#piecesBytes = 0
+    release()
+    return true
   }
 }

@@ -122,6 +122,8 @@ const LEVEL_OF = {
   sessionIdleTimes: 9,
   /** Primaries tell their followers which entries were read (frame USES). */
   useTimes: 10,
+  /** A new primary waits for the subscribers of the previous one (server/messages/subscriber-handover.ts). */
+  subscriberHandover: 10,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF

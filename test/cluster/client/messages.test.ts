@@ -306,7 +306,7 @@ describe('publish and subscribe', () => {
       })
     expect(await failure(cache.subscribe('a', 5 as never))).toMatchObject({ code: 'INVALID_ARGUMENT' })
     expect(await failure(cache.publish('k'.repeat(1025), 1))).toMatchObject({ code: 'KEY_TOO_LARGE' })
-    const random = noise(70_000)
+    const random = noise(4_200_000)
     expect(await failure(cache.publish('a', random))).toMatchObject({
       code: 'VALUE_TOO_LARGE',
       message: expect.stringContaining('publish the key'),

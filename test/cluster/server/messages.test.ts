@@ -1,7 +1,10 @@
 /** Tests, at the level of frames, how nodes answer clients that publish and subscribe. */
 
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { STREAM_PATTERNS_MAX, STREAM_SUBSCRIPTIONS_MAX } from '../../../src/server/messages/message-hub.ts'
+import {
+  STREAM_PATTERNS_MAX,
+  STREAM_SUBSCRIPTIONS_MAX,
+} from '../../../src/server/messages/subscription-table.ts'
 import { NameKind } from '../../../src/wire/operations.ts'
 import { Status } from '../../../src/wire/results.ts'
 import { ClusterBench, text } from '../../support/clusters/cluster-bench.ts'

@@ -181,6 +181,18 @@ export const CALLS: Operations = {
     await Promise.all(clients.map((cache) => cache.close()))
   },
 
+  async largeMessages({ cluster, cache, values, refusals }) {
+    const channels = ['files:0', 'files:1', 'files:2', 'files:3']
+    const stalled = channels.map((channel) => cluster.launch(`subscribe ${channel}`))
+    const empty = new Uint8Array(0)
+    for (const channel of channels) await until(async () => (await cache.publish(channel, empty)) === 1)
+    for (const { child } of stalled) child.kill('SIGSTOP')
+    const message = values.make('file', 4_000_000)
+    for (let round = 0; round < 20; round++)
+      await Promise.all(channels.map((channel) => refusals.tolerate(cache.publish(channel, message))))
+    for (const { child } of stalled) child.kill('SIGKILL')
+  },
+
   async messages({ cluster, cache, values, refusals }) {
     const clients = await atOnce(12, () => cluster.connect())
     await Promise.all(clients.map((client) => client.subscribe({ pattern: 'news:*' })))

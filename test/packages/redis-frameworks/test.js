@@ -5,9 +5,11 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync, spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { after, before, describe, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { createAdapter } from '@socket.io/redis-adapter'
 import Redis from 'ioredis'
 import { Server } from 'socket.io'
@@ -93,6 +95,24 @@ for (const [name, start] of Object.entries({ Redis: startRedis, ringcache: start
         (await server.in('room').fetchSockets()).map(({ id }) => id),
         [chats[2].client.id],
       )
+    })
+
+    test('two Socket.IO servers lose no broadcast in a rolling restart, also with large attachments', async (t) => {
+      const chats = [await startChat(t, store.url), await startChat(t, store.url)]
+      for (const { client } of chats) {
+        const received = [[], []]
+        client.on('file', (from, bytes) => received[from].push(bytes.length)).on('report', (reply) => reply(received))
+      }
+      const sent = []
+      const timer = setInterval(() => {
+        sent.push(sent.length % 50 === 0 ? 1_000_000 : sent.length)
+        for (const [from, { server }] of chats.entries()) server.emit('file', from, randomBytes(sent.at(-1)))
+      }, 20)
+      await Promise.all([store.rollingRestart?.(), sleep(2000)]).finally(() => clearInterval(timer))
+      for (const [from, { server }] of chats.entries()) {
+        const reports = await server.timeout(PATIENCE_MS).emitWithAck('report')
+        assert.deepEqual(reports.map((received) => received[from]), [sent, sent])
+      }
     })
 
     test('Spring Session keeps its sessions across logins, even if a ringcache node is killed', async (t) => {

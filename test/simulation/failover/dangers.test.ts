@@ -4,6 +4,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import type { Admin } from '../../../src/admin/admin.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../../src/testing/test-cluster.ts'
 import { adminOf } from '../../harness/admin-on-cluster.ts'
+import { simulatedProxy } from '../../support/redis/simulated-proxy.ts'
 import { sized } from '../../support/runner/test-size.ts'
 
 interface Bench {
@@ -159,4 +160,17 @@ it('links to dead nodes are not reported as cut, even if the cluster has lost it
   cluster.killNode(node(2))
   await cluster.time.advance(40_000)
   expect(metric(0, 'ringcache_links_cut')).toBe(0)
+})
+
+it('the check names a proxy that keeps refusing commands, but neither probes nor a single mistake', async () => {
+  const { cluster, check, metric } = await start(1)
+  const redis = (await simulatedProxy(cluster, 'web-1')).connect()
+  await cluster.run(redis.all('LPUSH list 1'))
+  for (let i = 0; i < 5; i++)
+    await cluster.run(redis.all('COMMAND DOCS', 'CLIENT TRACKING on', 'SADD tag key', 'SMEMBERS tag'))
+  await cluster.time.advance(2000)
+  expect((await check())['commands-refused']).toMatch(/proxy on web-1 keeps refusing SADD, SMEMBERS[^,]/)
+  expect(metric(0, 'ringcache_proxies_refusing')).toBe(1)
+  await cluster.time.advance(12 * 60_000)
+  expect(await check()).not.toHaveProperty('commands-refused')
 })

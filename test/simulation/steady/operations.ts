@@ -14,6 +14,7 @@ import { rule } from '../../support/clusters/guarded-cluster.ts'
 import { backUp, coreOf } from './backup.ts'
 import { addClientLatency, REGION, slowDownDisks } from './deployment.ts'
 import { pick } from './draw.ts'
+import { MESSAGE_HOSTS } from './message-traffic.ts'
 import type { Obstacles } from './obstacles.ts'
 import type { OperationName, Plan, Workload } from './workload.ts'
 
@@ -53,6 +54,7 @@ export class Operator implements Record<OperationName, () => Promise<unknown>> {
     slowDownDisks(node, this.#plan)
     for (let i = 0; i < this.#workload.clients; i++)
       addClientLatency({ cluster, workload: this.#workload }, `app-${i}`)
+    for (const host of MESSAGE_HOSTS) addClientLatency({ cluster, workload: this.#workload }, host)
     await this.#start(node)
     await this.#admin.rebalance(WAIT)
   }

@@ -6,7 +6,8 @@
  * - A key is loaded no more often than its writes and invalidations can explain.
  *
  * If the workload has planned operations (operations.ts), calls keep arriving until these have ended. Such a run may
- * also keep single clients from reaching some nodes (obstacles.ts).
+ * also keep single clients from reaching some nodes (obstacles.ts). If it does not, it checks the delivery of messages
+ * (message-traffic.ts).
  */
 
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -30,6 +31,7 @@ import { CallRecord } from './call-record.ts'
 import { Database } from './database.ts'
 import { type Caller, clusterFor, startClient, startProxy } from './deployment.ts'
 import { drawPlannedWorkload, drawWorkload, durationMs, pick } from './draw.ts'
+import { startMessageTraffic } from './message-traffic.ts'
 import { Obstacles } from './obstacles.ts'
 import { Operator } from './operations.ts'
 import {
@@ -128,7 +130,11 @@ class SteadyRun {
     const cluster = this.#cluster
     try {
       await this.#start()
+      const workload = this.#workload
+      const endMessages =
+        workload.plan && !this.#obstacles && (await startMessageTraffic({ cluster, workload }))
       await this.#sendCalls()
+      if (endMessages) for (const problem of await endMessages()) this.#log.violation(problem)
       await this.#drain()
       await cluster.run(Promise.all(this.#callers.map((caller) => caller.close())))
     } catch (error) {

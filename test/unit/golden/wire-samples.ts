@@ -91,6 +91,7 @@ import {
   writeSyncEnd,
 } from '../../../src/wire/peers/replica-frames.ts'
 import { decodeSilence, encodeSilence } from '../../../src/wire/peers/silence-frames.ts'
+import { decodeRefused, encodeRefused } from '../../../src/wire/refused-commands.ts'
 import { readErrorResult, writeErrorResult } from '../../../src/wire/results.ts'
 import type { Lane } from '../../../src/wire/transport.ts'
 import {
@@ -485,6 +486,7 @@ function replication(): Sample[] {
     frame('SYNC_END with content', finishFrame(ended), (r) => readSyncName(r) && decodeSyncEnd(r), end),
     frame('SILENCE', encodeSilence(FrameType.silence, silence), decodeSilence, silence),
     frame('SILENT', encodeSilence(FrameType.silent, silence), decodeSilence, silence),
+    frame('REFUSED', encodeRefused(['sadd', 'srem']), decodeRefused, ['sadd', 'srem']),
     frame('USES', finishFrame(used), (r) => r.varint() && readUses(r), uses),
     frame('MEMORY_QUOTA', encodeMemoryQuota(quota), decodeMemoryQuota, quota),
     frame('SYNC_HELD', finishFrame(held), listed, [
